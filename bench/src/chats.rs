@@ -13,12 +13,12 @@ use crate::report::{Figure, Latencies, Report};
 use crate::request::Target;
 use crate::scenario::{Under, describe, mebibytes, rounds};
 use crate::server::{Server, reply};
-use crate::workload::{append_events, create_for_users};
+use crate::workload::{append_events, create_for_users, delete_sessions};
 
 /// Chats of each user.
 const CHATS: usize = 200;
 /// Forks of the long chat in each round, which are then deleted.
-const FORKS: usize = 5;
+const FORKS: usize = 100;
 /// The size of an event's payload in bytes.
 const BYTES: usize = 128;
 
@@ -38,25 +38,28 @@ pub(crate) fn run(options: &Chats, common: &Common) -> Result<Report, String> {
     let target = under.target();
     create_for_users(&target, sessions, users)?;
     append_events(&target, 1, options.events.get().into(), BYTES)?;
-    let before = under.server.as_ref().map(Server::memory).transpose()?;
     rounds(common, |_, background| {
         let _hogs = Hogs::start(background.hogs);
         let figures = measure(options, &target, users)?;
         report.add(&background.name, figures);
         Ok(())
     })?;
+    let memory = || under.server.as_ref().map(Server::memory).transpose();
+    let mut figures = Vec::from_iter(memory()?.map(|bytes| mebibytes("memory before", bytes)));
+    figures.extend(delete_forked(&target)?);
+    let (began, mut all) = (Instant::now(), Latencies::default());
+    delete_sessions(&target, sessions)?;
+    all.record(began.elapsed());
+    figures.extend(all.figures("deletion of all sessions ").into_iter().take(1));
     // Deleted sessions leave a receipt for 30 days.
-    if let (Some(server), Some(before)) = (&under.server, before) {
-        let added = server.memory()?.saturating_sub(before);
-        report.add("all rounds", vec![mebibytes("added memory", added)]);
-    }
+    figures.extend(memory()?.map(|bytes| mebibytes("memory after", bytes)));
+    report.add("deleting all", figures);
     under.stop()?;
     Ok(report.conclude())
 }
 
 fn measure(options: &Chats, target: &Target, users: usize) -> Result<Vec<Figure>, String> {
-    let mut client =
-        Client { stream: target.address.connect().map_err(|it| it.to_string())?, target };
+    let mut client = Client::connect(target)?;
     let long = format!("/v1/sessions/{}", target.session(0));
     let (mut lists, mut pages) = (Latencies::default(), Latencies::default());
     for number in 0..options.requests.get() as usize {
@@ -65,23 +68,36 @@ fn measure(options: &Chats, target: &Target, users: usize) -> Result<Vec<Figure>
         client.ask(&mut lists, 200, "GET", &list, "")?;
         client.ask(&mut pages, 200, "GET", &format!("{long}/events?last=20"), "")?;
     }
-    let (mut forks, mut deletions) = (Latencies::default(), Latencies::default());
-    let made: Vec<String> =
-        (0..FORKS).map(|fork| format!("{}-fork-{fork}", target.prefix)).collect();
-    for id in &made {
-        let body = format!(r#"{{"id":"{id}","fork":{{"session":"{}"}}}}"#, target.session(0));
-        client.ask(&mut forks, 201, "POST", "/v1/sessions", &body)?;
+    let [mut forks, mut copies, mut fork_pages, mut deletions] =
+        std::array::from_fn(|_| Latencies::default());
+    for _ in 0..FORKS {
+        let fork = client.fork(&mut forks, "")?;
+        client.ask(&mut fork_pages, 200, "GET", &format!("{fork}/events?last=20"), "")?;
+        client.ask(&mut deletions, 200, "DELETE", &fork, "")?;
     }
-    for id in &made {
-        client.ask(&mut deletions, 200, "DELETE", &format!("/v1/sessions/{id}"), "")?;
-    }
+    let copy = client.fork(&mut copies, &format!(r#""id":"{}-copy","#, target.prefix))?;
+    client.ask(&mut deletions, 200, "DELETE", &copy, "")?;
     let all = [
         ("newest chats of a user ", lists),
         ("newest events ", pages),
         ("fork of the long chat ", forks),
+        ("newest events of a fork ", fork_pages),
+        ("fork into another group ", copies),
         ("deletion ", deletions),
     ];
     Ok(all.iter().flat_map(|(name, latencies)| latencies.figures(name)).collect())
+}
+
+/// Deletes the long chat while a fork shares its events, and uses its id again.
+fn delete_forked(target: &Target) -> Result<Vec<Figure>, String> {
+    let mut client = Client::connect(target)?;
+    let (id, mut others, mut reuse) =
+        (target.session(0), Latencies::default(), Latencies::default());
+    let fork = client.fork(&mut others, "")?;
+    client.ask(&mut others, 200, "DELETE", &format!("/v1/sessions/{id}"), "")?;
+    client.ask(&mut reuse, 201, "POST", "/v1/sessions", &format!(r#"{{"id":"{id}"}}"#))?;
+    client.ask(&mut others, 200, "DELETE", &fork, "")?;
+    Ok(reuse.figures("id of a forked chat used again ").into_iter().take(1).collect())
 }
 
 /// A connection that asks one thing after the other.
@@ -91,6 +107,18 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
+    fn connect(target: &Target) -> Result<Client<'_>, String> {
+        Ok(Client { stream: target.address.connect().map_err(|it| it.to_string())?, target })
+    }
+
+    /// Forks the long chat, with more members in the request. Returns the path of the fork.
+    fn fork(&mut self, latencies: &mut Latencies, members: &str) -> Result<String, String> {
+        let body = format!(r#"{{{members}"fork":{{"session":"{}"}}}}"#, self.target.session(0));
+        let row = self.ask(latencies, 201, "POST", "/v1/sessions", &body)?;
+        let row: serde_json::Value = serde_json::from_slice(&row).map_err(|it| it.to_string())?;
+        Ok(format!("/v1/sessions/{}", row["id"].as_str().ok_or("a fork has no id")?))
+    }
+
     fn ask(
         &mut self,
         latencies: &mut Latencies,
@@ -98,7 +126,7 @@ impl Client<'_> {
         method: &str,
         path: &str,
         body: &str,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<u8>, String> {
         let address: Address = self.target.address;
         let request = self.target.request(&format!("{method} {path}"), body);
         let began = Instant::now();
@@ -109,6 +137,6 @@ impl Client<'_> {
             let answer = String::from_utf8_lossy(&answer);
             return Err(format!("{method} {path}: {status} {answer}"));
         }
-        Ok(())
+        Ok(answer)
     }
 }

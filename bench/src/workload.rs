@@ -134,17 +134,17 @@ impl Workload for Lists {
     }
 }
 
-/// Creates sessions; each client takes the next one.
-struct Creates<'a> {
-    /// The request that creates one.
+/// Sends one request for each session; each client takes the next one.
+struct OnceEach<'a> {
+    /// The request for one.
     request: &'a (dyn Fn(usize) -> Vec<u8> + Sync),
     next: usize,
     sessions: usize,
-    /// The session that each client is creating.
+    /// The session that each client is asking about.
     under_way: Vec<Option<usize>>,
 }
 
-impl Workload for Creates<'_> {
+impl Workload for OnceEach<'_> {
     fn next(&mut self, client: usize, _at: Instant, request: &mut Vec<u8>) -> bool {
         let number = match self.under_way[client] {
             Some(number) => number,
@@ -175,7 +175,7 @@ impl Workload for Creates<'_> {
 /// # Errors
 /// If the run fails, or the server refuses requests.
 pub(crate) fn create_sessions(target: &Target, sessions: usize) -> Result<(), String> {
-    create(target, sessions, &|number| target.create(number))
+    once_each(target, sessions, &|number| target.create(number))
 }
 
 /// Creates sessions that lists can find by their users, of whom there are so many.
@@ -187,10 +187,20 @@ pub(crate) fn create_for_users(
     sessions: usize,
     users: usize,
 ) -> Result<(), String> {
-    create(target, sessions, &|number| target.create_for_user(number, users))
+    once_each(target, sessions, &|number| target.create_for_user(number, users))
 }
 
-fn create(
+/// Deletes the sessions `[0, sessions)` as fast as possible.
+///
+/// # Errors
+/// Those of [`create_sessions`].
+pub(crate) fn delete_sessions(target: &Target, sessions: usize) -> Result<(), String> {
+    let request =
+        |number| target.request(&format!("DELETE /v1/sessions/{}", target.session(number)), "");
+    once_each(target, sessions, &request)
+}
+
+fn once_each(
     target: &Target,
     sessions: usize,
     request: &(dyn Fn(usize) -> Vec<u8> + Sync),
@@ -199,13 +209,13 @@ fn create(
         return Ok(());
     }
     let clients = FILLERS.min(sessions);
-    let creates = Creates { request, next: 0, sessions, under_way: vec![None; clients] };
-    let outcome = exhaust(target, clients, creates)?;
+    let work = OnceEach { request, next: 0, sessions, under_way: vec![None; clients] };
+    let outcome = exhaust(target, clients, work)?;
     if outcome.done_ever == sessions as u64 {
         return Ok(());
     }
     let refused = refusals(&outcome);
-    Err(format!("{} of {sessions} sessions were created; {refused}", outcome.done_ever))
+    Err(format!("{} of {sessions} requests for sessions succeeded; {refused}", outcome.done_ever))
 }
 
 /// Appends `events` events to the sessions `[0, sessions)` as fast as possible.

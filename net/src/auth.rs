@@ -238,9 +238,12 @@ impl Caller {
                 Refusal::because(Code::Forbidden, cause).into()
             }
             // The id of an existing session is refused with `session_exists`, also if another client created the session.
-            What::Do(Command::Create(_) | Command::CreateExpiring(_) | Command::ImportWith(_)) => {
-                gateway.call(ask).await
-            }
+            What::Do(
+                Command::Create(_)
+                | Command::CreateExpiring(_)
+                | Command::ImportWith(_)
+                | Command::Fork(_),
+            ) => gateway.call(ask).await,
             What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
         }
     }

@@ -11,6 +11,7 @@ use crate::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
 use crate::context::{ArchivedAction, ArchivedChange, Change, NumberedChange};
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
 use crate::expiry::{CreateExpiring, Expire, PatchExpiry};
+use crate::fork::{Fork, KeepShared};
 use crate::history::{Import, ImportWith};
 use crate::ids::SessionId;
 use crate::run::{AppendWith, Appends, ChangeRun};
@@ -69,6 +70,10 @@ pub enum Command {
     Expire(Box<Expire>),
     /// Adds a part to a session with fields that few sessions need: a fork, or an import.
     ImportWith(Box<ImportWith>),
+    /// Creates a fork that shares events.
+    Fork(Box<Fork>),
+    /// Continues the deletion of a session that shares events.
+    KeepShared(Box<KeepShared>),
 }
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.
@@ -270,7 +275,9 @@ impl Command {
             | Command::CreateExpiring(_)
             | Command::PatchExpiry(_)
             | Command::Expire(_)
-            | Command::ImportWith(_) => COMMAND_FORMAT_3,
+            | Command::ImportWith(_)
+            | Command::Fork(_)
+            | Command::KeepShared(_) => COMMAND_FORMAT_3,
         }
     }
 
@@ -324,6 +331,8 @@ impl Command {
             Command::PatchExpiry(c) => (&c.patch.session, true, RetrySafety::Unsafe),
             Command::Expire(c) => (&c.session, true, RetrySafety::Unsafe),
             Command::ImportWith(c) => (&c.part.session, false, RetrySafety::Unsafe),
+            Command::Fork(c) => (&c.create.session, false, RetrySafety::Unsafe),
+            Command::KeepShared(c) => (&c.session, true, RetrySafety::Unsafe),
         };
         let is_ending = self.format() == COMMAND_FORMAT_3;
         let since = if is_ending { PEER_PROTOCOL } else { PEER_PROTOCOL_BEFORE };
@@ -333,6 +342,16 @@ impl Command {
     /// The session that it changes; the first one if there are several.
     pub fn session(&self) -> &SessionId {
         self.properties().session.expect("a command is about a session")
+    }
+
+    /// Whether it may give its id to a new session.
+    pub fn makes_session(&self) -> bool {
+        match self {
+            Command::Create(_) | Command::CreateExpiring(_) | Command::Fork(_) => true,
+            Command::Import(part) => part.made.is_some(),
+            Command::ImportWith(with) => with.part.made.is_some(),
+            _ => self.context_change().is_some_and(Change::makes),
+        }
     }
 
     /// The change to a context or a conversation, if it is one.
@@ -381,6 +400,8 @@ impl Command {
             Command::ChangeRun(c) => c.chosen_bytes(),
             Command::Expire(c) => c.session.as_str().len(),
             Command::ImportWith(c) => c.bytes(),
+            Command::Fork(c) => c.create.chosen_bytes() + c.origin.session.as_str().len(),
+            Command::KeepShared(c) => c.chosen_bytes(),
         };
         FIXED_BYTES + chosen
     }
@@ -412,6 +433,8 @@ impl Command {
             Command::PatchExpiry(c) => c.patch.at = micros,
             Command::Expire(c) => c.at = micros,
             Command::ImportWith(c) => c.at = micros,
+            Command::Fork(c) => c.create.at = micros,
+            Command::KeepShared(c) => c.at = micros,
         }
     }
 
@@ -498,14 +521,18 @@ impl ArchivedCommand {
             | C::CreateExpiring(_)
             | C::PatchExpiry(_)
             | C::Expire(_)
-            | C::ImportWith(_) => COMMAND_FORMAT_3,
+            | C::ImportWith(_)
+            | C::Fork(_)
+            | C::KeepShared(_) => COMMAND_FORMAT_3,
         }
     }
 
     /// The id that a command may give to a new session.
     pub fn new_session(&self) -> Option<&str> {
         match self {
-            ArchivedCommand::Create(_) | ArchivedCommand::CreateExpiring(_) => Some(self.session()),
+            ArchivedCommand::Create(_)
+            | ArchivedCommand::CreateExpiring(_)
+            | ArchivedCommand::Fork(_) => Some(self.session()),
             ArchivedCommand::Import(part) if part.made.is_some() => Some(self.session()),
             ArchivedCommand::ImportWith(with) if with.part.made.is_some() => Some(self.session()),
             _ => match self.context_change()?.action {
@@ -547,6 +574,8 @@ impl ArchivedCommand {
             ArchivedCommand::PatchExpiry(c) => c.patch.session.as_str(),
             ArchivedCommand::Expire(c) => c.session.as_str(),
             ArchivedCommand::ImportWith(c) => c.part.session.as_str(),
+            ArchivedCommand::Fork(c) => c.create.session.as_str(),
+            ArchivedCommand::KeepShared(c) => c.session.as_str(),
         }
     }
 }

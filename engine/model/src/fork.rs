@@ -2,7 +2,17 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::command::Create;
+use crate::expiry::Expiry;
 use crate::ids::{Micros, Seq, SessionId};
+
+/// What the ids of keepers begin with. A keeper is a session of the server that holds the events which forks shared with
+/// a deleted session.
+pub const KEEPER_PREFIX: &str = "\u{1}starcite.keeper/";
+
+pub fn is_keeper(session: &str) -> bool {
+    session.starts_with(KEEPER_PREFIX)
+}
 
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ForkOrigin {
@@ -12,4 +22,37 @@ pub struct ForkOrigin {
     pub created_at: Micros,
     /// The last of these events.
     pub seq: Seq,
+}
+
+/// Creates a fork that shares its first events with a session of the same hash slot. Where that is not possible, the
+/// command is refused with `InvalidParameter`, and its sender copies the events.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Fork {
+    pub create: Create,
+    pub origin: ForkOrigin,
+    pub expiry: Option<Expiry>,
+}
+
+/// The next step in the deletion of a session that shares events: copies some of them to a keeper. Once the keeper has
+/// all that forks show, the forks read from it, and the session is deleted.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct KeepShared {
+    pub session: SessionId,
+    /// The life of its id.
+    pub life: u64,
+    /// The id for its keeper, if it needs one and has none yet.
+    pub keeper: Option<SessionId>,
+    /// The seq of the first of `events`.
+    pub first: Seq,
+    /// Empty if nothing is left to copy.
+    pub events: Vec<Box<[u8]>>,
+    /// The time, in wall-clock microseconds.
+    pub at: u64,
+}
+
+impl KeepShared {
+    pub(crate) fn chosen_bytes(&self) -> usize {
+        let events = self.events.iter().map(|event| size_of_val(event) + event.len());
+        self.session.as_str().len() + events.sum::<usize>()
+    }
 }

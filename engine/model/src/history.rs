@@ -7,7 +7,7 @@ use crate::canonical::canonicalize;
 use crate::command::{Command, Principal};
 use crate::context::{Compacted, Config, Kind, PartTypes, Replaced};
 use crate::expiry::Expiry;
-use crate::fork::ForkOrigin;
+use crate::fork::{ForkOrigin, is_keeper};
 use crate::ids::SessionId;
 use crate::intent::is_reserved;
 use crate::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
@@ -193,7 +193,10 @@ impl Import {
     /// Which part is invalid.
     pub fn check(&self) -> Result<(), String> {
         let id = self.session.as_str();
-        ensure(!id.is_empty() && !is_reserved(id), "its id cannot be a session's")?;
+        ensure(
+            !id.is_empty() && !is_reserved(id) && !is_keeper(id),
+            "its id cannot be a session's",
+        )?;
         ensure((1..NUMBER_MAX).contains(&self.first), "seqs begin at 1")?;
         for (seq, event) in (self.first..).zip(&self.events) {
             let is_it = event.starts_with(&format!("{{\"seq\":{seq},")) && is_json(event);

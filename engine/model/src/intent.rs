@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::cluster::{DataNode, NodeName, ZoneTag};
 use crate::command::{Append, Create, Dedupe, Principal};
 use crate::config::{Host, NodeEntry};
+use crate::fork::is_keeper;
 use crate::ids::{GroupId, Seq, SessionId};
 
 /// The session with these events. No client can name it, and no list shows it.
@@ -29,7 +30,7 @@ pub const SUBSCRIPTION_STATE: &str = "__ds/";
 
 /// Whether no client can name a session, and no client sees it: the server keeps something of its own there.
 pub fn is_private(session: &str) -> bool {
-    is_reserved(session) || session.starts_with(SUBSCRIPTION_STATE)
+    is_reserved(session) || session.starts_with(SUBSCRIPTION_STATE) || is_keeper(session)
 }
 
 /// An operator's command.

@@ -162,6 +162,14 @@ pub const TIMES_PER_TICK: usize = 256;
 pub const EXPIRED_KEPT_MICROS: u64 = 60 * 60 * 1_000_000;
 /// Seconds after which a fork expires whose copy has stopped.
 pub const FORK_SECONDS: u32 = 600;
+/// Other sessions that a fork reads its events from. A read looks each of them up, so a deeper fork is a copy.
+pub const FORK_DEPTH_MAX: usize = 64;
+/// Forks that share the events of one session. Its deletion changes them all in one turn, so further ones are copies.
+pub const FORKS_SHARING_MAX: usize = 4_096;
+/// Deleted sessions whose shared events a shard copies at the same time.
+pub const KEEPER_COPIES_PER_SHARD: usize = 16;
+/// Requests that wait until such a copy ends, since they use the deleted session's id again.
+pub const ID_WAITERS_PER_SHARD: usize = 256;
 /// The most seconds after its last event that a session may expire: a hundred years.
 pub const EXPIRY_SECONDS_MAX: u32 = 100 * 365 * 24 * 60 * 60;
 /// Bytes of those requests: four of the largest records, or a hundred thousand small ones.

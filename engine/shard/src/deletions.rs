@@ -96,9 +96,9 @@ impl Deletions {
 
     /// The groups with such deletions.
     pub(crate) fn pending_groups(&self) -> Vec<GroupId> {
-        let mut groups: Vec<GroupId> = self.pending.keys().map(|(group, _)| *group).collect();
-        groups.dedup();
-        groups
+        // A million may be pending, so this looks at one of each group.
+        let from = |group| Some(self.pending.range((GroupId(group), Index(0))..).next()?.0.0);
+        std::iter::successors(from(0), |group| from(group.0 + 1)).collect()
     }
 
     /// How many deletions have something left.

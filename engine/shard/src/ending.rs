@@ -14,6 +14,7 @@ use raft::Index;
 
 use crate::context::Context;
 use crate::deletions::{Key, Record};
+use crate::forks::Role;
 use crate::machine::{Applied, Machine, later};
 use crate::session::{Extent, Session, event_cost};
 use crate::session_budget::fixed_bytes;
@@ -69,13 +70,35 @@ impl Machine {
         self.delete_slot((group, index), slot, at)
     }
 
-    /// Deletes the session in a slot.
+    /// Deletes the session in a slot, or begins to if it shares events.
     pub(crate) fn delete_slot(
+        &mut self,
+        at: (GroupId, Index),
+        slot: Slot,
+        deleted_at: Micros,
+    ) -> Applied {
+        if !self.leaves_in_steps(slot) {
+            return self.delete_at_once(at, slot, deleted_at);
+        }
+        let is_new = self.sessions.get(slot).role() == Role::Shown;
+        if is_new {
+            self.mark_deleted(slot, deleted_at);
+        }
+        match self.ended(self.sessions.id(slot), None) {
+            Some(deletion) => Applied::Deleted(is_new.then_some(slot), Box::new(deletion)),
+            // A keeper leaves by itself.
+            None => Code::SessionNotFound.into(),
+        }
+    }
+
+    /// Deletes a session that is the base of no fork.
+    pub(crate) fn delete_at_once(
         &mut self,
         (group, index): (GroupId, Index),
         slot: Slot,
         deleted_at: Micros,
     ) -> Applied {
+        assert!(self.forks_of(slot).is_none(), "no fork reads from a deleted session");
         let session = self.sessions.get(slot);
         let key = (group, self.sessions.id(slot).clone(), session.life);
         let record = Record {
@@ -102,6 +125,7 @@ impl Machine {
         }
         self.times.remove(slot);
         self.expiries.remove(slot);
+        self.unindex_sharing(slot);
         self.sessions.unlink(id)
     }
 

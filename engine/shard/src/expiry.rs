@@ -8,6 +8,7 @@ use model::expiry::{ArchivedExpiry, Expire, Expiry, ExpiryStep};
 use model::ids::{GroupId, Micros, SessionId};
 use raft::Index;
 
+use crate::forks::Role;
 use crate::machine::{Applied, Machine, later};
 use crate::session::Session;
 use crate::sessions::Slot;
@@ -48,7 +49,19 @@ impl Session {
         }
     }
 
-    /// Whether it has expired, so that requests no longer find it.
+    /// When it expired or was deleted, if it still has its place in the index.
+    pub(crate) fn ended_at(&self) -> Option<Micros> {
+        match self.role() {
+            Role::Deleted(at) => Some(at),
+            Role::Shown | Role::Keeper => self.expiry()?.marked_at,
+        }
+    }
+
+    /// Whether requests no longer find it.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.ended_at().is_some()
+    }
+
     pub(crate) fn is_expired(&self) -> bool {
         self.expiry().is_some_and(|expiry| expiry.marked_at.is_some())
     }
@@ -139,10 +152,10 @@ impl Machine {
         self.delete_slot(at, slot, marked_at.expect("it has expired"))
     }
 
-    /// The receipt of an expired session. It counts as deleted, though that follows later.
-    pub(crate) fn expired(&self, id: &SessionId, created_at: Option<Micros>) -> Option<Deletion> {
+    /// The receipt of a session that has ended. It counts as deleted, though that follows later.
+    pub(crate) fn ended(&self, id: &SessionId, created_at: Option<Micros>) -> Option<Deletion> {
         let session = self.sessions.get(self.sessions.find(id.as_str())?);
-        let deleted_at = session.expiry()?.marked_at?;
+        let deleted_at = session.ended_at()?;
         let is_it = created_at.is_none_or(|at| at == session.created_at);
         is_it.then(|| Deletion {
             session: id.clone(),
@@ -154,12 +167,13 @@ impl Machine {
         })
     }
 
-    /// Makes an id free that an expired session still has.
-    pub(crate) fn free_id(&mut self, at: (GroupId, Index), id: &str) {
-        let found = self.sessions.find(id);
-        if let Some(slot) = found.filter(|slot| self.sessions.get(*slot).is_expired()) {
+    /// Makes an id free that an expired session still has. Returns `false` if a session that has ended keeps it for now.
+    pub(crate) fn free_id(&mut self, at: (GroupId, Index), id: &str) -> bool {
+        let Some(slot) = self.sessions.find(id) else { return true };
+        if self.sessions.get(slot).is_expired() {
             self.delete_expired(at, slot);
         }
+        self.sessions.is_gone(slot) || !self.sessions.get(slot).has_ended()
     }
 
     /// Notes when a session must be looked at because of its expiry.
@@ -176,7 +190,7 @@ impl Machine {
     }
 }
 
-fn rule(expiry: &ArchivedExpiry) -> Expiry {
+pub(crate) fn rule(expiry: &ArchivedExpiry) -> Expiry {
     match expiry {
         ArchivedExpiry::After(seconds) => Expiry::After(seconds.to_native()),
         ArchivedExpiry::At(time) => Expiry::At(Micros(time.0.to_native())),

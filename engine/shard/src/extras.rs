@@ -16,6 +16,7 @@ use crate::checkpoint::{put_dedupe_table, take_dedupe_table};
 use crate::codec::{Put, Take};
 use crate::context::{Context, put_context, take_context};
 use crate::expiry::ExpiryState;
+use crate::forks::{Role, Sharing};
 use crate::runs::{Run, Runs};
 use crate::session::{DedupeTable, Session};
 use crate::streams::StreamState;
@@ -37,6 +38,7 @@ pub struct Extras {
     pub(crate) expiry: Option<ExpiryState>,
     /// Where the session begins, if it is a fork.
     pub(crate) forked_from: Option<ForkOrigin>,
+    pub(crate) sharing: Option<Box<Sharing>>,
     /// The epochs of producers that have one.
     pub(crate) epochs: DedupeTable,
     /// What it has for clients of streams.
@@ -58,6 +60,7 @@ enum Tag {
     ForkedFrom = 9,
     Epochs = 11,
     Stream = 12,
+    Sharing = 13,
 }
 
 impl Default for Extras {
@@ -72,6 +75,7 @@ impl Default for Extras {
             runs: None,
             expiry: None,
             forked_from: None,
+            sharing: None,
             epochs,
             stream: None,
         }
@@ -126,6 +130,41 @@ pub(crate) fn put_sections(out: &mut Vec<u8>, session: &Session) {
     if let Some(stream) = &extras.stream {
         section(Tag::Stream, &|out| put_stream(out, stream));
     }
+    if let Some(sharing) = &extras.sharing {
+        section(Tag::Sharing, &|out| put_sharing(out, sharing));
+    }
+}
+
+fn put_sharing(out: &mut Vec<u8>, sharing: &Sharing) {
+    let Sharing { shared, base, tree, role, keeper } = sharing;
+    out.put_u64(shared.0);
+    let (base, life) = base.as_ref().map_or(("", 0), |(id, life)| (id.as_str(), *life));
+    out.put_bytes(base.as_bytes());
+    out.put_u64(life);
+    out.put_u64(*tree);
+    let (role, at) = match role {
+        Role::Shown => (0, 0),
+        Role::Deleted(at) => (1, at.0),
+        Role::Keeper => (2, 0),
+    };
+    out.put_u16(role);
+    out.put_u64(at);
+    out.put_bytes(keeper.as_ref().map_or("", SessionId::as_str).as_bytes());
+}
+
+fn take_sharing(take: &mut Take<'_>) -> Option<Sharing> {
+    Some(Sharing {
+        shared: Seq(take.u64()?),
+        base: SessionId::new(take.str()?).zip(Some(take.u64()?)),
+        tree: take.u64()?,
+        role: match (take.u16()?, take.u64()?) {
+            (0, _) => Role::Shown,
+            (1, at) => Role::Deleted(Micros(at)),
+            (2, _) => Role::Keeper,
+            _ => return None,
+        },
+        keeper: SessionId::new(take.str()?),
+    })
 }
 
 fn put_stream(out: &mut Vec<u8>, stream: &StreamState) {
@@ -279,6 +318,9 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
                     seq: Seq(bytes.u64()?),
                 };
                 session.extras_mut().forked_from = Some(origin);
+            }
+            tag if tag == Tag::Sharing as u16 => {
+                session.extras_mut().sharing = Some(Box::new(take_sharing(&mut bytes)?));
             }
             tag if tag == Tag::Epochs as u16 => {
                 take_dedupe_table(&mut bytes, &mut session.extras_mut().epochs)?;

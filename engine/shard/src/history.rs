@@ -107,7 +107,7 @@ impl Machine {
         let slot = self.sessions.find(session.as_str());
         slot.is_some_and(|slot| {
             let session = self.sessions.get(slot);
-            !session.is_importing() && !session.is_expired()
+            !session.is_importing() && !session.has_ended()
         })
     }
 

@@ -7,6 +7,7 @@ use model::command::Principal;
 use model::json;
 use model::limits::LIST_TEXTS_PER_SESSION;
 
+use crate::forks::Role;
 use crate::session::Session;
 
 /// A hash of one property of a session.
@@ -22,14 +23,14 @@ pub(crate) enum Shown {
     Active,
     /// Lists show it if they ask for it.
     Hidden,
-    /// It belongs to one of the older APIs, which have no lists, or has expired.
+    /// It belongs to one of the older APIs, which have no lists, has ended, or is a keeper.
     Never,
 }
 
 impl Shown {
     pub(crate) fn of(session: &Session) -> Shown {
         match (session.kind(), session.hidden) {
-            _ if session.is_expired() => Shown::Never,
+            _ if session.has_ended() || session.role() == Role::Keeper => Shown::Never,
             (Some(_), _) => Shown::Never,
             (None, true) => Shown::Hidden,
             (None, false) => Shown::Active,

@@ -25,7 +25,9 @@ use crate::append_outcome::RecentAppends;
 use crate::capture::Capture;
 use crate::context::Context;
 use crate::deletions::Deletions;
+use crate::forks::Forks;
 use crate::frames::Frames;
+use crate::keepers::id_is_not_free;
 use crate::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session, event_cost};
 use crate::session_budget::fixed_bytes;
 use crate::sessions::{Sessions, Slot};
@@ -52,6 +54,7 @@ pub(crate) struct Machine {
     /// Snapshots that must encode sessions before they change, by their numbers.
     pub(crate) frames: BTreeMap<u64, Frames>,
     pub(crate) deletions: Deletions,
+    pub(crate) forks: Forks,
     /// Appends and changes whose replies may have been lost.
     pub(crate) recent: RecentAppends,
     /// The life of an id that begins with the present command.
@@ -148,8 +151,10 @@ impl Machine {
 
     fn carry_out(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
         let group = at.group;
-        if let Some(id) = command.new_session() {
-            self.free_id((group, at.index), id);
+        if let Some(id) = command.new_session()
+            && !self.free_id((group, at.index), id)
+        {
+            return Applied::Refused(Box::new(id_is_not_free()));
         }
         match command {
             ArchivedCommand::Create(create) => self.create(group, create),
@@ -210,6 +215,8 @@ impl Machine {
                 let with = rkyv::deserialize::<ImportWith, rkyv::rancor::Error>(&**with);
                 self.import_with(group, &with.expect("what is there can be copied"))
             }
+            ArchivedCommand::Fork(fork) => self.fork(group, fork),
+            ArchivedCommand::KeepShared(step) => self.keep_shared((group, at.index), step),
             ArchivedCommand::Expire(expire) => {
                 let expire = rkyv::deserialize::<Expire, rkyv::rancor::Error>(&**expire);
                 self.expire((group, at.index), &expire.expect("what is there can be copied"))
@@ -218,11 +225,11 @@ impl Machine {
     }
 
     /// Finds a session of the given API: the sessions' own or one of the two older ones. None of them shows the
-    /// sessions of the others, or expired ones.
+    /// sessions of the others, or those that have ended.
     pub(crate) fn find(&self, id: &str, kind: Option<Kind>) -> Option<Slot> {
         let is_shown = |slot: &Slot| {
             let session = self.sessions.get(*slot);
-            session.kind() == kind && !session.is_expired()
+            session.kind() == kind && !session.has_ended()
         };
         self.sessions.find(id).filter(is_shown)
     }
@@ -284,6 +291,7 @@ impl Machine {
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());
         let slot = self.sessions.insert(id, session);
+        self.index_sharing(slot);
         self.recount(slot);
         self.note_times(slot);
         if let Some(groups) = &mut self.by_group {
@@ -311,6 +319,7 @@ impl Machine {
             self.note_events(id.as_str(), slot);
             return slot;
         };
+        self.unindex_sharing(slot);
         let known = self.sessions.get_mut(slot);
         assert!(known.last_seq <= session.last_seq, "a snapshot is ahead of what it replaces");
         assert!(known.group == session.group, "a session stays in its group");
@@ -320,6 +329,7 @@ impl Machine {
         self.context_bytes -= known.context().map_or(0, Context::bytes);
         self.context_bytes += session.context().map_or(0, Context::bytes);
         *known = session;
+        self.index_sharing(slot);
         self.sessions.mark(id.as_str());
         self.note_events(id.as_str(), slot);
         self.recount(slot);

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use model::command::{COMMAND_FORMAT_3, decode};
 use model::ending::Deletion;
 use model::expiry::Expiry;
+use model::fork::is_keeper;
 use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
 use model::ids::{GroupId, Seq, SessionId};
 use raft::Content;
 
 use crate::context::Context;
 use crate::ending::deletion;
+use crate::forks::{Role, Source};
 use crate::machine::{Machine, Place};
 use crate::opening::Opening;
 use crate::session::{DedupeTable, Extent, Session};
@@ -66,13 +68,27 @@ impl StoredSessions {
         let sessions = &self.machine.sessions;
         let all = sessions.after(None);
         let all = all.map(|(id, slot)| StoredSession { id, session: sessions.get(slot) });
+        let all = all.filter(|stored| stored.session.role() == Role::Shown);
         all.filter(|stored| self.groups.contains(&stored.session.group))
+    }
+
+    /// The session that stores an event for one of them, and the last event that it stores for it. For a fork this may
+    /// be another session.
+    pub fn source(&self, session: &SessionId, seq: Seq) -> Option<(StoredSession<'_>, Seq)> {
+        let slot = self.machine.sessions.find(session.as_str())?;
+        let Source { id, session, last } = self.machine.source(slot, seq)?;
+        Some((StoredSession { id, session }, last))
     }
 
     pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
         let all = self.machine.deletions.after(None);
-        let all = all.filter(|((group, ..), _)| self.groups.contains(group));
-        all.map(|(key, record)| deletion(key, record))
+        let all = all
+            .filter(|((group, id, _), _)| self.groups.contains(group) && !is_keeper(id.as_str()));
+        let Machine { forks, sessions, .. } = &self.machine;
+        let begun =
+            forks.leaving.iter().filter(|slot| self.groups.contains(&sessions.get(**slot).group));
+        let begun = begun.filter_map(|slot| self.machine.ended(sessions.id(*slot), None));
+        all.map(|(key, record)| deletion(key, record)).chain(begun)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::chunk::Damage;
 use crate::effect::Ticket;
 use crate::list_keys::ListFilter;
 use crate::machine::Machine;
-use crate::reads::{PendingRead, Purpose, Reads};
+use crate::reads::{Purpose, Reads};
 use crate::session::Session;
 use crate::sessions::{Candidate, Sessions, Slot};
 use crate::tails::hot_events;
@@ -34,6 +34,8 @@ struct Page {
     slot: Slot,
     /// See [`Session::born`].
     born: u64,
+    /// The same of the session whose block is being read.
+    source_born: u64,
     cursor: Seq,
     limit: usize,
     bytes: usize,
@@ -57,6 +59,7 @@ impl Pages {
             session: ask.session,
             slot,
             born: machine.sessions.get(slot).born,
+            source_born: 0,
             cursor: ask.cursor,
             limit: ask.limit as usize,
             bytes: 0,
@@ -77,9 +80,15 @@ impl Pages {
         if !machine.sessions.is_there(&page.session, page.slot, page.born) {
             return Some(Reply::from(Refusal::from(Code::SessionNotFound)));
         }
-        match events {
-            Ok(events) => page.take(events),
-            Err(_) => {
+        let source = machine.source(page.slot, page.cursor.next());
+        match (source.filter(|source| source.session.born == page.source_born), events) {
+            // A keeper has the events by now, and what was read may have been erased.
+            (None, _) => {}
+            (Some(source), Ok(mut events)) => {
+                events.retain(|event| event.seq <= source.last);
+                page.take(events);
+            }
+            (Some(_), Err(_)) => {
                 return Some(Reply::from(Refusal::from(Code::ArchiveReadUnavailable)));
             }
         }
@@ -96,25 +105,21 @@ impl Pages {
         let session = machine.sessions.get(page.slot);
         while !page.is_full() && page.cursor < session.last_seq {
             let next = page.cursor.next();
-            if session.hot_first() <= next {
+            let Some(mut source) = machine.source(page.slot, next) else {
+                return Some(Reply::NotLeader { leader: None });
+            };
+            let wanted = (page.limit - page.events.len()) as u64;
+            source.last = source.last.min(Seq(page.cursor.0 + wanted));
+            if source.session.hot_first() <= next {
                 let room = (PAGE_BYTES_MAX - page.bytes) as u64;
-                page.take(hot_events(session, next, room));
+                page.take(hot_events(source.session, next..=source.last, room));
                 continue;
             }
-            let Some((extent, last)) = session.block_of(next) else {
+            let Some(read) = source.read(Purpose::Page(ticket), page.cursor) else {
                 return Some(Reply::from(Refusal::from(Code::EventGapDetected)));
             };
-            let (life, cursor) = (session.life, page.cursor);
-            let session = page.session.clone();
-            let last = last.min(Seq(cursor.0 + (page.limit - page.events.len()) as u64));
-            reads.request(PendingRead {
-                purpose: Purpose::Page(ticket),
-                session,
-                life,
-                extent,
-                cursor,
-                last,
-            });
+            page.source_born = source.session.born;
+            reads.request(read);
             self.pages.insert(ticket, page);
             return None;
         }

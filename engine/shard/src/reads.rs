@@ -20,6 +20,8 @@ pub(crate) enum Purpose {
     EventRequest(u64, usize),
     /// Eviction of a block, by its number.
     Eviction(u64),
+    /// A copy for a keeper, by the `born` of the session that is read.
+    Keeper(u64),
 }
 
 /// A read that a tail, a page or another task waits for.

@@ -456,7 +456,8 @@ impl Session {
 
     /// The gap that a reader must know of if events after its cursor are missing.
     pub fn gap(&self, cursor: Seq) -> Option<Gap> {
-        let earliest = self.extents.first().map_or(self.hot_first(), |extent| extent.first);
+        let stored = self.extents.first().map_or(self.hot_first(), |extent| extent.first);
+        let earliest = if stored == self.shared_seq().next() { Seq(1) } else { stored };
         let (reason, next) = if self.last_seq < cursor {
             (GapReason::ResumeInvalidated, self.last_seq)
         } else if cursor.next() < earliest {

@@ -24,7 +24,9 @@ impl Session {
         let extras = self.extras.as_ref().map_or(0, |extras| {
             let runs = extras.runs.as_ref().map_or(0, |runs| runs.held_bytes());
             let stream = extras.stream.as_ref().map_or(0, |stream| stream.held_bytes());
-            extras.batches.held_bytes() + extras.epochs.held_bytes() + runs + stream
+            let base = self.base().map_or(0, |base| base.as_str().len() + OVERHEAD);
+            let sharing = self.sharing().map_or(0, size_of_val) + base;
+            extras.batches.held_bytes() + extras.epochs.held_bytes() + runs + stream + sharing
         });
         (self.text_bytes() + self.producers.held_bytes() + self.keys.held_bytes() + extras) as u64
     }

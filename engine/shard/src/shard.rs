@@ -6,7 +6,8 @@
 //! * Groups: `active_groups` (which groups have something to do), `commit` (entries to the log, committed entries to
 //!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for).
 //! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
-//!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire).
+//!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
+//!   `keeper_copies` (events that deleted sessions shared with forks).
 //! * The disk: `storage` (completions), `log_writes`, `log_reads` (entries that stayed on disk at the start),
 //!   `recycling` (flushes and rewrites that keep the log short), `eviction` (events that leave the disk once
 //!   archived), `start` (work left after the files are read).
@@ -23,6 +24,7 @@ mod eviction;
 mod export;
 mod growth;
 mod import;
+mod keeper_copies;
 mod leadership;
 mod log_reads;
 mod log_writes;
@@ -63,6 +65,7 @@ use crate::shard::event_server::EventServer;
 use crate::shard::eviction::Eviction;
 use crate::shard::export::Exports;
 use crate::shard::import::Imports;
+use crate::shard::keeper_copies::KeeperCopies;
 use crate::shard::log_reads::LogReads;
 use crate::shard::log_writes::LogWrites;
 use crate::shard::neighbours::{NeighbourStatus, Neighbours};
@@ -176,6 +179,7 @@ pub struct Shard {
     reads: Reads,
     eviction: Eviction,
     erasure: Erasure,
+    keeper_copies: KeeperCopies,
     files: OldFiles,
 
     // Other nodes.
@@ -231,6 +235,7 @@ impl Shard {
             reads: Reads::default(),
             eviction: Eviction::default(),
             erasure: Erasure::default(),
+            keeper_copies: KeeperCopies::default(),
             files,
             neighbours: Neighbours::default(),
             targets: OperatorTargets::of(&options.cluster),
@@ -280,6 +285,7 @@ impl Shard {
         self.work_on_index(now);
         self.work_on_repairs(now);
         self.work_on_eviction(now);
+        self.work_on_keepers(now);
         self.work_on_erasure(now);
         self.work_on_flush(now);
         self.read_log(now);
@@ -339,7 +345,8 @@ impl Shard {
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
         Gauges {
             sessions: self.machine.sessions.len() as u64,
-            deletions_pending: self.machine.deletions.pending_count() as u64,
+            deletions_pending: (self.machine.deletions.pending_count()
+                + self.machine.forks.leaving.len()) as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes,
             session_bytes: self.machine.session_bytes,

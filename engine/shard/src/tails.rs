@@ -3,25 +3,25 @@
 //! buffered for a slow reader: it reads from the session later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
-use model::ids::{GroupId, Seq, SessionId};
+use model::ids::{GroupId, Seq};
 use model::limits::{TAIL_FETCH_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
 
 use crate::activity::RecentReports;
 use crate::chunk::Damage;
 use crate::effect::TailId;
 use crate::machine::Machine;
-use crate::reads::{PendingRead, Purpose, Reads};
+use crate::reads::{Purpose, Reads};
 use crate::session::Session;
 use crate::sessions::Slot;
 use crate::watches::Watches;
 
 #[derive(Debug)]
 struct Tail {
-    session: SessionId,
     slot: Slot,
     /// The last event sent to the connection.
     cursor: Seq,
@@ -29,8 +29,8 @@ struct Tail {
     owed: u64,
     /// Whether it had all events at the last check. If so, new events are live.
     caught_up: bool,
-    /// Whether a read of a block is in flight.
-    fetching: bool,
+    /// The `born` of the session whose block is being read.
+    fetching: Option<u64>,
     /// Since when its window is full while events wait, in monotonic microseconds.
     stalled_since: Option<u64>,
 }
@@ -98,12 +98,11 @@ impl Tails {
         }
         session.tails.push(id);
         let tail = Tail {
-            session: open.session,
             slot,
             cursor: gap.map_or(open.cursor, |gap| gap.next),
             owed: 0,
             caught_up: false,
-            fetching: false,
+            fetching: None,
             stalled_since: None,
         };
         let before = self.tails.insert(id, tail);
@@ -202,33 +201,26 @@ impl Tails {
     ) -> Option<TailEnd> {
         let tail = self.tails.get_mut(&id)?;
         let session = machine.sessions.get(tail.slot);
-        while !tail.fetching && tail.cursor < session.last_seq {
+        while tail.fetching.is_none() && tail.cursor < session.last_seq {
             let next = tail.cursor.next();
+            let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
             // The size of a block's events is not known before it is read. A block may exceed the window by itself.
-            let bytes = session.hot_event(next).map_or(1, |event| event.json.len() as u64);
+            let bytes = source.session.hot_event(next).map_or(1, |event| event.json.len() as u64);
             if 0 < tail.owed && TAIL_WINDOW_BYTES < tail.owed + bytes {
                 tail.stalled_since.get_or_insert(monotonic);
                 self.stalled.insert(id);
                 return None;
             }
-            if next < session.hot_first() {
-                let Some((extent, last)) = session.block_of(next) else {
+            if next < source.session.hot_first() {
+                let Some(read) = source.read(Purpose::Tail(id), tail.cursor) else {
                     return Some(TailEnd::Unreadable);
                 };
-                let read = PendingRead {
-                    purpose: Purpose::Tail(id),
-                    session: tail.session.clone(),
-                    life: session.life,
-                    extent,
-                    cursor: tail.cursor,
-                    last,
-                };
-                tail.fetching = true;
+                tail.fetching = Some(source.session.born);
                 tail.caught_up = false;
                 reads.request(read);
             } else {
                 let room = TAIL_WINDOW_BYTES.saturating_sub(tail.owed);
-                let events = hot_events(session, next, room);
+                let events = hot_events(source.session, next..=source.last, room);
                 self.events_sent += events.len() as u64;
                 let message = tail.hand_out(events, session.last_seq);
                 self.messages.push((id, message));
@@ -249,10 +241,16 @@ impl Tails {
         machine: &mut Machine,
     ) {
         let Some(tail) = self.tails.get_mut(&id) else { return };
-        assert!(tail.fetching, "a block comes to those who wait for it");
-        tail.fetching = false;
+        let born = tail.fetching.take().expect("a block comes to those who wait for it");
+        let source = machine.source(tail.slot, tail.cursor.next());
+        let Some(source) = source.filter(|source| source.session.born == born) else {
+            // A keeper has the events by now, and what was read may have been erased.
+            self.awake.insert(id);
+            return;
+        };
         match events {
-            Ok(events) => {
+            Ok(mut events) => {
+                events.retain(|event| event.seq <= source.last);
                 self.events_sent += events.len() as u64;
                 let last_seq = machine.sessions.get(tail.slot).last_seq;
                 let message = tail.hand_out(events, last_seq);
@@ -293,13 +291,14 @@ impl Tail {
     }
 }
 
-/// Events in memory from `next` on: as many as fit the room, at least one.
-pub(crate) fn hot_events(session: &Session, next: Seq, room: u64) -> Vec<Event> {
-    assert!(session.hot_first() <= next && next <= session.last_seq);
+/// The first of some events in memory: as many as fit the room, at least one.
+pub(crate) fn hot_events(session: &Session, seqs: RangeInclusive<Seq>, room: u64) -> Vec<Event> {
+    let (next, last) = seqs.into_inner();
+    assert!(session.hot_first() <= next && next <= last && last <= session.last_seq);
     let skip = usize::try_from(next.0 - session.hot_first().0).expect("in memory");
     let mut bytes = 0;
     let mut events = Vec::new();
-    for (seq, json) in (next.0..).zip(session.hot.range(skip..)).take(TAIL_FETCH_EVENTS) {
+    for (seq, json) in (next.0..=last.0).zip(session.hot.range(skip..)).take(TAIL_FETCH_EVENTS) {
         bytes += json.len() as u64;
         if room < bytes && !events.is_empty() {
             break;

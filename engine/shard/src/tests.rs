@@ -5,6 +5,7 @@ mod contexts;
 mod ending;
 mod eviction;
 mod expiry;
+mod forks;
 mod frames;
 mod handing;
 mod later;

@@ -10,6 +10,7 @@ use model::intent::INTENT_SESSION;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 
 use crate::context::Context;
+use crate::forks::Role;
 use crate::machine::Machine;
 use crate::session::Session;
 use crate::sessions::Slot;
@@ -336,5 +337,7 @@ fn next_turns<T>(
 pub(crate) fn left_to_others(session: &Session, archive: ArchiveId) -> Seq {
     let last = session.only_elsewhere(archive).0;
     let end = last.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS;
-    Seq(end).min(session.last_seq)
+    // A keeper is archived only so that its own events can leave the disks.
+    let shared = if session.role() == Role::Keeper { session.shared_seq().0 } else { 0 };
+    Seq(end.max(shared / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)).min(session.last_seq)
 }

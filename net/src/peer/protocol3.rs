@@ -233,7 +233,9 @@ impl<'a> From<&'a Command> for WireRequest<'a> {
             | Command::CreateExpiring(_)
             | Command::PatchExpiry(_)
             | Command::Expire(_)
-            | Command::ImportWith(_) => unreachable!("requests of later protocols are left out"),
+            | Command::ImportWith(_)
+            | Command::Fork(_)
+            | Command::KeepShared(_) => unreachable!("requests of later protocols are left out"),
         }
     }
 }

@@ -84,7 +84,8 @@ fn is_command(command: &Command) -> bool {
         }
         // These are sent only to the shards of a node itself.
         Command::MarkArchived(_) | Command::MarkLives(_) => false,
-        Command::MarkErased(_) | Command::Expire(_) => false,
+        Command::MarkErased(_) | Command::Expire(_) | Command::KeepShared(_) => false,
+        Command::Fork(fork) => is_object(&fork.create.metadata) && is_named(&fork.origin.session),
         Command::MoveTenant(to) => !to.tenant_id.is_empty(),
         Command::Patch(patch) => patch.metadata.as_ref().is_none_or(|metadata| is_object(metadata)),
         Command::SetHidden(_) => true,

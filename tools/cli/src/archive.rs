@@ -7,6 +7,7 @@ use archive::Browser;
 use clap::{Args, Subcommand};
 use model::config::{self, ArchiveSettings, Variable};
 use model::error::Fatal;
+use model::fork::is_keeper;
 use model::ids::{Seq, SessionId};
 use serde_json::json;
 
@@ -129,7 +130,8 @@ fn sessions(
     let (mut after, mut damaged) = (None, 0);
     loop {
         let page = browser.sessions(after.as_deref()).map_err(Failure::failed)?;
-        page.rows.iter().try_for_each(&mut each)?;
+        // The archive has each fork whole, so keepers hold nothing that it lacks otherwise.
+        page.rows.iter().filter(|row| !is_keeper(row.id.as_str())).try_for_each(&mut each)?;
         damaged += page.damaged.len();
         page.damaged.iter().for_each(|text| output::note(text));
         after = page.next;

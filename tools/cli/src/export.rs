@@ -9,7 +9,7 @@ use model::error::Fatal;
 use model::ids::{Seq, ShardId};
 use model::intent::is_private;
 use node::storage::offline::{OfflineDir, OfflineShard};
-use shard::offline::StoredSession;
+use shard::offline::{StoredSession, StoredSessions};
 
 use crate::failure::Failure;
 use crate::history::{End, Export as Begin, FORMAT, Line, Pieces, SessionLine};
@@ -33,7 +33,7 @@ impl Export {
             for groups in shard.parts()? {
                 let sessions = shard.sessions(groups)?;
                 for session in sessions.iter().filter(|session| !is_private(session.id.as_str())) {
-                    out.session(&mut shard, &session)?;
+                    out.session(&mut shard, &sessions, &session)?;
                 }
             }
         }
@@ -60,18 +60,19 @@ impl Printer {
     fn session(
         &mut self,
         shard: &mut OfflineShard,
+        sessions: &StoredSessions,
         session: &StoredSession<'_>,
     ) -> Result<(), Failure> {
         let unreadable = |what: &dyn Display| unreadable(session, what);
         let mut pieces = Pieces::default();
-        events(shard, session, &mut |json| {
+        events(shard, sessions, session, &mut |json| {
             pieces.add(std::str::from_utf8(json).map_err(|error| unreadable(&error))?);
             Ok(())
         })?;
         let line = SessionLine::new(session.state(), session.extras(), pieces);
         let line = line.map_err(|error| unreadable(&error))?;
         self.line(&Line::Session(Box::new(line)))?;
-        events(shard, session, &mut |json| self.lines.line(json))?;
+        events(shard, sessions, session, &mut |json| self.lines.line(json))?;
         self.sum.sessions += 1;
         self.sum.events += session.last_seq().0;
         Ok(())
@@ -81,33 +82,38 @@ impl Printer {
 /// Reads a session's events.
 fn events(
     shard: &mut OfflineShard,
+    sessions: &StoredSessions,
     session: &StoredSession<'_>,
     each: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (recent, mut events) = session.recent();
-    let extents = session.extents();
-    let ends = extents.iter().skip(1).map(|next| next.first).chain([recent]);
+    let missing =
+        |seq| unreadable(session, &format_args!("event {seq} is missing in this directory"));
     let mut next = Seq(1);
-    for (extent, end) in extents.iter().zip(ends) {
-        if let Some(archive) = extent.archive() {
-            let what = format!("events from {} are only in archive {archive}", extent.first);
-            let what = format!("{what}; use `starcite archive restore`");
-            return Err(unreadable(session, &what));
-        }
-        for event in shard.block(session.id.as_str(), *extent)? {
-            if event.seq == next && next < end {
-                each(&one_line(&event.json))?;
-                next = next.next();
+    while next <= session.last_seq() {
+        let (source, last) = sessions.source(session.id, next).ok_or_else(|| missing(next))?;
+        let (recent, events) = source.recent();
+        let extents = source.extents();
+        let ends = extents.iter().skip(1).map(|next| next.first).chain([recent]);
+        for (extent, end) in extents.iter().zip(ends).filter(|(extent, _)| extent.first <= last) {
+            if let Some(archive) = extent.archive() {
+                let what = format!("events from {} are only in archive {archive}", extent.first);
+                let what = format!("{what}; use `starcite archive restore`");
+                return Err(unreadable(session, &what));
+            }
+            for event in shard.block(source.id.as_str(), *extent)? {
+                if event.seq == next && next < end && next <= last {
+                    each(&one_line(&event.json))?;
+                    next = next.next();
+                }
             }
         }
+        if next != recent.min(last.next()) {
+            return Err(missing(next));
+        }
+        (next.0..=last.0).zip(events).try_for_each(|(_, json)| each(&one_line(json)))?;
+        next = last.next();
     }
-    if next != recent {
-        return Err(unreadable(
-            session,
-            &format_args!("event {next} is missing in this directory"),
-        ));
-    }
-    events.try_for_each(|json| each(&one_line(json)))
+    Ok(())
 }
 
 /// An event without line breaks, which some payloads have between tokens.

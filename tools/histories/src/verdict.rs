@@ -47,6 +47,7 @@ kinds! {
     ReplicasDiffer "replicas hold different events",
     Undeleted "a deleted session is shown, or a new one is not as it was made",
     NotErased "something is left of a deleted session",
+    ForkDiffers "a fork does not show the events that it was given",
     RunsMixed "two workers wrote at the same time, or an answer is not whole",
     // Tails.
     TailGap "a tail missed an event",

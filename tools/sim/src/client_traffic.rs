@@ -18,6 +18,7 @@ impl World {
     /// Handles an event between a client and a node.
     pub(crate) fn client_event(&mut self, event: Event) {
         let Some(event) = self.eraser_event(event) else { return };
+        let Some(event) = self.forker_event(event) else { return };
         let Some(event) = self.worker_event(event) else { return };
         let now = self.now();
         let (client, moves) = match event {

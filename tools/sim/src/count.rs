@@ -108,6 +108,7 @@ names! {
         EvictedBytes "bytes of events that left a disk",
         EvictionRefused "block kept since the archive differs",
         SessionDeleted "session deleted",
+        SessionForked "session forked",
         ErasedBytes "bytes of deleted events overwritten",
         RunBegun "run begun",
         RunLost "run lost",

@@ -5,6 +5,7 @@ use crate::archiving::Archiving;
 use crate::count::Fault;
 use crate::eraser::{FIRST, MARK};
 use crate::event::Event;
+use crate::forker::CLIENT;
 use crate::node::Caller;
 use crate::queue::{MILLI, SECOND};
 use crate::verdict::Kind;
@@ -36,6 +37,22 @@ impl World {
         None
     }
 
+    /// The same for the client that forks sessions.
+    pub(crate) fn forker_event(&mut self, event: Event) -> Option<Event> {
+        let Some(forker) = &mut self.forker else { return Some(event) };
+        let ground = &mut self.ground;
+        let moves = match event {
+            Event::Wake { client: CLIENT } => forker.wake(ground),
+            Event::Answer(Caller { client: CLIENT, number }, reply) => {
+                forker.answer(number, Some(reply), ground)
+            }
+            Event::CutOff(Caller { client: CLIENT, number }) => forker.answer(number, None, ground),
+            event => return Some(event),
+        };
+        self.carry_out(CLIENT, moves);
+        None
+    }
+
     /// Checks that deleted sessions leave nothing behind.
     pub(crate) fn audit_deletions(&mut self) {
         for eraser in &mut self.erasers {
@@ -43,7 +60,10 @@ impl World {
                 self.findings.add(Kind::Undeleted, text);
             }
         }
-        if self.erasers.is_empty() || self.may_keep_deleted() {
+        for text in self.forker.iter_mut().flat_map(|forker| forker.wrong.drain(..)) {
+            self.findings.add(Kind::ForkDiffers, text);
+        }
+        if (self.erasers.is_empty() && self.forker.is_none()) || self.may_keep_deleted() {
             return;
         }
         let bound = self.now() + TIMEOUT;

@@ -39,6 +39,9 @@ pub enum Concern {
     /// Whether the nodes stand in zones.
     Zones,
     Worker(usize),
+    /// Whether sessions are forked, and the client that does it.
+    Forks,
+    Forker,
     /// Forged histories, for tests of the checkers.
     #[cfg(test)]
     Forgery,
@@ -65,6 +68,8 @@ impl From<Concern> for Salt {
             Concern::Runs => (17, 0),
             Concern::Worker(worker) => (18, worker),
             Concern::Zones => (19, 0),
+            Concern::Forks => (20, 0),
+            Concern::Forker => (21, 0),
             #[cfg(test)]
             Concern::Forgery => (9, 0),
         };

@@ -30,6 +30,7 @@ mod enumerate;
 mod eraser;
 mod event;
 mod files;
+mod forker;
 mod ground;
 mod health;
 mod invariants;

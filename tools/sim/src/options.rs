@@ -43,6 +43,8 @@ pub(crate) struct Options {
     pub(crate) librarians: usize,
     /// Clients that delete their sessions.
     pub(crate) erasers: usize,
+    /// Whether a client forks sessions.
+    pub(crate) forks: bool,
     /// Clients that compete for the runs of sessions. If there are any, some sessions also expire.
     pub(crate) workers: usize,
     /// Number of zones that the nodes stand in; 0 if they have none.
@@ -99,7 +101,20 @@ impl Options {
         if dice.permille(300) {
             options.zones = dice.pick(&[2, 3]);
         }
+        options.forks = Dice::new(seed, Concern::Forks).permille(300);
         options
+    }
+
+    /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives its old run.
+    fn leave_out(&mut self, part: &str) {
+        type Part = (&'static str, fn(&mut Options));
+        let parts: [Part; _] = [
+            ("deletions", |options| options.erasers = 0),
+            ("runs", |options| options.workers = 0),
+            ("zones", |options| options.zones = 0),
+            ("forks", |options| options.forks = false),
+        ];
+        parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
 
     /// The options of a seed without an archive.
@@ -175,6 +190,7 @@ impl Options {
             clients: dice.pick(&[6, 12, 20]),
             librarians: 0,
             erasers: 0,
+            forks: false,
             workers: 0,
             zones: 0,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
@@ -216,13 +232,10 @@ impl Options {
             "extras" if value == "old" => *self = Options::extended(self.seed),
             "archive" if value == "none" => *self = Options::without_archive(self.seed),
             "archive" if value == "on" => self.archive(),
-            "deletions" if value == "none" => {
-                (self.erasers, self.workers, self.zones) = (0, 0, 0);
-            }
+            "deletions" | "runs" | "zones" | "forks" if value == "none" => self.leave_out(name),
+            "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
-            "runs" if value == "none" => (self.workers, self.zones) = (0, 0),
             "runs" if value == "on" => self.workers = 4,
-            "zones" if value == "none" => self.zones = 0,
             "zones" if value == "on" => self.zones = 3,
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);

@@ -26,7 +26,7 @@ use crate::queue::{MILLI, SECOND, Time};
 use crate::verdict::{Findings, Kind};
 use crate::worker::Worker;
 use crate::world::{HARNESS, World};
-use crate::{checker, eraser, tail_checker, worker};
+use crate::{checker, eraser, forker, tail_checker, worker};
 
 /// Election timeouts within which the cluster must recover after the faults have ended: enough for an election or two,
 /// and for a slow replica to catch up.
@@ -91,6 +91,9 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     for client in 0..world.clients.len() {
         let at = Time(world.turns.below(world.options.arrival));
         world.queue.plan(at, Event::Wake { client });
+    }
+    if world.forker.is_some() {
+        world.queue.plan(Time(SECOND), Event::Wake { client: forker::CLIENT });
     }
     for place in 0..world.erasers.len() {
         world.queue.plan(Time(SECOND), Event::Wake { client: eraser::FIRST + place });
@@ -307,6 +310,7 @@ impl World {
         let are_done = |world: &World| {
             world.clients.iter().all(Client::is_done)
                 && world.erasers.iter().all(Eraser::is_done)
+                && world.forker.iter().all(|forker| forker.is_done)
                 && world.workers.iter().all(Worker::is_done)
         };
         while self.now() < bound && !are_done(self) {
@@ -317,6 +321,9 @@ impl World {
         }
         for eraser in self.erasers.iter().filter(|eraser| !eraser.is_done()) {
             self.findings.add(Kind::Unanswered, format!("{eraser:?}"));
+        }
+        if self.forker.as_ref().is_some_and(|forker| !forker.is_done) {
+            self.findings.add(Kind::Unanswered, "the client that forks".to_owned());
         }
         for worker in self.workers.iter().filter(|worker| !worker.is_done()) {
             self.findings.add(Kind::Unanswered, format!("{worker:?}"));

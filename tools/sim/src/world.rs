@@ -23,6 +23,7 @@ use crate::disk::{End, Finished, OpNumber};
 use crate::disk_damage::DiskDamage;
 use crate::eraser::Eraser;
 use crate::event::Event;
+use crate::forker::Forker;
 use crate::ground::Ground;
 use crate::invariants::RaftChecker;
 use crate::links::Links;
@@ -44,6 +45,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) clients: Vec<Client>,
     pub(crate) erasers: Vec<Eraser>,
+    pub(crate) forker: Option<Forker>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) ground: Ground,
     pub(crate) checker: RaftChecker,
@@ -142,6 +144,7 @@ impl World {
             erasers: (0..options.erasers)
                 .map(|place| Eraser::new(place, seed, count, 0 < options.workers))
                 .collect(),
+            forker: options.forks.then(|| Forker::new(seed, count, options.groups)),
             workers: (0..options.workers).map(|place| Worker::new(place, seed, count)).collect(),
             ground,
             checker: RaftChecker::new(first_members(&options, &founders)),

@@ -8,7 +8,7 @@ use model::api::{Follow, Reply, TailMessage};
 use model::ask::{Ask, Query, RetrySafety, What};
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Seq, ShardId};
+use model::ids::{GroupId, Placement, Seq, ShardId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS};
 use runtime::rt;
 use shard::cluster::tag;
@@ -288,6 +288,11 @@ impl Gateway {
             Follow::Events(open) => self.0.placement.group(open.session.as_str()),
             Follow::Changes(watch) => watch.group(self.0.placement),
         }
+    }
+
+    /// How sessions map to groups.
+    pub fn placement(&self) -> Placement {
+        self.0.placement
     }
 
     /// All Raft groups, among which the sessions are divided.

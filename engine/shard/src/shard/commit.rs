@@ -440,9 +440,9 @@ impl Shard {
     fn change_of(&self, command: &ArchivedCommand) -> Option<fn(SessionRow) -> SessionChange> {
         match command {
             _ if is_reserved(command.session()) => None,
-            ArchivedCommand::Create(_) | ArchivedCommand::CreateExpiring(_) => {
-                Some(SessionChange::Created)
-            }
+            ArchivedCommand::Create(_)
+            | ArchivedCommand::CreateExpiring(_)
+            | ArchivedCommand::Fork(_) => Some(SessionChange::Created),
             ArchivedCommand::ImportWith(with) => {
                 let ArchivedImportedExtras { forked_from, stream, .. } = &with.extras;
                 let is_new = forked_from.is_some() || stream.is_some();
@@ -468,6 +468,7 @@ impl Shard {
             | ArchivedCommand::Delete(_)
             | ArchivedCommand::MarkErased(_)
             | ArchivedCommand::MarkLives(_)
+            | ArchivedCommand::KeepShared(_)
             | ArchivedCommand::ChangeRun(_) => None,
         }
     }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use model::cluster::{MemberId, PEER_PROTOCOL};
 use model::command::Command;
 use model::ending::{ErasedSession, Holder, MarkErased};
+use model::fork::is_keeper;
 use model::ids::{GroupId, Micros, Now, SessionId};
 use model::limits::{ERASED_PER_PASS, ERASURES_IN_ARCHIVE};
 use raft::{Index, NodeId, Role};
@@ -139,7 +140,10 @@ impl Shard {
                     for (group, index) in pass.up_to {
                         self.erasure.erased.insert(group, index);
                     }
-                    self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+                    // Deletions that found no room in this pass have waited already.
+                    if pass.sessions.len() < ERASED_PER_PASS {
+                        self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+                    }
                     // Leaders are told at once.
                     self.erasure.look_at = 0;
                     return;
@@ -344,9 +348,15 @@ impl Shard {
             .take(ERASURES_IN_ARCHIVE)
             .map(|(_, key)| key.clone())
             .collect();
-        let mut sessions = Vec::new();
+        let (mut sessions, mut keeper_is_left) = (Vec::new(), false);
         for key in ready {
-            if self.is_archive_empty(&key) {
+            if !self.is_archive_empty(&key) {
+                keeper_is_left |= is_keeper(key.1.as_str())
+                    && self.erasure.in_archive.values().any(|it| *it == key);
+            } else if keeper_is_left {
+                // The keeper may have held events of this session.
+                self.erasure.out_of_archive.insert(key);
+            } else {
                 sessions.push(ErasedSession { session: key.1, life: key.2 });
             }
         }

@@ -72,7 +72,7 @@ impl Plan {
             let next = have.next();
             self.blocks -= 1;
             if session.hot_first() <= next {
-                let events = hot_events(session, next, self.bytes as u64);
+                let events = hot_events(session, next..=last, self.bytes as u64);
                 have = last.min(Seq(have.0 + events.len() as u64));
                 let bytes: usize = events.iter().map(|event| event.json.len()).sum();
                 self.bytes = self.bytes.saturating_sub(bytes);

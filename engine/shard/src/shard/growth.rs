@@ -39,6 +39,7 @@ impl Shard {
         match command {
             Command::Create(c) => self.growth_by_create(c),
             Command::CreateExpiring(c) => self.growth_by_create(&c.create),
+            Command::Fork(c) => self.growth_by_create(&c.create),
             Command::ChangeRun(c) => match &c.change {
                 RunChange::Start(start) => start.held_bytes() as u64,
                 _ => 0,
@@ -62,6 +63,7 @@ impl Shard {
             | Command::Delete(_)
             | Command::MarkErased(_)
             | Command::MarkLives(_)
+            | Command::KeepShared(_)
             | Command::Expire(_) => 0,
         }
     }

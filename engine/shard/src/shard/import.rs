@@ -466,7 +466,7 @@ impl Shard {
         let wants = ahead.map(|(behind, (id, session))| match behind {
             0 => next_want((id, session.life), &import.archived, have, session.last_seq),
             _ => {
-                let have = self.in_blocks(id, session.life);
+                let have = self.in_blocks(id, session.life).max(session.shared_seq());
                 next_want((id, session.life), &session.extents, have, session.last_seq)
             }
         });
@@ -581,6 +581,7 @@ impl Shard {
         import.archived.clear();
         if let Some((id, session)) = import.sessions.get_mut(place) {
             import.archived = std::mem::take(&mut session.extents);
+            have = session.shared_seq();
             if let Some(known) = self.known(id, session.life) {
                 session.extents.clone_from(&known.extents);
                 have = self.in_blocks(id, session.life);

@@ -115,7 +115,7 @@ impl Shard {
             || self.groups[slot].node.membership().members().all(speaks)
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
         let pending = self.proposals.bytes + bytes;
         let hot_bytes = self.machine.hot_bytes;
         // A single request may exceed the limit. Otherwise a large event would be refused for ever.

@@ -20,6 +20,7 @@ use crate::context::not_found;
 use crate::deletions::{KEPT_MICROS, Key, Record};
 use crate::effect::{TailId, Ticket};
 use crate::ending::deletion;
+use crate::forks::Role;
 use crate::group::{Group, Read, UNKNOWN};
 use crate::pages::{Lists, Pages};
 #[cfg(feature = "sabotage")]
@@ -184,6 +185,9 @@ impl Shard {
         if ask.is_retry && self.may_hit_another(slot, &ask, now) {
             return self.refuse(ticket, UNKNOWN);
         }
+        if let Some(holder) = self.holder_of_id(&ask) {
+            return self.wait_for_id(holder, ticket, ask, now);
+        }
         match ask.what {
             What::Do(command) if self.is_possible(&ask) && self.is_admitted(&ask).is_ok() => {
                 self.propose(slot, ticket, command, now);
@@ -220,7 +224,8 @@ impl Shard {
         let session = self.machine.sessions.get(slot);
         let is_it = delete.created_at.is_none_or(|at| Micros(at) == session.created_at);
         let is_reached = !is_fenced || session.kind().is_none();
-        (is_it && is_reached && !is_reserved(delete.session.as_str())).then_some(slot)
+        let is_own = is_reserved(delete.session.as_str()) || session.role() == Role::Keeper;
+        (is_it && is_reached && !is_own).then_some(slot)
     }
 
     /// The receipt of an earlier deletion, within the client's fence.
@@ -253,9 +258,14 @@ impl Shard {
     /// refused for that reason.
     fn is_admitted(&self, ask: &Ask) -> Result<(), Code> {
         let (Some(fence), Some(session)) = (&ask.fence, ask.session()) else { return Ok(()) };
-        match self.machine.find(session.as_str(), None) {
-            Some(slot) => self.machine.sessions.get(slot).admits(fence),
-            None => Ok(()),
+        let found = self.machine.sessions.find(session.as_str());
+        match found.map(|slot| self.machine.sessions.get(slot)).filter(|it| it.kind().is_none()) {
+            Some(session) if !session.has_ended() => session.admits(fence),
+            // A deletion alone still reaches a session that has ended.
+            Some(session) if matches!(ask.what, What::Do(Command::Delete(_))) => {
+                session.admits(fence).map_err(|_| Code::SessionNotFound)
+            }
+            Some(_) | None => Ok(()),
         }
     }
 
@@ -363,11 +373,11 @@ impl Shard {
                 Some(Reply::NotLeader { leader: self.groups[slot].leader() })
             }
             Query::Deletion(session, created_at) => {
-                let expired = self.machine.expired(&session, created_at);
+                let ended = self.machine.ended(&session, created_at);
                 let is_reached = |it: &Deletion| {
                     fence.as_ref().is_none_or(|fence| fence.admits(&it.creator).is_ok())
                 };
-                Some(match expired.filter(is_reached) {
+                Some(match ended.filter(is_reached) {
                     Some(deletion) => Reply::Deletion(Box::new(deletion)),
                     None => self.receipt(slot, (&session, created_at), fence.as_deref(), now),
                 })

@@ -74,6 +74,7 @@ impl Shard {
             }
             Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),
             Purpose::Eviction(number) => self.eviction_block_fetched(number, events),
+            Purpose::Keeper(born) => self.keeper_copies.fetched(born, events),
         }
     }
 

@@ -43,7 +43,7 @@ impl Shard {
     /// Ends a run whose worker is silent. Returns when to look at it again.
     fn look_at_run(&mut self, slot: Slot, now: Now) -> Option<u64> {
         let session = self.machine.sessions.get(slot);
-        let run = session.active_run().filter(|_| !session.is_expired())?;
+        let run = session.active_run().filter(|_| !session.has_ended())?;
         let group = self.slot_of(session.group);
         if !self.groups[group].is_serving() {
             // The next leader of the group counts anew.

@@ -10,7 +10,7 @@ use model::ids::Seq;
 use super::cluster::{Net, founders};
 use super::world::{World, append, create, id};
 
-fn delete(name: &str) -> Command {
+pub(super) fn delete(name: &str) -> Command {
     Command::Delete(Box::new(Delete { session: id(name), created_at: None, life: 0, at: 0 }))
 }
 

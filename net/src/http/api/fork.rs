@@ -1,4 +1,5 @@
-//! Forks a session: copies its events into a new one, part by part. Also finds the forks of a session.
+//! Forks a session: the new one shares its events, or gets a copy of them part by part. Also finds
+//! the forks of a session.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,7 +9,7 @@ use model::command::{Command, Create};
 use model::ending::Delete;
 use model::error::{CarriedOut, Code};
 use model::expiry::Expiry;
-use model::fork::ForkOrigin;
+use model::fork::{Fork, ForkOrigin};
 use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
@@ -58,7 +59,9 @@ impl Beginning {
 pub(super) async fn fork(
     client: &ClientConnection<'_>,
     members: &JsonFields<'_>,
-    (from, create, expiry): (Beginning, Create, Option<Expiry>),
+    from: Beginning,
+    mut create: Create,
+    expiry: Option<Expiry>,
 ) -> Result<Box<SessionRow>, Problem> {
     client.caller.may(Scope::Read, Some(&from.session))?;
     let origin = row(client, Query::Session(from.session)).await?;
@@ -68,13 +71,31 @@ pub(super) async fn fork(
         let seq = seq.to_string();
         return Err(Problem::field(Code::InvalidParameter, "fork.seq", Some(&seq), &rule));
     }
+    if given(members.title).is_none() {
+        create.title = origin.title;
+    }
+    if given(members.metadata).is_none() {
+        create.metadata = origin.metadata;
+    }
+    let origin = ForkOrigin { session: origin.id, created_at: origin.created_at, seq };
+    let (placement, parent) =
+        (client.connection.shared.gateway.placement(), origin.session.as_str());
+    if given(members.id).is_none() && client.caller.lock().is_none() {
+        create.session = placement.id_beside(parent, create.session.as_str());
+    }
+    if placement.hash_slot(parent) == placement.hash_slot(create.session.as_str()) {
+        let shared = Fork { create: create.clone(), origin: origin.clone(), expiry };
+        match row(client, Command::Fork(Box::new(shared))).await {
+            // It would be too deep, or one of too many.
+            Err(problem) if problem.code() == Code::InvalidParameter => {}
+            outcome => return outcome,
+        }
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    let title = if given(members.title).is_some() { create.title } else { origin.title };
-    let own_metadata = given(members.metadata).is_some();
     let made = ImportedSession {
-        title,
-        metadata: if own_metadata { create.metadata } else { origin.metadata },
+        title: create.title,
+        metadata: create.metadata,
         creator: create.creator,
         created_at: now,
         updated_at: now,
@@ -82,7 +103,6 @@ pub(super) async fn fork(
         hidden: false,
         context: None,
     };
-    let origin = ForkOrigin { session: origin.id, created_at: origin.created_at, seq };
     let (source, forked_from) = (origin.session.clone(), Some(origin));
     let extras = ImportedExtras { expiry, forked_from, ..ImportedExtras::default() };
     let beginning = SessionBeginning { from: Some((&source, seq)), more: Vec::new(), extras };

@@ -38,7 +38,7 @@ async fn try_create(client: &ClientConnection<'_>, input: Read) -> Result<Reply,
     let create = new_session(client, &members).map_err(|problem| input.explain(problem))?;
     let expiry = session::expiry(&members, now()).map_err(|problem| input.explain(problem))?;
     if let Some(from) = Beginning::read(&members).map_err(|problem| input.explain(problem))? {
-        let row = fork::fork(client, &members, (from, create, expiry.flatten())).await?;
+        let row = fork::fork(client, &members, from, create, expiry.flatten()).await?;
         return Ok(reply::json(StatusCode::CREATED, render::session(&row)));
     }
     let command = match expiry.flatten() {

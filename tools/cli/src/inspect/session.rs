@@ -44,6 +44,10 @@ impl Session {
                 continue;
             }
             output::line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
+            if let Some(base) = session.base() {
+                let (last, base) = (session.shared_seq(), base.as_str());
+                output::line(&format!("  events up to {last} shared with session {base:?}"))?;
+            }
             for extent in &session.extents {
                 output::line(&match extent.archive() {
                     Some(archive) => format!("  events from {} in archive {archive}", extent.first),

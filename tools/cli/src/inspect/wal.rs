@@ -208,6 +208,12 @@ fn command(command: &ArchivedCommand) -> String {
         ArchivedCommand::CreateExpiring(c) => format!("create {}", c.create.session.as_str()),
         ArchivedCommand::PatchExpiry(c) => format!("patch {}", c.patch.session.as_str()),
         ArchivedCommand::Expire(c) => format!("expire {}", c.session.as_str()),
+        ArchivedCommand::Fork(c) => {
+            format!("fork {} from {}", c.create.session.as_str(), c.origin.session.as_str())
+        }
+        ArchivedCommand::KeepShared(c) => {
+            format!("keep {} events of {:?} for forks", c.events.len(), c.session.as_str())
+        }
         ArchivedCommand::ImportWith(c) => {
             let origin = c.extras.forked_from.as_ref().map(|origin| origin.session.as_str());
             let origin = origin.map_or_else(String::new, |origin| format!(" from {origin}"));

@@ -20,7 +20,7 @@ pub(crate) fn start(issuer: &Issuer, more: &[(&str, &str)]) -> Server {
     let environment = issuer.environment();
     let mut all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();
     all.extend_from_slice(more);
-    Server::start_with(&all)
+    Server::start_as_wanted(&all)
 }
 
 pub(crate) fn with(token: &str, request: Request) -> Request {

@@ -1,22 +1,48 @@
 //! Streams for clients of the Durable Streams protocol.
 
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use services::{node_packages, python_package};
 
 use crate::cluster::Cluster;
 use crate::http::Request;
+use crate::on_three_nodes;
 use crate::server::{Directory, Server, alone};
 
-/// The public tests for servers of this protocol. Those of subscriptions have webhooks at 127.0.0.1.
+/// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every ten seconds. The tests
+/// repeat no request, so they are connected to a fourth node, which holds no data.
 #[test]
 fn the_public_tests_pass() {
+    // Tests of subscriptions have webhooks there.
+    let environment = [("STARCITE_WEBHOOK_ALLOW", "127.0.0.1")];
+    if !on_three_nodes::is_wanted() {
+        return pass_public_tests(Server::start_with(&environment).address());
+    }
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
+    let mut cluster = cluster.started();
+    let address = cluster.nodes[3].address();
+    let tests = thread::spawn(move || pass_public_tests(address));
+    let mut next = Instant::now();
+    for node in (0..3).cycle().take_while(|_| !tests.is_finished()) {
+        next += Duration::from_secs(10);
+        thread::sleep(next.saturating_duration_since(Instant::now()));
+        println!("killing node {node}");
+        cluster.kill(node);
+        thread::sleep(Duration::from_secs(1));
+        cluster.restart(node);
+    }
+    tests.join().expect("all tests pass");
+}
+
+fn pass_public_tests(address: SocketAddr) {
     let packages = node_packages(&["@durable-streams/server-conformance-tests@0.3.6"]);
-    let server = Server::start_with(&[("STARCITE_WEBHOOK_ALLOW", "127.0.0.1")]);
-    let folder = server.directory();
+    let directory = Directory::new();
+    let folder = directory.path();
     // Node looks for packages beside the source.
     std::os::unix::fs::symlink(&packages, folder.join("node_modules")).expect("there is none yet");
     let suite = include_str!("durable_streams/suite.test.mjs");
@@ -26,7 +52,7 @@ fn the_public_tests_pass() {
         // Some tests wait for the end of a stream that lives for a second; a busy machine may miss it.
         .args(["run", "suite.test.mjs", "--retry=3", "--testTimeout=30000"])
         .args(["--reporter=json", "--outputFile=report.json"])
-        .env("DS_URL", format!("http://{}", server.address()))
+        .env("DS_URL", format!("http://{address}"))
         .current_dir(folder)
         .output()
         .expect("there is Node");
@@ -38,11 +64,14 @@ fn the_public_tests_pass() {
         .filter(|test| test["status"] == "failed")
         .map(|test| format!("{}: {}", test["fullName"], test["failureMessages"][0]))
         .collect();
+    for test in tests.iter().filter(|test| test["failureMessages"][0].is_string()) {
+        println!("repeated: {}: {:.200}", test["fullName"], test["failureMessages"][0].to_string());
+    }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert_eq!(report["numPassedTests"], 338);
 }
 
-/// The messages that each client writes to each of its streams.
+/// The messages that each client writes to each of its streams, unless `IT_MESSAGES` says otherwise.
 const MESSAGES: &str = "250";
 
 /// The clients are connected to a node that stays. Leaders of their streams die.
@@ -62,7 +91,7 @@ fn official_clients_do_not_notice_that_leaders_die() {
         std::fs::write(folder.path().join(name), script).unwrap();
         Command::new(program)
             .args([name, &format!("http://{}/v1/stream/{name}", cluster.nodes[0].address())])
-            .arg(MESSAGES)
+            .arg(std::env::var("IT_MESSAGES").as_deref().unwrap_or(MESSAGES))
             .env("PYTHONPATH", &packages)
             .current_dir(folder.path())
             .stdout(Stdio::piped())
@@ -70,8 +99,9 @@ fn official_clients_do_not_notice_that_leaders_die() {
             .spawn()
             .expect("there are Node and Python")
     };
-    let clients: Vec<_> = ["node", "python3"].into_iter().zip(scripts).map(run).collect();
-    for node in [1, 2] {
+    let mut clients: Vec<_> = ["node", "python3"].into_iter().zip(scripts).map(run).collect();
+    let are_running = |_: &usize| clients.iter_mut().any(|it| it.try_wait().unwrap().is_none());
+    for node in [1, 2].into_iter().cycle().take_while(are_running) {
         thread::sleep(Duration::from_millis(1500));
         cluster.kill(node);
         thread::sleep(Duration::from_millis(500));

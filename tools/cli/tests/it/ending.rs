@@ -16,7 +16,7 @@ use crate::server::{Directory, Server, starcite};
 use crate::session::{Api, loose, numbered, unique};
 
 /// Passes that erase deleted sessions follow each other at once.
-const AT_ONCE: (&str, &str) = ("STARCITE_ERASE_WITHIN", "1s");
+pub(crate) const AT_ONCE: (&str, &str) = ("STARCITE_ERASE_WITHIN", "1s");
 
 impl Api {
     pub(crate) fn delete(&self, session: &str) -> Value {
@@ -27,14 +27,14 @@ impl Api {
         self.get(&format!("/v1/deletions/{session}")).expect(200)
     }
 
-    fn await_erased(&self, session: &str) -> Value {
+    pub(crate) fn await_erased(&self, session: &str) -> Value {
         until("nothing is left", || self.receipt(session).get("erased_at").is_some());
         self.receipt(session)
     }
 }
 
 /// Whether a text is in any file below a directory.
-fn has_text(directory: &Path, text: &str) -> bool {
+pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
     fs::read_dir(directory).unwrap().map(Result::unwrap).any(|entry| {
         if entry.path().is_dir() {
             return has_text(&entry.path(), text);

@@ -62,7 +62,7 @@ pub(crate) fn evicted(environment: &[(&str, &str)]) -> (Server, String, Vec<Valu
 }
 
 /// Reads a session in every possible way.
-fn replay(server: &Server, id: &str, events: &[Value]) {
+pub(crate) fn replay(server: &Server, id: &str, events: &[Value]) {
     let api = server.api();
     assert!(api.events(id) == events, "pages");
     assert!(backwards(&api, id, 100, "") == events, "pages from the end");

@@ -1,12 +1,17 @@
 //! Forks: sessions that begin with the events of another one.
 
+use model::limits::FORK_DEPTH_MAX;
 use serde_json::{Value, json};
 
 use crate::auth::{start, with};
+use crate::cluster::{Cluster, until};
+use crate::ending::{AT_ONCE, has_text};
+use crate::evicting::{borrowed, evicted, local, replay};
 use crate::http::{Request, Response};
 use crate::issuer::Issuer;
-use crate::server::Server;
+use crate::server::{Directory, Server, starcite};
 use crate::session::{Api, loose, numbered, unique};
+use crate::transfer::export;
 
 impl Api {
     fn fork(&self, session: &str, seq: u64) -> String {
@@ -52,6 +57,75 @@ fn a_fork_begins_with_the_events_of_another_session() {
     assert!(kept_by.as_array().unwrap().contains(&json!(fork)), "{kept_by}");
     api.call(&Request::new("DELETE", &format!("/v1/sessions/{fork}?forks=true"))).expect(200);
     api.get(&format!("/v1/sessions/{second}")).refused(404, "session_not_found");
+}
+
+#[test]
+fn forks_of_forks_go_deeper_than_events_are_shared() {
+    let server = Server::shared();
+    let api = server.api();
+    let mut id = api.session("deep");
+    let depth = FORK_DEPTH_MAX as u64 + 3;
+    for n in 1..=depth {
+        api.append(&id, &numbered("p", n)).expect(201);
+        id = api.fork(&id, n);
+    }
+    assert!(
+        api.events(&id).iter().map(|event| event["payload"]["n"].as_u64().unwrap()).eq(1..=depth)
+    );
+}
+
+#[test]
+fn a_fork_keeps_events_that_only_the_archive_had() {
+    let (directory, postgres) = (Directory::new(), services::Postgres::start());
+    let (local, url) = (local(&directory), postgres.database("forks"));
+    let database = vec![("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", &*url)];
+    for archive in [borrowed(&local), database] {
+        let (mut server, id, events) = evicted(&[&archive[..], &[AT_ONCE]].concat());
+        let api = server.api();
+        let fork = api.fork(&id, 300);
+        replay(&server, &fork, &events[..300]);
+        api.delete(&id);
+        server.kill();
+        server.run();
+        let api = server.api();
+        assert_eq!(api.await_erased(&id)["kept_by"], json!([fork]));
+        replay(&server, &fork, &events[..300]);
+        assert!(
+            !has_text(server.data(), "\"n\":301,") && !has_text(directory.path(), "\"n\":301,")
+        );
+        let lines = |words: &[&str]| {
+            let output = starcite().arg("archive").args(words).envs(archive.clone()).output();
+            String::from_utf8(output.unwrap().stdout).unwrap().lines().count()
+        };
+        until("the archive has the fork whole", || lines(&["cat", &fork]) == 300);
+        api.delete(&fork);
+        api.await_erased(&fork);
+        assert!(!has_text(server.data(), "\"n\":1,") && !has_text(directory.path(), "\"n\":1,"));
+    }
+}
+
+#[test]
+fn a_node_that_was_away_has_the_fork_of_a_deleted_session() {
+    let mut cluster = Cluster::start();
+    let chat = cluster.sessions(1);
+    for n in 1..=9 {
+        cluster.append(&chat, n);
+    }
+    let api = cluster.nodes[0].api();
+    let fork = [api.fork(&chat[0], 5)];
+    cluster.kill(2);
+    cluster.append(&fork, 6);
+    api.delete(&chat[0]);
+    api.post("/v1/sessions", &json!({"id": chat[0]})).expect(201);
+    cluster.restart(2);
+    cluster.kill(0);
+    cluster.check(&fork, 6);
+    cluster.check(&chat, 0);
+    cluster.kill(2);
+    let exported = export(cluster.nodes[2].data());
+    let mut lines: Vec<usize> = exported.iter().map(|session| session.lines().count()).collect();
+    lines.sort_unstable();
+    assert_eq!(lines, [1, 1, 1, 7], "a head, an end, the new session, the fork: {exported:?}");
 }
 
 #[test]

@@ -107,10 +107,17 @@ impl Server {
     /// Starts a server with an empty directory and waits until it is ready. If tests run [on three
     /// nodes](crate::on_three_nodes), it is a node of a new cluster.
     pub(crate) fn start() -> Server {
+        Server::start_as_wanted(&[])
+    }
+
+    /// The same with additional settings.
+    pub(crate) fn start_as_wanted(environment: &[(&str, &str)]) -> Server {
         if !crate::on_three_nodes::is_wanted() {
-            return Server::start_with(&[]);
+            return Server::start_with(environment);
         }
-        let mut nodes = Cluster::start().nodes;
+        let mut cluster = Cluster::stopped(3);
+        cluster.nodes.iter_mut().for_each(|node| node.add_environment(environment));
+        let mut nodes = cluster.started().nodes;
         let mut first = nodes.remove(0);
         first.beside = nodes;
         first

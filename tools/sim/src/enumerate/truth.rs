@@ -129,7 +129,9 @@ impl Truth {
                     | ArchivedCommand::CreateExpiring(_)
                     | ArchivedCommand::PatchExpiry(_)
                     | ArchivedCommand::Expire(_)
-                    | ArchivedCommand::ImportWith(_) => {
+                    | ArchivedCommand::ImportWith(_)
+                    | ArchivedCommand::Fork(_)
+                    | ArchivedCommand::KeepShared(_) => {
                         unreachable!("scripts have none of these")
                     }
                 }

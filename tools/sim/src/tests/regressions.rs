@@ -1,7 +1,7 @@
 //! Runs that once failed, each with the bug that was found. A seed gives the same run as long as the plain options, the
 //! nemesis and the network draw the same random numbers. `extras=none` excludes everything that was added later,
 //! `extras=old` excludes the newest themes, archives, deletions and runs, `archive=none` excludes archives, deletions and runs,
-//! `deletions=none` excludes deletions, runs and zones, `runs=none` excludes runs and zones, and `zones=none` only zones.
+//! `deletions=none`, `runs=none`, `zones=none` and `forks=none` each exclude that part and those after it.
 
 use crate::command::parse;
 use crate::runner::try_run;

@@ -146,7 +146,7 @@ impl Shard {
             if is_moved && !is_other {
                 self.tails.close_session(place, TailEnd::Lost, &mut self.machine);
             }
-            if self.machine.sessions.get(place).is_expired() {
+            if self.machine.sessions.get(place).has_ended() {
                 self.tails.close_session(place, TailEnd::SessionDeleted, &mut self.machine);
             }
             self.tails.wake(place);
