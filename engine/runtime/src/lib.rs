@@ -1,8 +1,7 @@
 //! The runtime below a node: threads, tasks, sockets and io_uring. It knows nothing of sessions, Raft or other nodes.
 //!
 //! In reading order: [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and `timers` and the
-//! [`reactor`] wake them. `sockets` register with the reactor, which looks less often at those
-//! on which little arrives at a time (`trickles`). A [`channel`] connects two cores. [`log_writer`]
+//! [`reactor`] wake them. `sockets` register with the reactor. A [`channel`] connects two cores. [`log_writer`]
 //! writes a log through its [`ring`]. [`direct`] writes other files with direct IO, as fast as [`write_priority`]
 //! allows. The [`watchdog`] ends a process whose core hangs, and [`fatal`] one whose disk fails.
 
@@ -17,7 +16,6 @@ pub mod rt;
 mod run_queue;
 mod sockets;
 mod timers;
-mod trickles;
 pub mod watchdog;
 pub mod write_priority;
 

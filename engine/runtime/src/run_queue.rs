@@ -35,7 +35,7 @@ use std::{fmt, io};
 
 use rustix::event::{EventfdFlags, eventfd};
 
-use crate::reactor::{Epolls, Reactor};
+use crate::reactor::{self, Reactor};
 use crate::timers::{Sleep, Timers};
 
 /// How long tasks run before timers and sockets are checked.
@@ -92,7 +92,7 @@ fn here() -> Rc<RunQueue> {
 #[derive(Debug)]
 pub(crate) struct Parts {
     home: Arc<Home>,
-    epolls: Epolls,
+    epoll: OwnedFd,
 }
 
 impl Parts {
@@ -100,9 +100,9 @@ impl Parts {
     /// If the kernel refuses an epoll instance or an event counter.
     pub(crate) fn new() -> io::Result<Parts> {
         let bell = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        let epolls = Epolls::open(&bell)?;
+        let epoll = reactor::open(&bell)?;
         let home = Home { woken: Mutex::default(), is_asleep: AtomicBool::new(false), bell };
-        Ok(Parts { home: Arc::new(home), epolls })
+        Ok(Parts { home: Arc::new(home), epoll })
     }
 }
 
@@ -114,7 +114,7 @@ where
     F: Future<Output = T> + 'static,
     T: 'static,
 {
-    let reactor = Rc::new(Reactor::new(parts.epolls));
+    let reactor = Rc::new(Reactor::new(parts.epoll));
     Reactor::set_here(Some(Rc::clone(&reactor)));
     let queue = Rc::new(RunQueue {
         home: parts.home,
@@ -258,18 +258,14 @@ impl RunQueue {
     fn rest(&self) {
         let now = Instant::now();
         self.timers.fire(now);
-        self.reactor.look_when_due(now);
         self.home.is_asleep.store(true, Ordering::SeqCst);
         self.take_woken();
         let is_empty = self.ready.borrow().is_empty() && self.low_priority.borrow().is_empty();
-        let next = self.timers.next().into_iter().chain(self.reactor.due()).min();
-        let until = if is_empty { next } else { Some(now) };
+        let until = if is_empty { self.timers.next() } else { Some(now) };
         self.reactor.wait(until.map(|until| until.saturating_duration_since(now)));
         self.home.is_asleep.store(false, Ordering::SeqCst);
         if until.is_some_and(|until| now < until) {
-            let now = Instant::now();
-            self.timers.fire(now);
-            self.reactor.look_when_due(now);
+            self.timers.fire(Instant::now());
         }
         self.take_woken();
     }

@@ -187,15 +187,6 @@ impl TcpStream {
         self.stream.peer_addr()
     }
 
-    /// Sets whether little arrives at a time. If there are many such connections, the core then reads what has come from
-    /// all of them together, a millisecond late at most.
-    ///
-    /// # Errors
-    /// Those of epoll; nothing wakes the connection's task any more then.
-    pub fn set_trickles(&self, trickles: bool) -> io::Result<()> {
-        self.registration.set_trickles(&self.stream, trickles)
-    }
-
     /// Sets `TCP_NODELAY`: whether small writes are sent at once.
     ///
     /// # Errors

@@ -63,8 +63,6 @@ pub(crate) struct Link {
     is_used: Cell<bool>,
     /// Whether the response is a tail.
     is_tail: Cell<bool>,
-    /// Whether the request's body brings little at a time.
-    trickles: Cell<bool>,
     /// Whether the client has closed its sending half.
     has_finished: Cell<bool>,
     client: Cell<Option<IpAddr>>,
@@ -93,15 +91,6 @@ impl Link {
     /// Whether a tail is being sent as the response to a request.
     pub(crate) fn is_tail(&self) -> bool {
         self.is_tail.get()
-    }
-
-    /// Whether the request's body brings little at a time, so that its connection may be read a moment later.
-    pub(crate) fn trickles(&self) -> bool {
-        self.trickles.get()
-    }
-
-    pub(crate) fn set_trickles(&self, trickles: bool) {
-        self.trickles.set(trickles);
     }
 
     /// Records that the client has closed its sending half. It may still read.
@@ -205,7 +194,6 @@ impl Link {
     /// The handler has its response ready.
     pub(crate) fn request_ends(&self) {
         self.is_tail.set(false);
-        self.trickles.set(false);
         self.phase.set(Phase::Idle(self.now()));
     }
 
@@ -288,7 +276,6 @@ impl Links {
             write_seconds: Cell::new(WRITE_SECONDS),
             is_used: Cell::new(false),
             is_tail: Cell::new(false),
-            trickles: Cell::new(false),
             has_finished: Cell::new(false),
             client: Cell::new(None),
             has_worked: Cell::new(false),

@@ -91,10 +91,7 @@ impl Socket {
         }
         let mut scratch = self.0.scratch.0.borrow_mut();
         let room = most.min(scratch.len());
-        let mut wire = self.0.wire.borrow_mut();
-        wire.set_trickles(self.0.link.trickles())?;
-        let read = ready!(wire.poll_read(cx, &mut scratch[..room]))?;
-        drop(wire);
+        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch[..room]))?;
         if read == 0 {
             self.0.at_end.set(true);
         } else {

@@ -45,14 +45,6 @@ impl Wire {
         }
     }
 
-    /// Sets whether little arrives at a time; see [`TcpStream::set_trickles`].
-    pub(crate) fn set_trickles(&self, trickles: bool) -> io::Result<()> {
-        match self {
-            Wire::Plain(stream) => stream.set_trickles(trickles),
-            Wire::Tls(tls) => tls.stream.set_trickles(trickles),
-        }
-    }
-
     /// Reads the bytes that are available; 0 at the end of the stream.
     pub(crate) fn poll_read(
         &mut self,

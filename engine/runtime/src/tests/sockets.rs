@@ -356,38 +356,3 @@ fn a_closing_listener_accepts_begun_connections_only() {
     });
     served.unwrap();
 }
-
-#[test]
-fn a_connection_on_which_little_arrives_is_read_in_time() {
-    let (served, slowest) = connected(
-        |mut peer| {
-            peer.set_nodelay(true).unwrap();
-            let mut slowest = Duration::ZERO;
-            for number in 0..1000 {
-                if number % 100 == 0 {
-                    // The core's own epoll instance takes over when nothing comes.
-                    thread::sleep(Duration::from_millis(5));
-                }
-                let began = Instant::now();
-                peer.write_all(&[7]).unwrap();
-                peer.read_exact(&mut [0]).unwrap();
-                slowest = slowest.max(began.elapsed());
-            }
-            slowest
-        },
-        |mut stream| async move {
-            let mut byte = [0];
-            for turn in 0.. {
-                // Bytes may arrive while the socket changes its place.
-                stream.set_trickles(turn % 64 < 48).unwrap();
-                if stream.read(&mut byte).await.unwrap() == 0 {
-                    break;
-                }
-                stream.write_all(&byte).await.unwrap();
-            }
-        },
-    );
-    served.unwrap();
-    // No wake-up is lost.
-    assert!(slowest < Duration::from_secs(2), "{slowest:?}");
-}

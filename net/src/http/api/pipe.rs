@@ -39,8 +39,6 @@ use crate::render;
 const PAUSE: Duration = Duration::from_millis(500);
 /// The least time between two renewals of a run by bytes that are no event.
 const RENEWAL: Duration = Duration::from_millis(300);
-/// A body brings little at a time if this many parts in a row had less than so many bytes.
-const TRICKLE: (u32, usize) = (8, 2048);
 
 /// The format of a body that goes on; `None` for any other.
 pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
@@ -215,7 +213,6 @@ impl Upload<'_> {
         let client = self.client.connection.link.client();
         let mut share = bodies.share(client);
         let mut watch = None;
-        let mut small_parts = 0;
         let (mut arrived, mut joined_bytes, mut joined_since) = (None, 0, None);
         loop {
             let next = match arrived.take() {
@@ -229,11 +226,6 @@ impl Upload<'_> {
             match next {
                 Next::Part(part) => {
                     watch = None;
-                    small_parts = match part.len() < TRICKLE.1 {
-                        true => TRICKLE.0.min(small_parts + 1),
-                        false => 0,
-                    };
-                    self.client.connection.link.set_trickles(TRICKLE.0 <= small_parts);
                     splitter.push(&part, &mut self.pieces);
                     let held = splitter.held();
                     if BODY_BYTES_MAX < held {
