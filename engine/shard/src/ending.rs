@@ -213,7 +213,7 @@ pub(crate) fn deletion((_, session, _): &Key, record: &Record) -> Deletion {
 }
 
 /// The archive that has some of a session, as far as this replica knows.
-fn archive_of(session: &Session) -> Option<ArchiveId> {
+pub(crate) fn archive_of(session: &Session) -> Option<ArchiveId> {
     let marked = session.extras.as_ref().and_then(|extras| extras.archive).map(ArchiveId);
     // A snapshot names archive 0 for events that were deleted before they could be fetched.
     let mut archives = session.extents.iter().filter_map(Extent::archive);

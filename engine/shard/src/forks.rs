@@ -20,7 +20,7 @@ use crate::expiry::rule;
 use crate::machine::{Applied, Machine};
 use crate::reads::{PendingRead, Purpose};
 use crate::session::Session;
-use crate::sessions::Slot;
+use crate::sessions::{Sessions, Slot};
 
 /// A session's id and the life of that id.
 pub(crate) type Life = (SessionId, u64);
@@ -102,6 +102,22 @@ impl Session {
     }
 }
 
+impl Sessions {
+    /// A session, its base, the base of that, and so on.
+    pub(crate) fn chain(&self, slot: Slot) -> impl Iterator<Item = Slot> {
+        let mut last: Option<Slot> = None;
+        std::iter::from_fn(move || {
+            last = Some(last.map_or(Some(slot), |last| self.base_of(last))?);
+            last
+        })
+    }
+
+    pub(crate) fn base_of(&self, slot: Slot) -> Option<Slot> {
+        let (id, life) = self.get(slot).sharing()?.base.as_ref()?;
+        self.find(id.as_str()).filter(|base| self.get(*base).life == *life)
+    }
+}
+
 impl Machine {
     pub(crate) fn fork(&mut self, group: GroupId, fork: &ArchivedFork) -> Applied {
         let origin = rkyv::deserialize::<ForkOrigin, rkyv::rancor::Error>(&fork.origin);
@@ -114,9 +130,9 @@ impl Machine {
             return Code::SessionNotFound.into();
         };
         let stores_last = |slot: &Slot| self.sessions.get(*slot).shared_seq() < origin.seq;
-        let base = self.chain(parent).find(stores_last);
+        let base = self.sessions.chain(parent).find(stores_last);
         let is_full = |base| {
-            FORK_DEPTH_MAX < self.chain(base).count()
+            FORK_DEPTH_MAX < self.sessions.chain(base).count()
                 || self.forks_of(base).is_some_and(|forks| FORKS_SHARING_MAX <= forks.len())
         };
         let parent = self.sessions.get(parent);
@@ -147,7 +163,7 @@ impl Machine {
     /// without the events of its base.
     pub(crate) fn source(&self, slot: Slot, seq: Seq) -> Option<Source<'_>> {
         let mut last = self.sessions.get(slot).last_seq;
-        for place in self.chain(slot) {
+        for place in self.sessions.chain(slot) {
             let session = self.sessions.get(place);
             if seq <= session.shared_seq() {
                 last = session.shared_seq();
@@ -160,20 +176,6 @@ impl Machine {
             return (last <= session.last_seq && !is_left_out).then_some(source);
         }
         None
-    }
-
-    /// A session, its base, the base of that, and so on.
-    pub(crate) fn chain(&self, slot: Slot) -> impl Iterator<Item = Slot> {
-        let mut last: Option<Slot> = None;
-        std::iter::from_fn(move || {
-            last = Some(last.map_or(Some(slot), |last| self.base_of(last))?);
-            last
-        })
-    }
-
-    pub(crate) fn base_of(&self, slot: Slot) -> Option<Slot> {
-        let (id, life) = self.sessions.get(slot).sharing()?.base.as_ref()?;
-        self.sessions.find(id.as_str()).filter(|base| self.sessions.get(*base).life == *life)
     }
 
     pub(crate) fn life_of(&self, slot: Slot) -> Life {
@@ -206,7 +208,7 @@ impl Machine {
         if let Some(base) = &sharing.base {
             self.forks.by_base.entry(base.clone()).or_default().insert((sharing.shared, slot));
         }
-        for slot in [Some(slot), self.base_of(slot)].into_iter().flatten() {
+        for slot in [Some(slot), self.sessions.base_of(slot)].into_iter().flatten() {
             self.set_leaving(slot, self.must_leave(slot));
         }
     }
@@ -217,7 +219,7 @@ impl Machine {
             remove_from(&mut self.forks.by_base, base, &(sharing.shared, slot));
         }
         self.set_leaving(slot, false);
-        if let Some(base) = self.base_of(slot) {
+        if let Some(base) = self.sessions.base_of(slot) {
             self.set_leaving(base, self.must_leave(base));
         }
     }

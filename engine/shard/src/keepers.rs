@@ -32,7 +32,7 @@ pub(crate) enum NextStep {
 
 /// The refusal of a new session whose id a deleted one still has.
 pub(crate) fn id_is_not_free() -> Refusal {
-    let cause = "the deleted session with this id still hands events over to its forks";
+    let cause = "the session with this id is still being deleted";
     Refusal::because(Code::EventStoreBackpressure, cause)
 }
 
@@ -40,7 +40,7 @@ impl Machine {
     /// Whether the deletion of a session takes several entries.
     pub(crate) fn leaves_in_steps(&self, slot: Slot) -> bool {
         let is_hidden = |slot| self.sessions.get(slot).role() != Role::Shown;
-        self.forks_of(slot).is_some() || self.chain(slot).take(2).any(is_hidden)
+        self.forks_of(slot).is_some() || self.sessions.chain(slot).take(2).any(is_hidden)
     }
 
     /// Marks a session as deleted.

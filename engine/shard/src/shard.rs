@@ -7,7 +7,7 @@
 //!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for).
 //! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
 //!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
-//!   `keeper_copies` (events that deleted sessions shared with forks).
+//!   `keeper_copies` (events that deleted sessions shared with forks), `id_reuse` (new sessions that wait for an id).
 //! * The disk: `storage` (completions), `log_writes`, `log_reads` (entries that stayed on disk at the start),
 //!   `recycling` (flushes and rewrites that keep the log short), `eviction` (events that leave the disk once
 //!   archived), `start` (work left after the files are read).
@@ -23,6 +23,7 @@ mod event_server;
 mod eviction;
 mod export;
 mod growth;
+mod id_reuse;
 mod import;
 mod keeper_copies;
 mod leadership;
@@ -64,6 +65,7 @@ use crate::shard::erasure::Erasure;
 use crate::shard::event_server::EventServer;
 use crate::shard::eviction::Eviction;
 use crate::shard::export::Exports;
+use crate::shard::id_reuse::IdReuse;
 use crate::shard::import::Imports;
 use crate::shard::keeper_copies::KeeperCopies;
 use crate::shard::log_reads::LogReads;
@@ -167,6 +169,7 @@ pub struct Shard {
 
     // What clients ask for.
     proposals: Proposals,
+    id_reuse: IdReuse,
     queries: Queries,
     tails: Tails,
 
@@ -225,6 +228,7 @@ impl Shard {
             active_groups: ActiveGroups::new(groups.len()),
             machine,
             proposals: Proposals::default(),
+            id_reuse: IdReuse::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
@@ -286,6 +290,7 @@ impl Shard {
         self.work_on_repairs(now);
         self.work_on_eviction(now);
         self.work_on_keepers(now);
+        self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_flush(now);
         self.read_log(now);

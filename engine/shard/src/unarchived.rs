@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::forks::Role;
 use crate::machine::Machine;
 use crate::session::Session;
-use crate::sessions::Slot;
+use crate::sessions::{Sessions, Slot};
 
 /// The state for one archive. While the archive is unavailable, a million sessions may wait for it, so no request
 /// visits all of them.
@@ -193,7 +193,7 @@ impl Machine {
                 life: session.life,
                 kind: session.context().map(|context| context.kind),
                 archived_seq: session.archived_in(archive),
-                elsewhere: left_to_others(session, archive),
+                elsewhere: left_to_others(sessions, slot, archive),
                 row_changed,
                 context: session
                     .context()
@@ -334,8 +334,13 @@ fn next_turns<T>(
 
 /// The last event that is left to another archive. That archive has complete objects, of which this node may have only
 /// the last part. An object without its beginning could overwrite a complete one.
-pub(crate) fn left_to_others(session: &Session, archive: ArchiveId) -> Seq {
-    let last = session.only_elsewhere(archive).0;
+pub(crate) fn left_to_others(sessions: &Sessions, slot: Slot, archive: ArchiveId) -> Seq {
+    let session = sessions.get(slot);
+    let (mut last, mut shown) = (0, session.last_seq);
+    for source in sessions.chain(slot).map(|slot| sessions.get(slot)) {
+        last = last.max(source.only_elsewhere(archive).min(shown).0);
+        shown = source.shared_seq();
+    }
     let end = last.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS;
     // A keeper is archived only so that its own events can leave the disks.
     let shared = if session.role() == Role::Keeper { session.shared_seq().0 } else { 0 };

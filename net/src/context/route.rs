@@ -3,6 +3,7 @@
 use hyper::Method;
 use model::context::Kind;
 use model::error::Code;
+use model::fork::is_keeper;
 use model::ids::SessionId;
 use model::limits::CONTEXT_ID_BYTES_MAX;
 
@@ -47,6 +48,7 @@ pub(super) fn operation(
 /// The id in a path segment.
 fn id(segment: &str) -> Result<SessionId, Problem> {
     let id = percent_decode(segment);
-    let id = id.filter(|id| id.len() <= CONTEXT_ID_BYTES_MAX && !id.contains('\0'));
+    let id =
+        id.filter(|id| id.len() <= CONTEXT_ID_BYTES_MAX && !id.contains('\0') && !is_keeper(id));
     id.and_then(SessionId::new).ok_or_else(|| Code::InvalidId.into())
 }

@@ -27,7 +27,9 @@ use raft::{Index, NodeId, Role};
 
 use crate::deletions::{Key, Record};
 use crate::effect::{ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, SegmentNumber};
+use crate::ending::archive_of;
 use crate::peer::PeerMessage;
+use crate::session::Extent;
 use crate::shard::Shard;
 
 /// Monotonic microseconds between checks of what deletions wait for.
@@ -397,6 +399,18 @@ impl Shard {
             self.erasure.in_archive.insert(number, key.clone());
         }
         false
+    }
+
+    /// What holds a session that has ended, and whose erasure has not begun.
+    pub(crate) fn holders_of_ended(&self, slot: usize, id: &SessionId) -> Vec<Holder> {
+        let members = self.groups[slot].node.membership().members();
+        let session =
+            self.machine.sessions.find(id.as_str()).map(|it| self.machine.sessions.get(it));
+        let extents = session.into_iter().flat_map(|session| &session.extents);
+        let archives: BTreeSet<_> =
+            extents.filter_map(Extent::archive).chain(session.and_then(archive_of)).collect();
+        let nodes = members.map(|member| Holder::Node(MemberId(member.0)));
+        nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
     }
 
     /// What may still hold a part of a deleted session, as the leader of its group knows it.

@@ -13,7 +13,6 @@
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::ControlFlow;
 
 use model::api::Event;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
@@ -22,10 +21,9 @@ use model::limits::{EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS};
 use crate::chunk::Damage;
 use crate::chunk_writer::ChunkWriter;
 use crate::effect::{ArchiveCompare, Compared, DiskOp, EvictionOrder, FileName};
-use crate::machine::Machine;
 use crate::reads::{PendingRead, Purpose};
 use crate::session::{Extent, Session};
-use crate::sessions::Slot;
+use crate::sessions::{Sessions, Slot};
 use crate::shard::Shard;
 use crate::stream::Stream;
 use crate::unarchived::left_to_others;
@@ -153,9 +151,9 @@ struct Evictable {
 }
 
 impl Evictable {
-    fn new(session: &Session, archive: ArchiveId, is_trusted: bool) -> Evictable {
-        let last = if is_trusted { session.evictable(archive) } else { Seq(0) };
-        Evictable { after: left_to_others(session, archive), last }
+    fn new(sessions: &Sessions, slot: Slot, archive: ArchiveId, is_trusted: bool) -> Evictable {
+        let last = if is_trusted { sessions.get(slot).evictable(archive) } else { Seq(0) };
+        Evictable { after: left_to_others(sessions, slot, archive), last }
     }
 
     /// These events, except the session's newest `kept` ones.
@@ -296,22 +294,19 @@ impl Sweep {
 
 /// Visits some sessions after `cursor` and advances it. Returns whether those were the last.
 fn visit(
-    machine: &mut Machine,
+    sessions: &Sessions,
     cursor: &mut Option<SessionId>,
     mut visitor: impl FnMut(&SessionId, Slot, &Session),
 ) -> bool {
-    let (mut left, mut last) = (SESSIONS_PER_TURN, None);
     let after = cursor.take();
-    machine.sessions.visit(after.as_ref().map(SessionId::as_str), |id, slot, session| {
-        visitor(id, slot, session);
-        left -= 1;
-        if left == 0 {
-            last = Some(id.clone());
-            return ControlFlow::Break(());
+    for (count, (id, slot)) in
+        (1..=SESSIONS_PER_TURN).zip(sessions.after(after.as_ref().map(SessionId::as_str)))
+    {
+        visitor(id, slot, sessions.get(slot));
+        if count == SESSIONS_PER_TURN {
+            *cursor = Some(id.clone());
         }
-        ControlFlow::Continue(())
-    });
-    *cursor = last;
+    }
     cursor.is_none()
 }
 
@@ -365,10 +360,13 @@ impl Shard {
         let (archive, mismatched) = (survey.order.archive, &self.eviction.mismatched);
         let kept = self.options.kept_events;
         let mut cursor = survey.cursor.take();
-        let is_last = visit(&mut self.machine, &mut cursor, |_, slot, session| {
+        let is_last = visit(&self.machine.sessions, &mut cursor, |_, slot, session| {
             let is_trusted = !mismatched.contains(&slot);
-            survey
-                .add(session, Evictable::new(session, archive, is_trusted).without(session, kept));
+            survey.add(
+                session,
+                Evictable::new(&self.machine.sessions, slot, archive, is_trusted)
+                    .without(session, kept),
+            );
         });
         if !is_last {
             return Stage::Survey(Survey { cursor, ..survey });
@@ -422,12 +420,13 @@ impl Shard {
             self.turn.more_work = true;
             let (mismatched, kept) = (&self.eviction.mismatched, self.options.kept_events);
             let (archive, mut cursor) = (sweep.archive, sweep.cursor.take());
-            sweep.is_visited = visit(&mut self.machine, &mut cursor, |id, slot, session| {
+            sweep.is_visited = visit(&self.machine.sessions, &mut cursor, |id, slot, session| {
                 let is_trusted = !mismatched.contains(&slot);
                 sweep.add(
                     (id, slot),
                     session,
-                    Evictable::new(session, archive, is_trusted).without(session, kept),
+                    Evictable::new(&self.machine.sessions, slot, archive, is_trusted)
+                        .without(session, kept),
                 );
             });
             sweep.cursor = cursor;
@@ -550,7 +549,7 @@ impl Shard {
     fn check_chunks(&mut self, mut check: Check) -> Stage {
         let mut cursor = check.cursor.take();
         let chunks = &mut check.chunks;
-        let is_last = visit(&mut self.machine, &mut cursor, |_, _, session| {
+        let is_last = visit(&self.machine.sessions, &mut cursor, |_, _, session| {
             for extent in &session.extents {
                 chunks.remove(&extent.chunk);
             }

@@ -1,25 +1,19 @@
 //! The leader's part in the deletion of sessions that share events: it reads their events and proposes them for
 //! [keepers](crate::keepers). All progress is in the replicated state, so the next leader goes on where this one ends.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use model::api::Event;
-use model::ask::{Ask, What};
 use model::command::Command;
-use model::expiry::{Expire, ExpiryStep};
 use model::fork::{KEEPER_PREFIX, KeepShared};
 use model::ids::{Now, Seq};
-use model::limits::{
-    ANSWER_SECONDS, ID_WAITERS_PER_SHARD, KEEPER_COPIES_PER_SHARD, RECORD_BYTES_MAX,
-    SNAPSHOT_PART_BYTES,
-};
+use model::limits::{KEEPER_COPIES_PER_SHARD, RECORD_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use raft::Index;
 
 use crate::chunk::Damage;
-use crate::effect::Ticket;
 use crate::forks::Source;
-use crate::keepers::{NextStep, id_is_not_free};
+use crate::keepers::NextStep;
 use crate::reads::Purpose;
 use crate::sessions::Slot;
 use crate::shard::Shard;
@@ -27,8 +21,6 @@ use crate::tails::hot_events;
 
 /// Monotonic microseconds before a step is tried again that found no room, or could not read its events.
 const RETRY_MICROS: u64 = 500_000;
-/// The same for which a request waits for an id.
-const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
 /// Sessions that are looked at in one turn.
 const LOOKED_AT_PER_TURN: usize = 64;
 
@@ -38,8 +30,6 @@ pub(crate) struct KeeperCopies {
     running: BTreeMap<u64, (Slot, Stage)>,
     /// The last session that was looked at.
     cursor: Option<Slot>,
-    /// Requests for an id that is not free yet, and until when each waits.
-    waiters: VecDeque<(u64, Ticket, Ask)>,
 }
 
 #[derive(Debug)]
@@ -64,6 +54,7 @@ impl Shard {
         for (born, (slot, stage)) in std::mem::take(&mut self.keeper_copies.running) {
             let stage = match stage {
                 Stage::Read(events) if events.is_empty() => {
+                    self.facts.erasures_failed += 1;
                     Stage::PausedUntil(now.monotonic + RETRY_MICROS)
                 }
                 Stage::Read(events) if self.leads_leaving(slot) == Some(born) => {
@@ -97,7 +88,6 @@ impl Shard {
                 self.keeper_copies.running.insert(born, (slot, stage));
             }
         }
-        self.look_at_id_waiters(now);
     }
 
     /// The `born` of a session that must go, if this node leads its group.
@@ -152,44 +142,5 @@ impl Shard {
         }
         self.turn.more_work = true;
         Stage::Proposed(group, index)
-    }
-
-    /// The session that has ended, but cannot give its id to the new session of a request at once.
-    pub(crate) fn holder_of_id(&self, ask: &Ask) -> Option<Slot> {
-        let What::Do(command) = &ask.what else { return None };
-        let id = command.makes_session().then(|| command.session())?;
-        let slot = self.machine.sessions.find(id.as_str())?;
-        let holds =
-            self.machine.sessions.get(slot).has_ended() && self.machine.leaves_in_steps(slot);
-        holds.then_some(slot)
-    }
-
-    /// Has a request wait until the id of `holder` is free.
-    pub(crate) fn wait_for_id(&mut self, holder: Slot, ticket: Ticket, ask: Ask, now: Now) {
-        let session = self.machine.sessions.get(holder);
-        if let Some(expires_at) = session.expires_at() {
-            let (last_seq, group) = (session.last_seq.0, self.slot_of(session.group));
-            let (session, life) = self.machine.life_of(holder);
-            let expire =
-                Expire { session, life, expires_at, last_seq, step: ExpiryStep::Delete, at: 0 };
-            self.propose_own(group, Command::Expire(Box::new(expire)), now);
-        }
-        if self.keeper_copies.waiters.len() == ID_WAITERS_PER_SHARD {
-            return self.turn.replies.push((ticket, id_is_not_free().into()));
-        }
-        self.keeper_copies.waiters.push_back((now.monotonic + WAIT_MICROS, ticket, ask));
-    }
-
-    fn look_at_id_waiters(&mut self, now: Now) {
-        for (until, ticket, ask) in std::mem::take(&mut self.keeper_copies.waiters) {
-            if until <= now.monotonic {
-                self.turn.replies.push((ticket, id_is_not_free().into()));
-            } else if self.holder_of_id(&ask).is_some() {
-                self.keeper_copies.waiters.push_back((until, ticket, ask));
-            } else {
-                self.ask(ticket, ask, now);
-                self.turn.more_work = true;
-            }
-        }
     }
 }

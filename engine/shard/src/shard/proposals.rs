@@ -89,18 +89,21 @@ impl Shard {
             return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
         }
         self.proposals.add(reserved);
+        self.note_ending(slot, &command);
         self.wake(slot);
     }
 
     /// Proposes a command of the shard itself, if this node leads the group. No client waits for it.
     pub(super) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
-        if !self.groups[slot].is_serving() || !self.wal.has_room() {
+        let frees = matches!(&command, Command::KeepShared(step) if step.events.is_empty());
+        if !self.groups[slot].is_serving() || !(frees || self.wal.has_room()) {
             return;
         }
         command.set_at(now.wall.0);
         command.encode(&mut self.proposals.encoded);
         let payload: Arc<[u8]> = Arc::from(self.proposals.encoded.as_slice());
         if self.groups[slot].node.propose(payload).is_ok() {
+            self.note_ending(slot, &command);
             self.wake(slot);
         }
     }

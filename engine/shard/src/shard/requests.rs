@@ -185,8 +185,8 @@ impl Shard {
         if ask.is_retry && self.may_hit_another(slot, &ask, now) {
             return self.refuse(ticket, UNKNOWN);
         }
-        if let Some(holder) = self.holder_of_id(&ask) {
-            return self.wait_for_id(holder, ticket, ask, now);
+        if self.holder_of_id(&ask).is_some() {
+            return self.wait_for_id(ticket, ask, now);
         }
         match ask.what {
             What::Do(command) if self.is_possible(&ask) && self.is_admitted(&ask).is_ok() => {
@@ -205,7 +205,11 @@ impl Shard {
             return self.to_delete(delete, ask.fence.is_some()).is_some();
         }
         let properties = ask.properties();
-        let is_there = |id: &SessionId| self.machine.sessions.find(id.as_str()).is_some();
+        // The next session with the id of an expired one may be in the log already.
+        let sessions = &self.machine.sessions;
+        let is_there = |id: &SessionId| {
+            sessions.find(id.as_str()).is_some_and(|it| !sessions.get(it).has_ended())
+        };
         !properties.needs_session || properties.session.is_none_or(is_there)
     }
 
@@ -378,7 +382,10 @@ impl Shard {
                     fence.as_ref().is_none_or(|fence| fence.admits(&it.creator).is_ok())
                 };
                 Some(match ended.filter(is_reached) {
-                    Some(deletion) => Reply::Deletion(Box::new(deletion)),
+                    Some(deletion) => {
+                        let waiting_for = self.holders_of_ended(slot, &session);
+                        Reply::Deletion(Box::new(Deletion { waiting_for, ..deletion }))
+                    }
                     None => self.receipt(slot, (&session, created_at), fence.as_deref(), now),
                 })
             }

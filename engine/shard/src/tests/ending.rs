@@ -5,6 +5,7 @@ use model::ask::Query;
 use model::command::Command;
 use model::ending::{Close, Delete, Holder};
 use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
 use model::ids::Seq;
 
 use super::cluster::{Net, founders};
@@ -36,6 +37,23 @@ fn a_session_may_get_events_and_be_deleted_in_one_turn() {
     let Reply::Events { events, .. } = world.answer(page) else { panic!("it is there") };
     assert_eq!(events.len(), 1);
     assert!(String::from_utf8_lossy(&events[0].json).contains("new"));
+}
+
+#[test]
+fn an_append_never_reaches_the_next_session_of_an_id() {
+    for expires in [false, true] {
+        let mut world = World::new(1, 1 << 20);
+        let Command::Create(old) = create("s") else { unreachable!() };
+        world.answer(CreateExpiring { create: old, expiry: Expiry::After(1) });
+        if expires {
+            world.pass(2_000_000);
+        } else {
+            world.ask(delete("s"));
+        }
+        let made = world.ask(create("s"));
+        assert_eq!(world.append(append("s", None, "for the old one")), Err(Code::SessionNotFound));
+        assert!(matches!(world.clients.replies[&made], Reply::Session(_)));
+    }
 }
 
 #[test]

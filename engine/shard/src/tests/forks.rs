@@ -160,6 +160,18 @@ fn a_new_session_waits_for_the_id() {
 }
 
 #[test]
+fn a_session_and_its_fork_are_deleted_on_a_full_disk() {
+    let (mut world, _) = with_chat();
+    world.fork("chat", "fork", 100);
+    world.disk.full = true;
+    while world.append(append("chat", None, &"x".repeat(500))).is_ok() {}
+    world.answer(delete("chat"));
+    world.answer(delete("fork"));
+    world.pass(1_000_000);
+    assert_eq!(world.shard.gauges().sessions, 0);
+}
+
+#[test]
 fn a_fork_outlives_an_expired_session() {
     let mut world = World::new(1, 1 << 20);
     let Command::Create(create) = create("chat") else { unreachable!() };
