@@ -10,6 +10,7 @@ mod http2;
 pub(crate) mod link;
 pub(crate) mod list_turns;
 pub(crate) mod origin;
+mod outbox;
 pub(crate) mod reply;
 pub(crate) mod request_body;
 pub(crate) mod route;
@@ -363,13 +364,11 @@ enum Ended {
 
 /// Serves HTTP until the client disconnects, the server stops, or the connection becomes a tail.
 async fn http(connection: &Rc<Connection>, socket: &Socket) -> Ended {
-    let service = service_fn(|request| {
+    let service = service_fn(|request: hyper::Request<_>| {
+        let request = Box::new(request.map(RequestBody::Http1));
         let connection = Rc::clone(connection);
         // hyper wants a future that can be moved.
-        Box::pin(async move {
-            let request = request.map(RequestBody::Http1);
-            Ok::<_, Infallible>(api::answer(connection, request).await)
-        })
+        Box::pin(async move { Ok::<_, Infallible>(api::answer(connection, request).await) })
     });
     // The limit on the number of headers is hyper's own, which it checks without filling a table
     // for each request.
@@ -397,6 +396,12 @@ async fn http(connection: &Rc<Connection>, socket: &Socket) -> Ended {
                     // hyper's own response to a request that is not HTTP must still be flushed.
                     tracing::debug!(%error, "a connection broke");
                 }
+            }
+            if !is_done
+                && !connection.must_end()
+                && connection.shared.outbox.takes(socket, cx.waker())
+            {
+                return Poll::Pending;
             }
             match socket.poll_flush_gathered(cx) {
                 Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended::Broken)),

@@ -206,6 +206,15 @@ fn is_special(byte: u8) -> bool {
 /// The number of bytes in front of the first special one.
 fn plain_bytes(text: &[u8]) -> usize {
     let mut rest = text;
+    // Most strings are names, and end here.
+    for _ in 0..2 {
+        let Some((eight, after)) = rest.split_first_chunk::<8>() else { break };
+        let special = specials(u64::from_le_bytes(*eight));
+        if special != 0 {
+            return text.len() - rest.len() + special.trailing_zeros() as usize / 8;
+        }
+        rest = after;
+    }
     while let Some((many, after)) = rest.split_first_chunk::<MANY>() {
         if many.iter().fold(0, |any, byte| any | u8::from(is_special(*byte))) != 0 {
             break;

@@ -201,6 +201,8 @@ impl CoreListeners {
         let shared = Rc::new(Shared::new(gateway.clone(), config));
         shared.gate.report_keys(gateway.stopper().status());
         spawn_local(http::sweep(Rc::clone(&shared)));
+        let sender = Rc::clone(&shared);
+        spawn_local(async move { sender.outbox.run().await });
         if let Some(operator) = shared.operator.clone().filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), shared.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));

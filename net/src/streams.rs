@@ -41,6 +41,7 @@ const NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
 const UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
 const CLOSED: HeaderName = HeaderName::from_static("stream-closed");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
 /// Where streams are; the second is a name that some clients use.
@@ -100,14 +101,14 @@ pub(crate) fn refusal(problem: &Problem) -> Reply {
 /// Adds what every answer of this protocol has.
 pub(crate) fn complete(reply: &mut Reply) {
     let headers = reply.headers_mut();
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert("cross-origin-resource-policy", HeaderValue::from_static("cross-origin"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+    headers.insert(RESOURCE_POLICY, const { HeaderValue::from_static("cross-origin") });
 }
 
 /// Handles a request for a stream.
 pub(crate) async fn serve(
     client: ClientConnection<'_>,
-    request: Request<RequestBody>,
+    request: Box<Request<RequestBody>>,
 ) -> Result<Reply, Problem> {
     let session = session(request.uri().path())?;
     let (scope, method) = match request.method().clone() {
@@ -121,10 +122,11 @@ pub(crate) async fn serve(
     let stream = Stream { client: &client, session };
     match method {
         Method::POST => stream.append(request).await,
-        Method::PUT => stream.create(request).await,
-        Method::DELETE => stream.delete().await,
-        Method::HEAD => stream.head().await,
-        _ => stream.read(&request).await,
+        // Boxed, so that an append keeps no room for them.
+        Method::PUT => Box::pin(stream.create(*request)).await,
+        Method::DELETE => Box::pin(stream.delete()).await,
+        Method::HEAD => Box::pin(stream.head()).await,
+        _ => Box::pin(stream.read(&request)).await,
     }
 }
 

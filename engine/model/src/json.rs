@@ -33,7 +33,7 @@ pub fn too_deep(text: &[u8]) -> bool {
 
 /// The number of opening brackets in at most 255 bytes. The sum fits one byte, so the compiler can add many at once.
 fn openings(bytes: &[u8]) -> u8 {
-    bytes.iter().map(|byte| u8::from(matches!(byte, b'[' | b'{'))).sum()
+    bytes.iter().map(|byte| u8::from(matches!(byte, b'[' | b'{'))).fold(0, u8::wrapping_add)
 }
 
 /// The change in depth for each byte outside a string.

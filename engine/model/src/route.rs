@@ -235,5 +235,6 @@ fn open_segments<'a>(row: &str, segments: &[&'a str]) -> Option<Open<'a>> {
 }
 
 fn filled(path: &str) -> impl Iterator<Item = &str> {
-    path.split('/').filter(|segment| !segment.is_empty())
+    // Segments are short: a search for one character takes longer to set up than this takes.
+    path.split(['/']).filter(|segment| !segment.is_empty())
 }

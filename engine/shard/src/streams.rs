@@ -134,7 +134,7 @@ impl Session {
 /// Whether two content types are the same but for their parameters.
 fn is_same_type(one: &str, other: &str) -> bool {
     let bare = |text: &str| text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    bare(one) == bare(other)
+    one == other || bare(one) == bare(other)
 }
 
 impl Machine {

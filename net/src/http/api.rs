@@ -66,8 +66,11 @@ pub(crate) struct Connection {
 /// A request's parameters, or why they cannot be read: handlers count that as well.
 type Read = Result<Input, Problem>;
 
-/// Answers a request.
-pub(crate) async fn answer(connection: Rc<Connection>, request: Request<RequestBody>) -> Reply {
+/// Answers a request. It is boxed, since each future on its way would otherwise have room for two copies of it.
+pub(crate) async fn answer(
+    connection: Rc<Connection>,
+    request: Box<Request<RequestBody>>,
+) -> Reply {
     let began = Instant::now();
     connection.link.request_begins();
     let method = request.method().clone();
@@ -100,7 +103,10 @@ pub(crate) async fn answer(connection: Rc<Connection>, request: Request<RequestB
     reply
 }
 
-async fn serve(connection: &Connection, request: Request<RequestBody>) -> Result<Reply, Problem> {
+async fn serve(
+    connection: &Connection,
+    request: Box<Request<RequestBody>>,
+) -> Result<Reply, Problem> {
     if connection.shared.local_only && !origin::is_local(request.headers()) {
         return Err(Code::ForbiddenOrigin.into());
     }
@@ -113,7 +119,7 @@ async fn serve(connection: &Connection, request: Request<RequestBody>) -> Result
     {
         let caller = caller(connection, &request, true).await?;
         // What is rare is boxed, here and below: room for it would be moved about with every append.
-        return Box::pin(context::serve(ClientConnection { connection, caller }, kind, request))
+        return Box::pin(context::serve(ClientConnection { connection, caller }, kind, *request))
             .await;
     }
     if connection.listener == Listener::Public && openai::is_path(request.uri().path()) {
@@ -125,7 +131,7 @@ async fn serve(connection: &Connection, request: Request<RequestBody>) -> Result
     let route = route(request.method(), request.uri().path());
     if connection.listener == Listener::Ops {
         return match route {
-            Ok(route) if route.is_ops() => Box::pin(ops::serve(connection, &route, request)).await,
+            Ok(route) if route.is_ops() => Box::pin(ops::serve(connection, &route, *request)).await,
             // The reference's operator port answers anything else in these words.
             Ok(_) | Err(_) => Ok(reply::text(StatusCode::NOT_FOUND, Bytes::from("Oops!"))),
         };
@@ -136,7 +142,7 @@ async fn serve(connection: &Connection, request: Request<RequestBody>) -> Result
         if connection.shared.has_ops_listener {
             return Err(Code::NotFound.into());
         }
-        return Box::pin(ops::serve(connection, route, request)).await;
+        return Box::pin(ops::serve(connection, route, *request)).await;
     }
     if is(&route, Operation::Description) {
         return Ok(reply::json(StatusCode::OK, openapi::description()));
@@ -160,19 +166,19 @@ async fn serve(connection: &Connection, request: Request<RequestBody>) -> Result
 }
 
 /// Answers one of OpenAI's clients, which read refusals in a form of their own.
-async fn conversations(connection: &Connection, request: Request<RequestBody>) -> Reply {
+async fn conversations(connection: &Connection, request: Box<Request<RequestBody>>) -> Reply {
     let method = request.method().clone();
     let answer = async {
         let caller = caller(connection, &request, false).await?;
-        openai::serve(ClientConnection { connection, caller }, request).await
+        openai::serve(ClientConnection { connection, caller }, *request).await
     };
     answer.await.unwrap_or_else(|problem| openai::refusal(&problem, &method))
 }
 
 /// Answers a client of the Durable Streams protocol.
-async fn stream(connection: &Connection, request: Request<RequestBody>) -> Reply {
+async fn stream(connection: &Connection, request: Box<Request<RequestBody>>) -> Reply {
     if streams::control_path(request.uri().path()).is_some() {
-        return subscriptions::serve(connection, request).await;
+        return Box::pin(subscriptions::serve(connection, *request)).await;
     }
     let answer = async {
         let caller = caller(connection, &request, false).await?;
@@ -207,7 +213,7 @@ fn is(route: &Result<Route, Problem>, operation: Operation) -> bool {
 async fn handle(
     client: &ClientConnection<'_>,
     route: &Route,
-    request: Request<RequestBody>,
+    request: Box<Request<RequestBody>>,
 ) -> Result<Reply, Problem> {
     use Operation as O;
     let connection = client.connection;
@@ -215,7 +221,7 @@ async fn handle(
         O::AppendEvents => {
             let session = route.session()?;
             if let Some(format) = pipe::format(request.headers()) {
-                return Box::pin(pipe::append(client, session, format, request)).await;
+                return Box::pin(pipe::append(client, session, format, *request)).await;
             }
             let input = Input::read_within(connection, request, EVENT_FORM_BYTES_MAX).await;
             event::append(client, session, input).await
@@ -230,10 +236,10 @@ async fn handle(
         | O::ChangeSessionByForm
         | O::HideSession
         | O::ShowSession
-        | O::CloseSession => Box::pin(change(client, route, request)).await,
+        | O::CloseSession => Box::pin(change(client, route, *request)).await,
         O::DeleteSession => Box::pin(sessions::delete(client, route.session()?, &request)).await,
         O::StartRun | O::RenewRun | O::StopRun | O::EndRun => {
-            Box::pin(runs::change(client, route, request)).await
+            Box::pin(runs::change(client, route, *request)).await
         }
         O::ReadRun => Box::pin(runs::current(client, route.session()?)).await,
         O::FollowRun => Box::pin(runs::follow(client, route.session()?, &request)).await,
@@ -244,7 +250,7 @@ async fn handle(
             websocket::channels(client, &request, Some(permit))
         }
         O::IssueToken => {
-            let input = Box::pin(Input::read(connection, request)).await?;
+            let input = Box::pin(Input::read(connection, *request)).await?;
             let issued = connection.shared.gate.issue(&client.caller, input.body())?;
             Ok(reply::json(StatusCode::OK, Bytes::from(issued.to_string())))
         }

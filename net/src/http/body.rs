@@ -45,8 +45,8 @@ pub(crate) enum Form {
 /// # Errors
 /// `UnsupportedMediaType`.
 pub(crate) fn form(headers: &HeaderMap) -> Result<Form, Problem> {
-    // A header without a value counts as absent.
-    let value = headers.get(CONTENT_TYPE).filter(|value| !value.is_empty());
+    // A header without a value counts as absent. The usual value needs no parsing.
+    let value = headers.get(CONTENT_TYPE).filter(|it| !it.is_empty() && *it != "application/json");
     let Some(value) = value else { return Ok(Form::Json) };
     let value = value.to_str().map_err(|_| Code::UnsupportedMediaType)?;
     let (kind, parameters) = value.split_once(';').unwrap_or((value, ""));

@@ -51,8 +51,19 @@ struct Inner {
     gathered: RefCell<Vec<u8>>,
     /// Whether hyper waits for room in the write buffer.
     is_full: Cell<bool>,
+    flusher: Cell<Flusher>,
     /// Whether the client has closed its sending half.
     at_end: Cell<bool>,
+}
+
+/// Who writes the buffered bytes to the socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Flusher {
+    Either,
+    /// The socket is in the core's outbox. The connection may still flush before.
+    Outbox,
+    /// The connection alone, from now on: its client reads slowly, or its socket has failed.
+    Connection,
 }
 
 impl Socket {
@@ -64,6 +75,7 @@ impl Socket {
             early: RefCell::default(),
             gathered: RefCell::default(),
             is_full: Cell::new(false),
+            flusher: Cell::new(Flusher::Either),
             at_end: Cell::new(false),
         }))
     }
@@ -163,6 +175,26 @@ impl Socket {
             *gathered = Vec::new();
         }
         outcome
+    }
+
+    /// Whether a short response is buffered that the core's outbox can send.
+    pub(super) fn may_postpone_flush(&self) -> bool {
+        (1..=KEEP_BYTES).contains(&self.0.gathered.borrow().len())
+            && self.0.flusher.get() == Flusher::Either
+            && self.0.link.is_idle()
+            && !self.0.link.is_tail()
+            && !self.0.is_full.get()
+    }
+
+    pub(super) fn postpone_flush(&self) {
+        self.0.flusher.set(Flusher::Outbox);
+    }
+
+    /// Flushes for the outbox. Returns whether that has left nothing for the connection to do.
+    pub(super) fn flush_postponed(&self, cx: &mut Context<'_>) -> bool {
+        let is_flushed = matches!(self.poll_flush_gathered(cx), Poll::Ready(Ok(())));
+        self.0.flusher.set(if is_flushed { Flusher::Either } else { Flusher::Connection });
+        is_flushed && !self.0.is_full.get()
     }
 
     /// Whether hyper had to wait for room in the buffer since the last call.

@@ -18,6 +18,7 @@ use crate::http::body::Bodies;
 use crate::http::compress::Compressors;
 use crate::http::link::{Link, Links};
 use crate::http::list_turns::ListTurns;
+use crate::http::outbox::Outbox;
 use crate::http::rt::{Scratch, Socket};
 use crate::http::wire::Wire;
 use crate::meters::Meters;
@@ -63,6 +64,7 @@ pub(crate) struct Shared {
     pub(crate) signing_key: SigningKey,
     pub(crate) compressors: Compressors,
     pub(crate) list_turns: ListTurns,
+    pub(crate) outbox: Outbox,
     pub(super) links: Links,
     pub(super) scratch: Scratch,
     pub(super) connections_max: usize,
@@ -104,6 +106,7 @@ impl Shared {
             list_turns: ListTurns::new(Instant::now()),
             links: Links::new(Instant::now(), config.idle),
             scratch: Scratch::default(),
+            outbox: Outbox::default(),
             connections_max: config.connections_max,
             operators: Cell::new(0),
             refusing: Cell::new(0),

@@ -7,7 +7,7 @@ use model::limits::{BODY_BYTES_MAX, PRODUCER_NUMBER_MAX};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
 
 use super::message::{Kind, common, events};
-use super::{Stream, head, header, refusal, tell_end};
+use super::{Stream, head, refusal, tell_end};
 use crate::http::body;
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
@@ -15,7 +15,10 @@ use crate::meters::Operation;
 use crate::problem::Problem;
 
 impl Stream<'_> {
-    pub(super) async fn append(&self, request: Request<RequestBody>) -> Result<Reply, Problem> {
+    pub(super) async fn append(
+        &self,
+        request: Box<Request<RequestBody>>,
+    ) -> Result<Reply, Problem> {
         let outcome = self.try_append(request).await;
         let client = self.client;
         let meters = client.connection.shared.meters.of(&client.caller);
@@ -23,9 +26,9 @@ impl Stream<'_> {
         outcome
     }
 
-    async fn try_append(&self, request: Request<RequestBody>) -> Result<Reply, Problem> {
-        let headers = request.headers().clone();
-        let body = self.body(request).await?;
+    async fn try_append(&self, mut request: Box<Request<RequestBody>>) -> Result<Reply, Problem> {
+        let headers = std::mem::take(request.headers_mut());
+        let body = self.body(&headers, request.into_body()).await?;
         let producer = turn(&headers)?;
         let closes = head::closes(&headers);
         let content_type = head::text(&headers, &CONTENT_TYPE)?;
@@ -60,7 +63,7 @@ impl Stream<'_> {
         let outcome = self.send(append, closes).await;
         let reply = match outcome {
             Ok(reply) => reply,
-            Err(problem) => return Err(self.missing(problem).await),
+            Err(problem) => return Err(Box::pin(self.missing(problem)).await),
         };
         if reply.outcome == StreamOutcome::Taken {
             let meters = self.client.connection.shared.meters.of(&self.client.caller);
@@ -72,12 +75,13 @@ impl Stream<'_> {
     /// The whole body of a request.
     pub(super) async fn body(
         &self,
-        request: Request<RequestBody>,
+        headers: &HeaderMap,
+        body: RequestBody,
     ) -> Result<bytes::Bytes, Problem> {
-        body::is_plain(request.headers())?;
+        body::is_plain(headers)?;
         let connection = self.client.connection;
         let bodies = &connection.shared.bodies;
-        body::read(request.into_body(), &connection.link, bodies, BODY_BYTES_MAX).await
+        body::read(body, &connection.link, bodies, BODY_BYTES_MAX).await
     }
 }
 
@@ -90,8 +94,8 @@ fn turn(headers: &HeaderMap) -> Result<Option<Turn>, Problem> {
     }
     let number = |name: &str, text: &str| {
         let number = head::digits(text).filter(|number| *number <= PRODUCER_NUMBER_MAX);
-        let rule = format!("an integer from 0 to {PRODUCER_NUMBER_MAX}");
-        number.ok_or_else(|| Problem::field(Code::InvalidParameter, name, Some(text), &rule))
+        let rule = || format!("an integer from 0 to {PRODUCER_NUMBER_MAX}");
+        number.ok_or_else(|| Problem::field(Code::InvalidParameter, name, Some(text), &rule()))
     };
     match texts {
         [None, None, None] => Ok(None),
@@ -138,8 +142,7 @@ fn answer(append: &StreamReply, turn: Option<&Turn>, only_closes: bool) -> Reply
     tell_end(&mut reply, append.last_seq, append.closed);
     let Some(turn) = turn else { return reply };
     let headers = reply.headers_mut();
-    let mut tell =
-        |name: HeaderName, number: u64| headers.insert(name, header(&number.to_string()));
+    let mut tell = |name: HeaderName, number: u64| headers.insert(name, number.into());
     match (append.outcome, append.number) {
         (StreamOutcome::Taken | StreamOutcome::Repeated, Some(number)) => {
             tell(head::PRODUCER_EPOCH, append.epoch);

@@ -94,7 +94,7 @@ impl Stream<'_> {
         let closed = head::closes(&headers);
         let beginning = Beginning::read(&headers)?;
         let given = head::text(&headers, &CONTENT_TYPE)?.filter(|given| !given.is_empty());
-        let body = self.body(request).await?;
+        let body = self.body(&headers, request.into_body()).await?;
         let found = match self.find().await? {
             Found::Needed => return Err(Code::StreamNeeded.into()),
             Found::Stream(row) => Some(row),

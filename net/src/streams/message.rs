@@ -8,16 +8,14 @@ use base64::engine::general_purpose::STANDARD;
 use model::api::Event;
 use model::canonical::canonicalize;
 use model::error::Code;
-use model::json::too_deep;
-use model::limits::STREAM_MESSAGES_MAX;
+use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
 use model::stream::JSON;
-use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::identity::Identity;
 use crate::json_error;
 use crate::json_fields::{JsonFields, is_object, unmarked};
+use crate::json_scan::{Scanner, scan};
 use crate::problem::Problem;
 
 /// The type of events whose message names none.
@@ -38,10 +36,10 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn of(content_type: &str) -> Kind {
-        let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        if kind == JSON {
+        let kind = content_type.split(';').next().unwrap_or_default().trim();
+        if kind.eq_ignore_ascii_case(JSON) {
             Kind::Json
-        } else if kind.starts_with("text/") {
+        } else if kind.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case("text/")) {
             Kind::Text
         } else {
             Kind::Bytes
@@ -52,10 +50,17 @@ impl Kind {
 /// What is the same in all events that a client appends.
 pub(super) fn common(identity: &Identity) -> Box<str> {
     let Identity { actor_json, tenant_json, bare_metadata, .. } = identity;
-    format!(
-        "\"actor\":{actor_json},\"tenant_id\":{tenant_json},\"metadata\":{bare_metadata},\"refs\":{{}},\
-         \"idempotency_key\":null"
-    )
+    let rest = ",\"refs\":{},\"idempotency_key\":null";
+    [
+        "\"actor\":",
+        actor_json,
+        ",\"tenant_id\":",
+        tenant_json,
+        ",\"metadata\":",
+        bare_metadata,
+        rest,
+    ]
+    .concat()
     .into()
 }
 
@@ -68,26 +73,24 @@ pub(super) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> 
         return Ok(if body.is_empty() { Vec::new() } else { vec![of_bytes(kind, body)] });
     }
     let body = unmarked(body).trim_ascii();
-    let broken = || json_error::explain(body);
-    if too_deep(body) {
-        return Err(broken());
+    let (mut values, mut is_too_long) = (Vec::new(), false);
+    let scanned = std::str::from_utf8(body).ok().and_then(|text| {
+        let mut take = |scanner: &mut _| {
+            is_too_long = values.len() == STREAM_MESSAGES_MAX;
+            values.push(Scanner::passed(scanner, Scanner::value).filter(|_| !is_too_long)?);
+            Some(())
+        };
+        scan(text, JSON_DEPTH_MAX, |scanner| {
+            if text.starts_with('[') { scanner.list(take) } else { take(scanner) }
+        })
+    });
+    if is_too_long {
+        let cause = format_args!("it may have {STREAM_MESSAGES_MAX} messages");
+        return Err(Problem::because(Code::PayloadTooLarge, cause));
     }
-    let is_list = body.first() == Some(&b'[');
-    let values = if is_list {
-        let Values(values) = serde_json::from_slice(body).map_err(|_| match count(body) {
-            Some(count) if STREAM_MESSAGES_MAX < count => {
-                let cause = format_args!("it may have {STREAM_MESSAGES_MAX} messages");
-                Problem::because(Code::PayloadTooLarge, cause)
-            }
-            _ => broken(),
-        })?;
-        values
-    } else {
-        vec![serde_json::from_slice(body).map_err(|_| broken())?]
-    };
+    scanned.ok_or_else(|| json_error::explain(body))?;
     let mut form = Vec::new();
-    let event = |value: &RawValue| {
-        let text = value.get();
+    let event = |text: &str| {
         // Half of a surrogate pair is valid JSON, but no text.
         if text.contains('\\') {
             form.clear();
@@ -96,39 +99,6 @@ pub(super) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> 
         Ok(of_json(text))
     };
     values.into_iter().map(event).collect()
-}
-
-fn count(list: &[u8]) -> Option<usize> {
-    let values: Vec<serde::de::IgnoredAny> = serde_json::from_slice(list).ok()?;
-    Some(values.len())
-}
-
-/// A list of at most as many values as a request may have.
-struct Values<'a>(Vec<&'a RawValue>);
-
-impl<'de> Deserialize<'de> for Values<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Values<'de>, D::Error> {
-        struct ListVisitor;
-        impl<'de> Visitor<'de> for ListVisitor {
-            type Value = Values<'de>;
-
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                write!(f, "a list of at most {STREAM_MESSAGES_MAX}")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Values<'de>, A::Error> {
-                let mut values = Vec::new();
-                while let Some(value) = list.next_element()? {
-                    if values.len() == STREAM_MESSAGES_MAX {
-                        return Err(A::Error::invalid_length(STREAM_MESSAGES_MAX + 1, &self));
-                    }
-                    values.push(value);
-                }
-                Ok(Values(values))
-            }
-        }
-        deserializer.deserialize_seq(ListVisitor)
-    }
 }
 
 fn of_json(value: &str) -> Box<str> {

@@ -22,7 +22,10 @@ pub(super) enum Offset {
 }
 
 pub(super) fn text(last: Seq) -> String {
-    format!("{:0DIGITS$}_{last:0DIGITS$}", 0, last = last.0)
+    const ZEROS: &str = "0000000000000000";
+    let mut digits = itoa::Buffer::new();
+    let digits = digits.format(last.0);
+    [ZEROS, "_", &ZEROS[digits.len().min(DIGITS)..], digits].concat()
 }
 
 /// # Errors

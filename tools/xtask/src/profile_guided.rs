@@ -10,12 +10,13 @@ use crate::package::call;
 
 /// The loads for the profile: appends from one client and from many, single ones and batches, to
 /// sessions and contexts, streams, and tails.
-const LOADS: [&[&str]; 7] = [
+const LOADS: [&[&str]; 8] = [
     &["append", "--closed", "--seconds", "4", "--warmup", "0", "--clients", "1"],
     &["append", "--closed", "--seconds", "6", "--warmup", "0", "--clients", "64"],
     &["append", "--closed", "--seconds", "3", "--warmup", "0", "--clients", "256"],
     &["append", "--closed", "--seconds", "2", "--warmup", "0", "--clients", "8", "--batch", "100"],
     &["append", "--closed", "--seconds", "2", "--warmup", "0", "--to", "contexts,conversations"],
+    &["append", "--closed", "--seconds", "3", "--warmup", "0", "--to", "streams"],
     &["pipe", "--seconds", "3", "--open", "1"],
     &["tail", "--rate", "500", "--seconds", "4", "--tails", "20", "--replay", "50000"],
 ];
@@ -39,7 +40,9 @@ impl Tools {
         let host = host.ok_or("rustc does not report its host")?.to_owned();
         let sysroot = printed("rustc", &["--print", "sysroot"])?;
         let merger = format!("lib/rustlib/{host}/bin/llvm-profdata");
-        let merger = Path::new(sysroot.trim()).join(merger);
+        // Distributions ship it apart from the compiler.
+        let given = std::env::var_os("LLVM_PROFDATA").map(PathBuf::from);
+        let merger = given.unwrap_or_else(|| Path::new(sysroot.trim()).join(merger));
         Ok(merger.exists().then_some(Tools { host, merger }))
     }
 

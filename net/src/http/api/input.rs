@@ -37,13 +37,13 @@ impl Input {
         connection: &Connection,
         request: Request<RequestBody>,
     ) -> Result<Input, Problem> {
-        Input::read_within(connection, request, BODY_BYTES_MAX).await
+        Input::read_within(connection, Box::new(request), BODY_BYTES_MAX).await
     }
 
     /// The same, with a limit on the bytes of JSON that a form may become.
     pub(super) async fn read_within(
         connection: &Connection,
-        request: Request<RequestBody>,
+        request: Box<Request<RequestBody>>,
         form_bytes_max: usize,
     ) -> Result<Input, Problem> {
         let form = body::form(request.headers())?;

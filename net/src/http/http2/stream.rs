@@ -111,7 +111,7 @@ async fn serve(
         let _ = respond.send_informational(go_on);
     }
     // Boxed, so that a stream of events does not keep the room that its handler needed.
-    let mut answer = Box::pin(api::answer(connection, like_http1(request)));
+    let mut answer = Box::pin(api::answer(connection, Box::new(like_http1(request))));
     let mut is_reset = false;
     let reply = poll_fn(|cx| {
         link.watch(cx.waker());
