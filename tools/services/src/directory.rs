@@ -15,7 +15,7 @@ impl Directory {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("starcite-services-{}-{count}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let path = crate::in_memory_or(std::env::temp_dir()).join(name);
         fs::create_dir_all(&path).expect("a directory for a test can be made");
         Directory(path)
     }

@@ -8,6 +8,7 @@
 
 mod directory;
 mod install;
+mod memory_disk;
 mod pgbouncer;
 mod ports;
 mod postgres;
@@ -16,6 +17,7 @@ mod seaweed;
 
 pub use directory::Directory;
 pub use install::{apt, node_packages, node_project, python_package, python_requirements};
+pub use memory_disk::in_memory_or;
 pub use pgbouncer::PgBouncer;
 pub use ports::free_port;
 pub use postgres::{Postgres, Transaction};

@@ -42,7 +42,7 @@ impl Cluster {
         let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
         let list: Vec<String> = names.iter().zip(&ports).map(entry).collect();
         let node = |name: &&str| {
-            let directory = Arc::new(Directory::new());
+            let directory = Arc::new(Directory::for_server());
             let data = directory.path().join("data");
             let mut server = Server::stopped(directory, data);
             server.set_environment(&[
@@ -66,7 +66,7 @@ impl Cluster {
         let names = &NAMES[..=place];
         let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
         let list: Vec<String> = names.iter().zip(&self.ports).map(entry).collect();
-        let directory = Arc::new(Directory::new());
+        let directory = Arc::new(Directory::for_server());
         let data = directory.path().join("data");
         let mut server = Server::stopped(directory, data);
         server.set_environment(&[

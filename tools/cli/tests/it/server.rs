@@ -33,10 +33,24 @@ pub(crate) struct Directory(PathBuf);
 impl Directory {
     /// Creates an empty directory on the disk of the build.
     pub(crate) fn new() -> Directory {
+        Directory::below(Path::new(env!("CARGO_TARGET_TMPDIR")))
+    }
+
+    /// Creates one for a server: in memory, unless the test is about its files or about a crash.
+    pub(crate) fn for_server() -> Directory {
+        const ON_DISK: [&str; 4] = ["backup::", "disk::", "drill::", "commands::"];
+        let test = thread::current();
+        if test.name().is_some_and(|name| ON_DISK.iter().any(|it| name.starts_with(it))) {
+            return Directory::new();
+        }
+        Directory::below(&services::in_memory_or(env!("CARGO_TARGET_TMPDIR")))
+    }
+
+    fn below(place: &Path) -> Directory {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("starcite-{}-{count}", std::process::id());
-        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let path = place.join(name);
         fs::create_dir_all(&path).expect("a directory for a test can be made");
         Directory(path)
     }
@@ -133,7 +147,7 @@ impl Server {
 
     /// A stopped server with an empty directory.
     pub(crate) fn unstarted() -> Server {
-        let directory = Directory::new();
+        let directory = Directory::for_server();
         let data = directory.path().join("data");
         Server::stopped(Arc::new(directory), data)
     }
