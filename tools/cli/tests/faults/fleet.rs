@@ -22,7 +22,7 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     /// Creates the nodes without starting them.
-    pub(crate) fn new(switch: Switch) -> Fleet {
+    pub(crate) fn new(switch: Switch, per_zone: Option<usize>) -> Fleet {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("faults-{}-{count}", std::process::id());
@@ -30,24 +30,26 @@ impl Fleet {
         let is_in_memory = 0 < size("DRILL_MEMORY", 0);
         let place = if is_in_memory { "/dev/shm" } else { env!("CARGO_TARGET_TMPDIR") };
         let directory = Path::new(place).join(name);
-        let nodes = (0..NODES).map(|place| Node::new(place, &directory)).collect();
+        let nodes = (0..NODES * per_zone.unwrap_or(1))
+            .map(|place| Node::new(place, per_zone, &directory))
+            .collect();
         Fleet { nodes, switch, directory }
     }
 
     /// Starts all nodes and waits until all are ready.
     pub(crate) fn start(&mut self) {
-        (0..NODES).for_each(|node| self.spawn(node));
+        (0..self.nodes.len()).for_each(|node| self.spawn(node));
         self.await_ready();
     }
 
     /// Starts a node without waiting.
     pub(crate) fn spawn(&mut self, node: usize) {
-        self.nodes[node].spawn(self.switch.host(node));
+        self.nodes[node].spawn(self.switch.host(node % NODES));
     }
 
     /// Waits until every running node is ready.
     pub(crate) fn await_ready(&mut self) {
-        for node in 0..NODES {
+        for node in 0..self.nodes.len() {
             until("a node is ready", || {
                 !self.nodes[node].is_up() || get(node, "/health/ready").is_some()
             });
@@ -61,7 +63,7 @@ impl Fleet {
             metrics = get(node, "/metrics");
             metrics.is_some()
         });
-        let text = String::from_utf8(metrics.expect("it was reply")).expect("metrics are text");
+        let text = String::from_utf8(metrics.expect("it has answered")).expect("metrics are text");
         let series = text.lines().filter(|line| line.starts_with("starcite_groups_led{"));
         series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
     }
@@ -76,18 +78,18 @@ impl Fleet {
 
     /// Runs a command in a node's data directory; returns whether it succeeded, and its output.
     pub(crate) fn run(&self, node: usize, words: &[&str]) -> (bool, String) {
-        self.nodes[node].run(self.switch.host(node), words)
+        self.nodes[node].run(self.switch.host(node % NODES), words)
     }
 
     /// Drains a node, as the runbook does.
     pub(crate) fn drain(&self, node: usize) {
-        until("it can be reply to drain", || self.run(node, &["ops", "drain"]).0);
+        until("it takes the order to drain", || self.run(node, &["ops", "drain"]).0);
         self.says(node, &["ops", "wait-drained", "60000"]);
     }
 
     /// Returns a node to service that has just been started.
     pub(crate) fn undrain(&self, node: usize) {
-        until("it can be reply to serve", || self.run(node, &["ops", "undrain"]).0);
+        until("it takes the order to serve", || self.run(node, &["ops", "undrain"]).0);
     }
 
     /// Runs a command that must succeed.

@@ -49,3 +49,5 @@ mod upgrades;
 mod upgrades_then_archive;
 #[cfg(test)]
 mod upkeep;
+#[cfg(test)]
+mod zones;

@@ -28,7 +28,10 @@ const STORES: [&str; NODES] = ["64MB", "1MB", "2GB"];
 /// A node, which may be down.
 #[derive(Debug)]
 pub(crate) struct Node {
+    /// Nodes from the fourth on share the hosts of the first three, at the next ports.
     place: usize,
+    /// The nodes of each host, if each host is a zone.
+    per_zone: Option<usize>,
     /// The binary for the next start.
     binary: PathBuf,
     directory: PathBuf,
@@ -37,26 +40,24 @@ pub(crate) struct Node {
 
 impl Node {
     /// Creates a node without starting it.
-    pub(crate) fn new(place: usize, directory: &Path) -> Node {
-        let directory = directory.join(NAMES[place]);
+    pub(crate) fn new(place: usize, per_zone: Option<usize>, directory: &Path) -> Node {
+        let directory = directory.join(name(place));
         fs::create_dir_all(&directory).expect("a directory can be made");
-        let binary = PathBuf::from(env!("CARGO_BIN_EXE_starcite"));
-        Node { place, binary, directory, child: None }
+        Node { place, per_zone, binary: current_binary(), directory, child: None }
     }
 
     /// Sets the binary for the next start; by default the current one.
     pub(crate) fn install(&mut self, binary: Option<&Path>) {
-        let binary = binary.unwrap_or(Path::new(env!("CARGO_BIN_EXE_starcite")));
-        self.binary = binary.to_owned();
+        self.binary = binary.map_or_else(current_binary, Path::to_owned);
     }
 
     /// The node's address for clients.
     pub(crate) fn address(place: usize) -> SocketAddr {
-        SocketAddr::new(IpAddr::V4(address(place)), PORT)
+        listener(place, PORT)
     }
 
-    pub(crate) fn name(&self) -> &'static str {
-        NAMES[self.place]
+    pub(crate) fn name(&self) -> String {
+        name(self.place)
     }
 
     /// The node's data directory.
@@ -77,17 +78,23 @@ impl Node {
 
     /// A command with this node's environment.
     fn command(&self) -> Command {
-        let entry =
-            |(place, name): (usize, &&str)| format!("{name}@{}:{PEER_PORT}", address(place));
-        let list: Vec<String> = NAMES.iter().enumerate().map(entry).collect();
+        let entry = |place| format!("{}@{}", name(place), listener(place, PEER_PORT));
+        let places = 0..NODES * self.per_zone.unwrap_or(1);
+        let list: Vec<String> = places.clone().map(entry).collect();
         let mut command = Command::new(&self.binary);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.env("RUST_BACKTRACE", "1").env("STARCITE_DATA_DIR", self.data());
-        command.env("STARCITE_AUTH_MODE", "none").env("PORT", PORT.to_string());
+        command
+            .env("STARCITE_AUTH_MODE", "none")
+            .env("PORT", Node::address(self.place).port().to_string());
         command.env("STARCITE_CORES", "1").env("STARCITE_SHARDS", SHARDS.to_string());
         command.env("STARCITE_NUM_GROUPS", GROUPS.to_string()).env("NODE_NAME", self.name());
         command.env("CLUSTER_NODES", list.join(",")).env("SECRET_KEY_BASE", SECRET);
-        command.env("STARCITE_EVENT_STORE_MAX_SIZE", STORES[self.place]);
+        command.env("STARCITE_EVENT_STORE_MAX_SIZE", STORES[self.place % NODES]);
+        if self.per_zone.is_some() {
+            command.env("STARCITE_ZONE", NAMES[self.place % NODES]);
+            command.env("STARCITE_WRITE_NODE_IDS", places.map(name).collect::<Vec<_>>().join(","));
+        }
         command.stdin(Stdio::null());
         command
     }
@@ -140,7 +147,7 @@ impl Node {
     pub(crate) fn is_up(&mut self) -> bool {
         let Some(child) = &mut self.child else { return false };
         if let Some(status) = child.try_wait().expect("a child can be asked") {
-            panic!("node {} ended with {status}:\n{}", NAMES[self.place], self.log());
+            panic!("node {} ended with {status}:\n{}", self.name(), self.log());
         }
         true
     }
@@ -150,6 +157,20 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// The binary of this build, unless `DRILL_BINARY` names another, such as that of a package.
+fn current_binary() -> PathBuf {
+    std::env::var_os("DRILL_BINARY").unwrap_or(env!("CARGO_BIN_EXE_starcite").into()).into()
+}
+
+fn name(place: usize) -> String {
+    NAMES[place % NODES].repeat(1 + place / NODES)
+}
+
+fn listener(place: usize, first_port: u16) -> SocketAddr {
+    let port = first_port + u16::try_from(place / NODES).expect("nodes are few");
+    SocketAddr::new(IpAddr::V4(address(place % NODES)), port)
 }
 
 fn copy(file: &File) -> Stdio {

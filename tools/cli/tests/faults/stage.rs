@@ -34,22 +34,28 @@ impl Stage {
     /// Starts the environment, with this thread in the clients' network; `None` if the machine does
     /// not allow it.
     pub(crate) fn up(name: &'static str) -> Option<Stage> {
-        Stage::under(name, None, load::clients)
+        Stage::under(name, None, None, load::clients)
     }
 
     /// The same with nodes that run another binary.
     pub(crate) fn of_binary(name: &'static str, binary: &Path) -> Option<Stage> {
-        Stage::under(name, Some(binary), load::clients)
+        Stage::under(name, None, Some(binary), load::clients)
     }
 
     /// The same with only those clients that measure interruptions. None of them connects to the
     /// node `avoided`.
     pub(crate) fn steady(name: &'static str, avoided: Option<usize>) -> Option<Stage> {
-        Stage::under(name, None, |record| load::steady(record, avoided))
+        Stage::under(name, None, None, |record| load::steady(record, avoided))
+    }
+
+    /// The same clients with so many nodes on each host, and each host a zone.
+    pub(crate) fn in_zones(name: &'static str, per_zone: usize) -> Option<Stage> {
+        Stage::under(name, Some(per_zone), None, |record| load::steady(record, None))
     }
 
     fn under(
         name: &'static str,
+        per_zone: Option<usize>,
         binary: Option<&Path>,
         load: impl FnOnce(&Arc<Record>) -> Vec<JoinHandle<()>>,
     ) -> Option<Stage> {
@@ -62,7 +68,7 @@ impl Stage {
             }
         };
         switch.host(CLIENTS).enter().expect("a network can be entered");
-        let mut fleet = Fleet::new(switch);
+        let mut fleet = Fleet::new(switch, per_zone);
         fleet.nodes.iter_mut().for_each(|node| node.install(binary));
         fleet.start();
         let record = Arc::new(Record::new());
