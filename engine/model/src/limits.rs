@@ -168,7 +168,7 @@ pub const FORK_DEPTH_MAX: usize = 64;
 pub const FORKS_SHARING_MAX: usize = 4_096;
 /// Deleted sessions whose shared events a shard copies at the same time.
 pub const KEEPER_COPIES_PER_SHARD: usize = 16;
-/// Requests that wait until such a copy ends, since they use the deleted session's id again.
+/// Requests for new sessions that wait until the session with their id is deleted.
 pub const ID_WAITERS_PER_SHARD: usize = 256;
 /// The most seconds after its last event that a session may expire: a hundred years.
 pub const EXPIRY_SECONDS_MAX: u32 = 100 * 365 * 24 * 60 * 60;
@@ -222,7 +222,7 @@ pub const SNAPSHOT_WANTS_MAX: usize = 64;
 /// Blocks that a replica reads for one answer to another replica.
 pub const SNAPSHOT_BLOCKS_MAX: usize = 64;
 /// Requests for events from other replicas that one shard answers at a time. Further ones are ignored.
-pub const HANDOUTS_PER_SHARD: usize = 32;
+pub const EVENT_REQUESTS_PER_SHARD: usize = 32;
 /// Offers of snapshots that wait in one shard. Further ones are dropped: senders repeat their offers.
 pub const OFFERS_PER_SHARD: usize = 256;
 /// Damaged blocks that wait in one shard to be fetched from another replica.

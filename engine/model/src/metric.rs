@@ -186,7 +186,7 @@ metrics! {
     ErasedBytes "starcite_erased_bytes_total" Counter, Bytes, ["shard"],
         "Bytes of deleted events that were overwritten on the node's disk.";
     ErasuresFailed "starcite_erasures_failed_total" Counter, Count, ["shard"],
-        "Files in which deleted events could not be overwritten. It is tried again.";
+        "Files in which deleted events could not be overwritten, and failed reads of events that forks keep. Each is tried again.";
     Tails "starcite_tails" Gauge, Count, ["shard"],
         "Open tails.";
     TailEvents "starcite_tail_events_total" Counter, Count, ["shard"],

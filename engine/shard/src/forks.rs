@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  chat     1 ... 17 18 ... 40
-//!  fork            └ 18 ... 25 26 ... 31      shared: 17, base: chat
-//!  fork of it                └ 26 ...         shared: 25, base: fork
+//!  fork            ` 18 ... 25 26 ... 31      shared: 17, base: chat
+//!  fork of it                ` 26 ...         shared: 25, base: fork
 //! ```
 //!
 //! So every block, in memory, on disk or in a snapshot, belongs to one session, and storage knows nothing of forks.

@@ -309,7 +309,7 @@ async fn change(
     }
 }
 
-/// Whether a request says exactly once whom it is for, as HTTP/1.1 demands: whoever stands between
+/// Whether a request names its host exactly once, as HTTP/1.1 demands: a proxy
 /// may have chosen another of two names.
 fn names_one_host(request: &Request<RequestBody>) -> bool {
     let hosts = request.headers().get_all(HOST).iter().count();

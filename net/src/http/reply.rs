@@ -215,7 +215,7 @@ pub(crate) fn preflight(request: &HeaderMap) -> Reply {
     reply
 }
 
-/// Adds what every response says: scripts of any origin may read it, and nobody between may keep it.
+/// Adds what every response says: scripts of any origin may read it, and no cache may keep it.
 pub(crate) fn complete(reply: &mut Reply) {
     const ANY: HeaderValue = HeaderValue::from_static("*");
     const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");

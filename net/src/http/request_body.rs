@@ -60,7 +60,7 @@ impl Body for RequestBody {
             joined.extend_from_slice(&more);
             data = joined.freeze();
         }
-        // Whoever asked for the bytes holds them now: the client may send as many again.
+        // The handler holds the bytes now: the client may send as many again.
         stream.flow_control().release_capacity(data.len())?;
         Poll::Ready(Some(Ok(Frame::data(data))))
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use model::api::Event;
 use model::ids::{GroupId, Seq, SessionId};
-use model::limits::{HANDOUTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_PART_BYTES};
+use model::limits::{EVENT_REQUESTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_PART_BYTES};
 use raft::NodeId;
 
 use crate::chunk::Damage;
@@ -102,7 +102,7 @@ impl Shard {
     pub(crate) fn serve_events(&mut self, to: NodeId, group: GroupId, number: u64, wants: &[Want]) {
         let running = &self.event_server.running;
         let is_known = |request: &EventRequest| request.to == to && request.number == number;
-        if HANDOUTS_PER_SHARD <= running.len() || running.values().any(is_known) {
+        if EVENT_REQUESTS_PER_SHARD <= running.len() || running.values().any(is_known) {
             return;
         }
         let id = self.event_server.newest + 1;
