@@ -350,8 +350,7 @@ impl Shard {
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
         Gauges {
             sessions: self.machine.sessions.len() as u64,
-            deletions_pending: (self.machine.deletions.pending_count()
-                + self.machine.forks.leaving.len()) as u64,
+            deletions_pending: self.deletions_pending() as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes,
             session_bytes: self.machine.session_bytes,

@@ -28,6 +28,7 @@ use raft::{Index, NodeId, Role};
 use crate::deletions::{Key, Record};
 use crate::effect::{ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, SegmentNumber};
 use crate::ending::archive_of;
+use crate::machine::Machine;
 use crate::peer::PeerMessage;
 use crate::session::Extent;
 use crate::shard::Shard;
@@ -102,7 +103,7 @@ impl Erasure {
     }
 
     /// The last segment that must go before the pass continues.
-    fn log_waits_for(&self) -> Option<SegmentNumber> {
+    pub(super) fn log_waits_for(&self) -> Option<SegmentNumber> {
         match self.pass.as_ref()?.step {
             Step::Log(last) => Some(last),
             _ => None,
@@ -399,6 +400,17 @@ impl Shard {
             self.erasure.in_archive.insert(number, key.clone());
         }
         false
+    }
+
+    /// Deletions that are not complete. Those of groups that have left this node do not count: it never learns their end.
+    pub(crate) fn deletions_pending(&self) -> usize {
+        let Machine { deletions, forks, sessions, .. } = &self.machine;
+        let is_hosted =
+            |group| self.groups[self.slot_of(group)].is_hosted(self.options.cluster.own);
+        let left = deletions.pending_groups().into_iter().filter(|group| !is_hosted(*group));
+        let left = left.flat_map(|group| deletions.pending_of(group, Index(0))).count();
+        let begun = forks.leaving.iter().filter(|slot| is_hosted(sessions.get(**slot).group));
+        deletions.pending_count() - left + begun.count()
     }
 
     /// What holds a session that has ended, and whose erasure has not begun.

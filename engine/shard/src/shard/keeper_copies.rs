@@ -117,9 +117,10 @@ impl Shard {
         let group = self.home(session.as_str());
         let index = self.groups[group].node.status().last.next();
         let first = events.first().map_or(Seq(0), |event| event.seq);
-        let (needed, mut room) = (self.machine.needed_seq(slot), self.room_to_apply());
+        let needed = self.machine.needed_seq(slot);
+        let mut room = self.options.segment_bytes.min(self.options.hot_bytes_max) / 4;
         let fits = |event: &&Event| {
-            room = room.saturating_sub(event.json.len());
+            room = room.saturating_sub(event.json.len() as u64);
             Some(event.seq) <= needed && (0 < room || event.seq == first)
         };
         let events: Vec<Box<[u8]>> =

@@ -89,14 +89,15 @@ impl Shard {
         self.erasure.wants_checkpoint(self.wal.current_segment()) && self.wal.would_release(applied)
     }
 
-    /// Checks whether the log is long enough for a flush that frees a part of it. Old entries that are not applied
-    /// would prevent that, so they are rewritten at the end of the log.
+    /// Checks whether the log is long enough for a flush that frees a part of it, or an erasure needs one. Old entries that
+    /// are not applied would prevent that, so they are rewritten at the end of the log.
     pub(crate) fn look_at_log(&mut self, now: Now) {
         self.recycling.flush_due = false;
         if self.flush.is_running() {
             return;
         }
-        if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT {
+        let erasure_waits = self.erasure.wants_checkpoint(self.wal.current_segment());
+        if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits {
             self.recycling.pinned_since = None;
             return;
         }
@@ -125,7 +126,8 @@ impl Shard {
     fn may_rewrite(&self, group: GroupId) -> bool {
         let Some(ended) = self.recycling.rewritten.get(&group) else { return true };
         let next = SegmentNumber(ended.0 + SEGMENTS_PER_CHECKPOINT as u64);
-        self.wal.current_segment().is_some_and(|current| next <= current)
+        let is_to_erase = self.erasure.log_waits_for().is_some_and(|last| *ended <= last);
+        is_to_erase || self.wal.current_segment().is_some_and(|current| next <= current)
     }
 
     /// Rewrites a group's unapplied entries at the end of the log.
