@@ -27,15 +27,19 @@ const SOURCES: Sources = Sources {
     page: include_str!("ai_chat/page.jsx"),
 };
 
-/// How often the app's model was told to stop.
-fn aborted(app: &ChatApp) -> String {
+fn ask(app: &ChatApp, path: &str) -> String {
     let address = app.url.trim_start_matches("http://").trim_end_matches('/');
-    Api::new(address.parse().unwrap()).get("/aborted").text()
+    Api::new(address.parse().unwrap()).get(path).text()
 }
 
 fn texts(page: &mut Browser) -> Vec<String> {
     let texts = page.value("texts");
     texts.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+fn reload(page: &mut Browser) {
+    page.value("window.isOld = true, location.reload()");
+    page.await_true("!window.isOld");
 }
 
 fn send(page: &mut Browser) {
@@ -53,8 +57,9 @@ fn a_chat_resumes_is_followed_and_stopped() {
     send(&mut page);
     page.await_true("2 < (texts[1] ?? '').length");
     // The page is reloaded in the middle, and another one is opened.
-    page.value("location.reload()");
+    reload(&mut page);
     let mut second = Browser::open(&app.url);
+    ask(&app, "/go-on");
     for page in [&mut page, &mut second] {
         page.await_true("window.chat?.status === 'ready' && texts.length === 2");
         page.await_true(&format!("texts[1] === '{}'", counted(WORDS)));
@@ -63,10 +68,11 @@ fn a_chat_resumes_is_followed_and_stopped() {
     // The server is killed in the middle. The app sends its answer again.
     send(&mut page);
     page.await_true("2 < (texts[3] ?? '').length");
-    page.value("location.reload()");
+    reload(&mut page);
     page.await_true("window.chat?.status === 'streaming' && 2 < (texts[3] ?? '').length");
     server.kill();
     page.await_true("chat.status === 'error'");
+    ask(&app, "/go-on");
     server.run();
     page.value("void chat.resumeStream()");
     page.await_true("chat.status === 'ready'");
@@ -77,7 +83,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     send(&mut page);
     page.await_true("2 < (texts[5] ?? '').length");
     page.value("void stop()");
-    until("the model's call is ended", || aborted(&app) == "1");
+    until("the model's call is ended", || ask(&app, "/aborted") == "1");
     until("the run is over", || api.get("/v1/sessions/chat/runs/current").status == 204);
     thread::sleep(Duration::from_millis(300));
     let last = api.events("chat").pop().expect("there are events");

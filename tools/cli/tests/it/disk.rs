@@ -230,7 +230,12 @@ fn a_node_with_a_full_disk_transfers_its_leaderships() {
     // The rest of its log takes a hundred megabytes first.
     let fillers: Vec<Request> = (0..12).map(|_| filler(&api)).collect();
     let start = Instant::now();
-    while cluster.sum(0, "starcite_groups_led") != 0 {
+    // A node that is short of CPU hands its groups over too, but stays ready.
+    let is_full = || {
+        cluster.nodes[0].log().contains("no room on the disk")
+            && cluster.nodes[0].api().get("/health/ready").status == 503
+    };
+    while !is_full() || cluster.sum(0, "starcite_groups_led") != 0 {
         assert!(start.elapsed() < 4 * TIMEOUT, "it still leads: {heads:?}");
         append(&mut heads);
         for filler in &fillers {
@@ -250,8 +255,6 @@ fn a_node_with_a_full_disk_transfers_its_leaderships() {
         thread::sleep(Duration::from_millis(50));
     }
     println!("no leaderships in {looks} checks; {before:?} events before, {heads:?} now");
-    let log = cluster.nodes[0].log();
-    assert!(log.contains("no room on the disk"), "nothing is logged about it:\n{log}");
     disk.relieve();
     cluster.await_ready();
     for node in &cluster.nodes {

@@ -6,16 +6,26 @@ import { MockLanguageModelV4 as Model, simulateReadableStream } from 'ai/test'
 
 const [log, pageFile, words] = process.argv.slice(2)
 let aborted = 0
+// The model waits in the middle of an answer until the test lets it go on: a busy machine loads pages slowly.
+let goOn
 
 // A model that counts, ten words a second.
 const model = new Model({
   doStream: async ({ abortSignal }) => {
     abortSignal?.addEventListener('abort', () => aborted++)
+    const released = new Promise(resolve => (goOn = resolve))
+    abortSignal?.addEventListener('abort', goOn)
+    const hold = new TransformStream({
+      async transform(chunk, rest) {
+        if (chunk.delta === '10 ') await released
+        rest.enqueue(chunk)
+      },
+    })
     const deltas = Array.from({ length: Number(words) }, (_, n) => ({ type: 'text-delta', id: '1', delta: `${n + 1} ` }))
     const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } }
     const finish = { type: 'finish', finishReason: { unified: 'stop', raw: 'stop' }, usage }
     const chunks = [{ type: 'text-start', id: '1' }, ...deltas, { type: 'text-end', id: '1' }, finish]
-    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
+    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }).pipeThrough(hold) }
   },
 })
 
@@ -80,6 +90,7 @@ async function chat(request) {
 
 const server = createServer(async (request, response) => {
   if (request.url === '/aborted') return response.end(String(aborted))
+  if (request.url === '/go-on') return response.end(goOn())
   if (request.method === 'GET') {
     response.setHeader('content-type', 'text/html')
     return response.end(readFileSync(pageFile))
