@@ -163,6 +163,7 @@ pub const EXPIRED_KEPT_MICROS: u64 = 60 * 60 * 1_000_000;
 /// Seconds after which a fork expires whose copy has stopped.
 pub const FORK_SECONDS: u32 = 600;
 /// Other sessions that a fork reads its events from. A read looks each of them up, so a deeper fork is a copy.
+/// Replicas decide by this bound and the next when they apply a fork: other values need another kind of command.
 pub const FORK_DEPTH_MAX: usize = 64;
 /// Forks that share the events of one session. Its deletion changes them all in one turn, so further ones are copies.
 pub const FORKS_SHARING_MAX: usize = 4_096;

@@ -82,6 +82,15 @@ impl Machine {
 
     /// Imports a part of a session that has fields which few sessions need.
     pub(crate) fn import_with(&mut self, group: GroupId, with: &ImportWith) -> Applied {
+        // A fork may be deleted while it is copied, and another client's fork may have its id by now.
+        let found = self.sessions.find(with.part.session.as_str());
+        let origin = found
+            .map(|slot| self.sessions.get(slot))
+            .map(|it| (it.forked_from(), it.stream_settings()));
+        let wanted = (with.extras.forked_from.as_ref(), with.extras.stream.as_ref());
+        if origin.is_some_and(|origin| origin != (None, None) && origin != wanted) {
+            return Code::SessionExists.into();
+        }
         let outcome = self.import(group, &with.part);
         if let Applied::Session(slot) = &outcome {
             let (id, slot) = (with.part.session.as_str(), *slot);

@@ -419,8 +419,10 @@ impl Shard {
         let session =
             self.machine.sessions.find(id.as_str()).map(|it| self.machine.sessions.get(it));
         let extents = session.into_iter().flat_map(|session| &session.extents);
+        let present = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
+        let archives = extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0);
         let archives: BTreeSet<_> =
-            extents.filter_map(Extent::archive).chain(session.and_then(archive_of)).collect();
+            archives.chain(session.and_then(archive_of).or(present)).collect();
         let nodes = members.map(|member| Holder::Node(MemberId(member.0)));
         nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
     }

@@ -28,8 +28,8 @@ pub(crate) struct Recycling {
     /// Groups whose entries are being rewritten to the log: the batch that completes it, and the segment where it
     /// began.
     rewriting: Vec<(GroupId, BatchNumber, SegmentNumber)>,
-    /// The segment in which the last complete rewrite of a group's entries ended.
-    rewritten: BTreeMap<GroupId, SegmentNumber>,
+    /// The segments in which the last complete rewrite of a group's entries began and ended.
+    rewritten: BTreeMap<GroupId, (SegmentNumber, SegmentNumber)>,
 }
 
 impl Recycling {
@@ -43,7 +43,8 @@ impl Recycling {
             let waits = durable < *batch;
             if !waits {
                 wal.note_rewritten(*group, *from);
-                self.rewritten.extend(wal.current_segment().map(|current| (*group, current)));
+                self.rewritten
+                    .extend(wal.current_segment().map(|current| (*group, (*from, current))));
             }
             waits
         });
@@ -124,9 +125,9 @@ impl Shard {
     /// Whether enough was written since the last rewrite of a group's entries. If they alone make the log long enough
     /// for the next check, rewriting them frees nothing and would never end.
     fn may_rewrite(&self, group: GroupId) -> bool {
-        let Some(ended) = self.recycling.rewritten.get(&group) else { return true };
+        let Some((began, ended)) = self.recycling.rewritten.get(&group) else { return true };
         let next = SegmentNumber(ended.0 + SEGMENTS_PER_CHECKPOINT as u64);
-        let is_to_erase = self.erasure.log_waits_for().is_some_and(|last| *ended <= last);
+        let is_to_erase = self.erasure.log_waits_for().is_some_and(|last| *began <= last);
         is_to_erase || self.wal.current_segment().is_some_and(|current| next <= current)
     }
 

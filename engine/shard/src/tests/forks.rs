@@ -2,12 +2,13 @@
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};
-use model::command::Command;
+use model::command::{Command, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 use model::fence::Fence;
 use model::fork::{Fork, ForkOrigin};
-use model::ids::Seq;
+use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
+use model::ids::{Micros, Seq};
 use model::limits::FORK_DEPTH_MAX;
 
 use super::cluster::{Net, founders};
@@ -194,6 +195,44 @@ fn a_fork_that_would_be_too_deep_is_left_to_a_copy() {
         let reply = world.fork(&depth.to_string(), &(depth + 1).to_string(), depth as u64 + 1);
         assert_eq!(reply == refused(Code::InvalidParameter), depth == FORK_DEPTH_MAX);
     }
+}
+
+#[test]
+fn a_part_of_one_copy_never_reaches_another() {
+    let part = |origin: &str, first| {
+        let made = ImportedSession {
+            title: None,
+            metadata: "{}".into(),
+            creator: Principal::service(),
+            created_at: 1,
+            updated_at: 1,
+            version: 1,
+            hidden: false,
+            context: None,
+        };
+        let part = Import {
+            session: id("copy"),
+            kind: None,
+            made: (first == 1).then(|| Box::new(made)),
+            first,
+            events: vec![format!("{{\"seq\":{first}}}").into()],
+            last_at: 1,
+            producers: Vec::new(),
+            keys: Vec::new(),
+            batches: Vec::new(),
+            window: None,
+            is_last: false,
+        };
+        let forked_from =
+            Some(ForkOrigin { session: id(origin), created_at: Micros(0), seq: Seq(9) });
+        ImportWith { part, extras: ImportedExtras { forked_from, ..Default::default() }, at: 0 }
+    };
+    let mut world = World::new(1, 1 << 20);
+    world.answer(part("one", 1));
+    world.answer(delete("copy"));
+    world.answer(part("other", 1));
+    assert_eq!(world.answer(part("one", 2)), refused(Code::SessionExists));
+    assert!(matches!(world.answer(part("other", 2)), Reply::Session(_)));
 }
 
 #[test]
