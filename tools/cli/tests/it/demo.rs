@@ -66,8 +66,8 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     page.await_true(&format!("({LAST}).startsWith('You wrote \u{201c}Hello\u{201d}. I')"));
     page.picture("demo");
     // The answer goes on after a reload, and in a second page.
-    page.value("location.reload()");
     let address = page.value("location.href");
+    page.value("location.reload()");
     let mut second = Browser::open(address.as_str().expect("a text"));
     for page in [&mut page, &mut second] {
         page.await_true(&format!("({LAST}).trim().endsWith('survives its servers.')"));

@@ -98,8 +98,8 @@ fn a_command_may_be_silent_and_pause_within_a_line() {
     let api = server.api();
     let id = api.session("slow-command");
     // Each pause is longer than the run lasts without a sign of life.
-    let script = "sleep 1.5; printf '{\"a\":'; sleep 1.5; echo 1}; echo '{\"a\":2}'";
-    let words = ["run", &id, "--ttl", "1", "--", "sh", "-c", script];
+    let script = "sleep 4; printf '{\"a\":'; sleep 4; echo 1}; echo '{\"a\":2}'";
+    let words = ["run", &id, "--ttl", "3", "--", "sh", "-c", script];
     let (code, text) = ended(command(&server, &words).spawn().unwrap());
     assert_eq!(code, Some(0), "{text}");
     let payloads = |id: &str| -> Vec<Value> {
@@ -114,7 +114,7 @@ fn a_command_may_be_silent_and_pause_within_a_line() {
     assert_eq!(payloads(&id)[1], json!({"text": "{\n  1\n}\n"}));
     // A reader's stop reaches a command that has written nothing.
     let id = api.session("silent-command");
-    let child = command(&server, &["run", &id, "--ttl", "1", "--", "sleep", "60"]).spawn().unwrap();
+    let child = command(&server, &["run", &id, "--ttl", "3", "--", "sleep", "60"]).spawn().unwrap();
     until("it has begun", || api.events(&id).len() == 1);
     api.post(&format!("/v1/sessions/{id}/runs/current/stop"), &json!({})).expect(200);
     let (code, text) = ended(child);
