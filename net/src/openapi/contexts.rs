@@ -5,7 +5,7 @@ use model::error::Code;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX};
 use serde_json::{Map, Value, json};
 
-use super::schemas::{any_object, integer, optional_integer};
+use super::schemas::{any_object, integer, optional_integer, optional_object};
 use super::{BODY_REFUSALS, REFUSALS, content, count, id, parameter, reference, refused};
 use crate::context_routes::{ContextOperation, operations};
 
@@ -192,7 +192,7 @@ pub(super) fn add_schemas(schemas: &mut Value) {
                 &["strategy"],
                 json!({
                     "strategy": {"type": "string", "enum": ["last_n", "skip_parts", "manual"]},
-                    "config": any_object(),
+                    "config": optional_object(),
                 }),
             ),
         ),

@@ -1,7 +1,7 @@
 //! Runs cargo with a time limit: a test that hangs fails the gate and is named.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -66,7 +66,7 @@ pub(crate) fn cargo_heard(root: &Path, words: &[&str]) -> Result<Done, String> {
     thread::spawn(move || {
         for line in out.split(b'\n').map_while(Result::ok) {
             let line = String::from_utf8_lossy(&line).into_owned();
-            println!("{line}");
+            show(&line);
             let _ = sender.send(line + "\n");
         }
     });
@@ -99,8 +99,26 @@ pub(crate) fn cargo_aside(root: &Path, words: &[&str], idle: bool) -> Result<Don
     let printed = String::from_utf8_lossy(&printed).into_owned();
     let _ = fs::remove_file(&path);
     let seconds = began.elapsed().as_secs();
-    println!("== cargo {}, {seconds} s\n{printed}", words.join(" "));
+    show(&format!("== cargo {}, {seconds} s\n{printed}", words.join(" ")));
     Ok(Done { result: status.and_then(|status| judge(status, words)), printed })
+}
+
+/// Prints a text and a line break. A program of a test may make the shared output non-blocking, and `println!` panics
+/// if that is full.
+fn show(text: &str) {
+    let (line, mut out) = (format!("{text}\n"), std::io::stdout().lock());
+    let mut rest = line.as_bytes();
+    while !rest.is_empty() {
+        match out.write(rest) {
+            Ok(written @ 1..) => rest = &rest[written..],
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                thread::sleep(POLL)
+            }
+            Ok(_) | Err(_) => return,
+        }
+    }
 }
 
 /// The packages to build for tests. For a subset, or with other features, cargo would rebuild
