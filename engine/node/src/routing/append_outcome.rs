@@ -111,6 +111,12 @@ fn sent(ask: &Ask) -> Option<SentAppend> {
     Some(SentAppend { session, dedupe, fingerprint })
 }
 
+/// The receipt of the first of so many events, as the lost answer had it. Other clients may have appended since.
+fn as_answered(first: Appended, events: usize) -> Appended {
+    let last_seq = Seq(first.seq.0 + events.max(1) as u64 - 1);
+    Appended { last_seq, archived_seq: first.archived_seq.min(last_seq), ..first }
+}
+
 /// The answer to a request, made from what a leader has found; `None` if it has found nothing.
 fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
     if let (What::Do(Command::AppendWith(with)), Reply::Appended(first)) = (&ask.what, &found)
@@ -121,11 +127,11 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
         return Some(Reply::Lines(LinesReply { count, first, last, stops: false }));
     }
     if let (What::Do(Command::AppendWith(with)), Reply::Appended(first)) = (&ask.what, &found)
-        && let Appends::Stream(_) = &with.events
+        && let Appends::Stream(append) = &with.events
     {
         return Some(Reply::Stream(StreamReply {
             outcome: StreamOutcome::Taken,
-            last_seq: first.last_seq,
+            last_seq: as_answered(*first, append.messages.len()).last_seq,
             closed: with.closes,
             epoch: 0,
             number: None,
@@ -141,12 +147,14 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
     };
     match (batch, found) {
         (Some(batch), Reply::Appended(first)) => {
+            let first = as_answered(first, batch.events.len());
             let seqs = (first.seq.0..).take(batch.events.len());
             Some(Reply::AppendedBatch(
                 seqs.map(|seq| Appended { seq: Seq(seq), ..first }).collect(),
             ))
         }
-        (_, found @ (Reply::Appended(_) | Reply::Context(_))) => Some(found),
+        (None, Reply::Appended(one)) => Some(Reply::Appended(as_answered(one, 1))),
+        (_, found @ Reply::Context(_)) => Some(found),
         _ => None,
     }
 }

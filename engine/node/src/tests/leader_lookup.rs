@@ -231,7 +231,8 @@ fn what_became_of_a_batch_and_of_a_message_is_asked_where_the_answer_was_lost() 
         let change = Change { kind: Kind::Conversation, session, at, action: Action::Tombstone };
         let first =
             Appended { seq: Seq(5), last_seq: Seq(9), deduped: false, archived_seq: Seq(0) };
-        let both = vec![first, Appended { seq: Seq(6), ..first }];
+        // Events 7 to 9 came later, so the lost answer did not name them.
+        let both = [5, 6].map(|seq| Appended { seq: Seq(seq), last_seq: Seq(6), ..first }).to_vec();
         let done = || Reply::Context(Box::new(ContextReply::Compacted(7)));
         let cases = [
             (
