@@ -369,6 +369,7 @@ fn details(operation: Operation) -> Option<Details> {
         | Operation::Transfer
         | Operation::Release
         | Operation::MoveSessions
+        | Operation::DoubleGroups
         | Operation::AddMember
         | Operation::RemoveMember => return None,
     })

@@ -1,10 +1,12 @@
 //! The operators' interface of a node: the state of this node and of the others, and operators'
 //! commands. `commands` carries out commands, `follow` replicates them to each node, `members` shows
 //! which nodes hold which groups, `archive` the state of the archive, `notices` further warnings;
-//! `import` imports sessions, `tenants` moves them to other tenants, `zone` records where the node stands.
+//! `import` imports sessions, `tenants` moves them to other tenants, `zone` records where the node stands,
+//! `doubling` doubles the groups.
 
 mod archive;
 mod commands;
+pub(crate) mod doubling;
 mod follow;
 mod import;
 mod members;
@@ -78,6 +80,7 @@ impl Startup {
 #[derive(Debug)]
 pub struct OperatorConfig {
     pub cluster: ClusterConfig,
+    /// The number of groups that the cluster was founded with.
     pub groups: u32,
     pub data_dir: PathBuf,
     /// The operators' token, which their requests must carry.
@@ -152,13 +155,18 @@ impl Operator {
         called(name).or_else(|| called(short)).ok_or(Code::InvalidWriteNode)
     }
 
+    /// The number of groups. A doubling counts once all groups have divided.
+    fn groups(&self, status: &NodeStatus) -> u32 {
+        self.config.groups << status.intent().doublings().complete
+    }
+
     /// The group with this number.
     ///
     /// # Errors
     /// `InvalidGroupId`.
-    pub(crate) fn group(&self, number: &str) -> Result<GroupId, Code> {
+    pub(crate) fn group(&self, status: &NodeStatus, number: &str) -> Result<GroupId, Code> {
         let digits = number.bytes().all(|byte| byte.is_ascii_digit());
-        let group = number.parse().ok().filter(|group| digits && *group < self.config.groups);
+        let group = number.parse().ok().filter(|group| digits && *group < self.groups(status));
         group.map(GroupId).ok_or(Code::InvalidGroupId)
     }
 
@@ -229,7 +237,7 @@ impl Operator {
 
     /// The state of the node and its cluster, in the format of the public API.
     pub(crate) fn status(&self, status: &NodeStatus, own: Readiness) -> Value {
-        let OperatorConfig { cluster, groups, data_dir, .. } = &*self.config;
+        let OperatorConfig { cluster, data_dir, .. } = &*self.config;
         let shards: Vec<_> = status.shards().flatten().collect();
         let all = shards.iter().flat_map(|shard| &shard.groups);
         let mut local: Vec<u32> = all.filter(|group| group.2).map(|group| group.0.0).collect();
@@ -242,7 +250,8 @@ impl Operator {
             "local_drained": status.is_drained(),
             "write_nodes": names(&self.write(status)),
             "write_replication_factor": cluster.factor,
-            "num_groups": groups,
+            "num_groups": self.groups(status),
+            "groups_doubling": status.intent().doublings().is_running(),
             "local_groups": local,
             "groups_short_of_copies": shards.iter().map(|s| s.gauges.groups_short).sum::<u64>(),
             "groups_lost_with_a_zone": shards.iter().map(|s| s.gauges.groups_of_one_zone).sum::<u64>(),

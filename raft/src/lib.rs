@@ -164,7 +164,7 @@
 //!
 //! `message` (the data types), `ready` (the interface to the driver), `node` (the state and its inputs),
 //! `log`, `membership`, `quorum`, `election`, `leader`, `progress`, `follower`, `read`, `change`, `removed`,
-//! `rejoin`, `limits`, `invariants`; then a script in `testdata`.
+//! `rejoin`, `inherit`, `limits`, `invariants`; then a script in `testdata`.
 //!
 //! The feature `sabotage` adds deliberate bugs, which the tests must find.
 
@@ -173,6 +173,7 @@
 mod change;
 mod election;
 mod follower;
+mod inherit;
 mod invariants;
 mod leader;
 mod limits;

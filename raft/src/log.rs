@@ -95,7 +95,6 @@ impl Log {
     }
 
     /// The members as of an index that is kept.
-    #[cfg(test)]
     pub(crate) fn membership_at(&self, index: Index) -> &Arc<Membership> {
         self.members.at(index)
     }

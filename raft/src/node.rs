@@ -173,7 +173,7 @@ impl Node {
             node.log.commit(node.log.last().1);
         }
         if let Some(life) = restored.tail_uncertain {
-            node.begin_rejoin(life);
+            node.begin_rejoin(life, None);
         }
         node.check();
         node

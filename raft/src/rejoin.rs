@@ -36,6 +36,8 @@ use crate::node::{Node, RoleState};
 pub(crate) struct Rejoin {
     /// Part of the requests; answers must carry it.
     life: Life,
+    /// A voter to ask where the log names none.
+    contact: Option<NodeId>,
     /// Whether a timeout is not sufficient, so that all others must answer.
     needs_all: bool,
     /// Whether the others have answered, or the timeout was sufficient.
@@ -53,9 +55,10 @@ pub(crate) struct Rejoin {
 }
 
 impl Rejoin {
-    fn new(life: Life) -> Rejoin {
+    fn new(life: Life, contact: Option<NodeId>) -> Rejoin {
         Rejoin {
             life,
+            contact,
             needs_all: false,
             settled: false,
             answered: Vec::new(),
@@ -75,8 +78,11 @@ impl Rejoin {
 }
 
 impl Node {
-    pub(crate) fn begin_rejoin(&mut self, life: Life) {
-        self.rejoin = Some(Box::new(Rejoin::new(life)));
+    /// Has the node ask the others before it votes, like one that starts with
+    /// [`Restored::tail_uncertain`](crate::Restored::tail_uncertain). This is for a group whose
+    /// members were not known at the start. If they still are not, `contact` is asked for them.
+    pub fn begin_rejoin(&mut self, life: Life, contact: Option<NodeId>) {
+        self.rejoin = Some(Box::new(Rejoin::new(life, contact)));
         self.send_rejoin_requests();
         self.end_rejoin_if_settled();
     }
@@ -111,6 +117,11 @@ impl Node {
     fn voters_to_ask(&self) -> Vec<NodeId> {
         let membership = self.log.membership();
         let named = self.rejoin.iter().flat_map(|rejoin| &rejoin.named).copied();
+        let contact = self
+            .rejoin
+            .as_ref()
+            .and_then(|rejoin| rejoin.contact.filter(|contact| !rejoin.named.contains(contact)));
+        let named = named.chain(contact);
         let unknown = named.filter(|id| !membership.is_voter(*id));
         membership.electors().chain(unknown).filter(|id| *id != self.id).collect()
     }
@@ -119,7 +130,8 @@ impl Node {
         let Some(rejoin) = &mut self.rejoin else { return };
         rejoin.ticks = rejoin.ticks.saturating_add(1);
         if rejoin.settled && REJOIN_RETRY_TIMEOUTS * self.election_ticks <= rejoin.ticks {
-            **rejoin = Rejoin { needs_all: rejoin.needs_all, ..Rejoin::new(rejoin.life) };
+            **rejoin =
+                Rejoin { needs_all: rejoin.needs_all, ..Rejoin::new(rejoin.life, rejoin.contact) };
         }
         if !rejoin.settled && rejoin.ticks.is_multiple_of(self.heartbeat_ticks) {
             self.send_rejoin_requests();

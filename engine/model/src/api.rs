@@ -8,6 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::cluster::{MemberId, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
 use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
+use crate::doubling::HashRange;
 use crate::ending::Deletion;
 use crate::error::Refusal;
 use crate::fence::Creators;
@@ -256,7 +257,7 @@ pub enum Reply {
         /// Whether the shard has more rows after the last one.
         more: bool,
         /// The groups whose sessions are included: those that this shard leads.
-        groups: Vec<GroupId>,
+        groups: Vec<HashRange>,
     },
     /// A page of events.
     Events {
@@ -430,10 +431,17 @@ impl Follow {
     /// The first peer protocol that has it.
     pub fn since(&self) -> u16 {
         match self {
-            Follow::Events(_) | Follow::Changes(Watch::Group(_) | Watch::Context(..)) => {
-                PEER_PROTOCOL_BEFORE
-            }
-            Follow::Changes(Watch::Activity(_)) => PEER_PROTOCOL,
+            Follow::Events(_) | Follow::Changes(Watch::Context(..)) => PEER_PROTOCOL_BEFORE,
+            Follow::Changes(Watch::Group(range)) if range.doublings == 0 => PEER_PROTOCOL_BEFORE,
+            Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => PEER_PROTOCOL,
+        }
+    }
+
+    /// A hash slot of the sessions that it concerns.
+    pub fn hash_slot(&self, placement: Placement) -> u32 {
+        match self {
+            Follow::Events(open) => placement.hash_slot(open.session.as_str()),
+            Follow::Changes(watch) => watch.hash_slot(placement),
         }
     }
 
@@ -461,20 +469,28 @@ impl From<Watch> for Follow {
 /// Opens a watch: changes from now on. There is no replay: a watch that may have missed a change ends.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Watch {
-    /// Changes of the sessions of a group.
-    Group(GroupId),
+    /// Changes of the sessions of a group. If the group divides, the watch goes on for both halves.
+    Group(HashRange),
     /// Changes of a context or a conversation, whether or not it exists yet.
     Context(Kind, SessionId),
     /// The changes of a group's sessions, and their activity.
-    Activity(GroupId),
+    Activity(HashRange),
 }
 
 impl Watch {
-    /// The group that it concerns.
-    pub fn group(&self, placement: Placement) -> GroupId {
+    /// A hash slot of the sessions that it concerns.
+    pub fn hash_slot(&self, placement: Placement) -> u32 {
         match self {
-            Watch::Group(group) | Watch::Activity(group) => *group,
-            Watch::Context(_, session) => placement.group(session.as_str()),
+            Watch::Group(range) | Watch::Activity(range) => range.group.0,
+            Watch::Context(_, session) => placement.hash_slot(session.as_str()),
+        }
+    }
+
+    /// The sessions that it concerns, unless it is one alone.
+    pub fn range(&self) -> Option<HashRange> {
+        match self {
+            Watch::Group(range) | Watch::Activity(range) => Some(*range),
+            Watch::Context(..) => None,
         }
     }
 }

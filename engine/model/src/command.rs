@@ -9,6 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
 use crate::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
 use crate::context::{ArchivedAction, ArchivedChange, Change, NumberedChange};
+use crate::doubling::Divide;
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
 use crate::expiry::{CreateExpiring, Expire, PatchExpiry};
 use crate::fork::{Fork, KeepShared};
@@ -74,6 +75,8 @@ pub enum Command {
     Fork(Box<Fork>),
     /// Continues the deletion of a session that shares events.
     KeepShared(Box<KeepShared>),
+    /// Gives half of the group's sessions to a new group.
+    Divide(Box<Divide>),
 }
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.
@@ -277,7 +280,8 @@ impl Command {
             | Command::Expire(_)
             | Command::ImportWith(_)
             | Command::Fork(_)
-            | Command::KeepShared(_) => COMMAND_FORMAT_3,
+            | Command::KeepShared(_)
+            | Command::Divide(_) => COMMAND_FORMAT_3,
         }
     }
 
@@ -333,6 +337,10 @@ impl Command {
             Command::ImportWith(c) => (&c.part.session, false, RetrySafety::Unsafe),
             Command::Fork(c) => (&c.create.session, false, RetrySafety::Unsafe),
             Command::KeepShared(c) => (&c.session, true, RetrySafety::Unsafe),
+            Command::Divide(_) => {
+                let (retry_safety, since) = (RetrySafety::Idempotent, PEER_PROTOCOL);
+                return Properties { session: None, retry_safety, needs_session: false, since };
+            }
         };
         let is_ending = self.format() == COMMAND_FORMAT_3;
         let since = if is_ending { PEER_PROTOCOL } else { PEER_PROTOCOL_BEFORE };
@@ -340,6 +348,9 @@ impl Command {
     }
 
     /// The session that it changes; the first one if there are several.
+    ///
+    /// # Panics
+    /// For a division.
     pub fn session(&self) -> &SessionId {
         self.properties().session.expect("a command is about a session")
     }
@@ -402,6 +413,7 @@ impl Command {
             Command::ImportWith(c) => c.bytes(),
             Command::Fork(c) => c.create.chosen_bytes() + c.origin.session.as_str().len(),
             Command::KeepShared(c) => c.chosen_bytes(),
+            Command::Divide(_) => 0,
         };
         FIXED_BYTES + chosen
     }
@@ -427,7 +439,7 @@ impl Command {
             },
             Command::Delete(c) => c.at = micros,
             Command::MarkErased(c) => c.at = micros,
-            Command::MarkLives(_) => {}
+            Command::MarkLives(_) | Command::Divide(_) => {}
             Command::ChangeRun(c) => c.at = micros,
             Command::CreateExpiring(c) => c.create.at = micros,
             Command::PatchExpiry(c) => c.patch.at = micros,
@@ -523,7 +535,8 @@ impl ArchivedCommand {
             | C::Expire(_)
             | C::ImportWith(_)
             | C::Fork(_)
-            | C::KeepShared(_) => COMMAND_FORMAT_3,
+            | C::KeepShared(_)
+            | C::Divide(_) => COMMAND_FORMAT_3,
         }
     }
 
@@ -551,7 +564,7 @@ impl ArchivedCommand {
         }
     }
 
-    /// The session that it changes; the first one if there are several.
+    /// The session that it changes; the first one if there are several. Empty for a division.
     pub fn session(&self) -> &str {
         match self {
             ArchivedCommand::Create(c) => c.session.as_str(),
@@ -576,6 +589,7 @@ impl ArchivedCommand {
             ArchivedCommand::ImportWith(c) => c.part.session.as_str(),
             ArchivedCommand::Fork(c) => c.create.session.as_str(),
             ArchivedCommand::KeepShared(c) => c.session.as_str(),
+            ArchivedCommand::Divide(_) => "",
         }
     }
 }

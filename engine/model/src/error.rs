@@ -101,6 +101,7 @@ codes! {
     NodeDraining             "node_draining"              409 No      "Node is draining";
     NodeUnreachable          "node_unreachable"           409 No      "Node is not heard";
     MemberExists             "member_exists"              409 No      "Node is known at another address";
+    TooManyGroups            "too_many_groups"            409 No      "Groups cannot be doubled again";
     TooFewMembers            "too_few_members"            409 No      "Too few nodes would be left to hold data";
     ClusterAlone             "cluster_alone"              409 No      "Node was started without others";
     SessionImporting         "session_importing"          409 No      "Session is being imported";

@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::cluster::{DataNode, NodeName, ZoneTag};
 use crate::command::{Append, Create, Dedupe, Principal};
 use crate::config::{Host, NodeEntry};
+use crate::doubling::Doublings;
 use crate::fork::is_keeper;
 use crate::ids::{GroupId, Seq, SessionId};
 
@@ -50,6 +51,10 @@ pub enum OperatorCommand {
     Remove(NodeName),
     /// Records where a node stands, or that it has no zone. Each node says this of itself.
     Zone(NodeName, Option<Box<str>>),
+    /// Has each of so many groups divide.
+    Double(u32),
+    /// Records that all groups have divided, so that there are so many. A node says this once it sees it.
+    Doubled(u32),
 }
 
 impl OperatorCommand {
@@ -63,6 +68,8 @@ impl OperatorCommand {
             OperatorCommand::Add(_) => "add",
             OperatorCommand::Remove(_) => "remove",
             OperatorCommand::Zone(..) => "zone",
+            OperatorCommand::Double(_) => "double",
+            OperatorCommand::Doubled(_) => "doubled",
         }
     }
 
@@ -79,6 +86,9 @@ impl OperatorCommand {
             OperatorCommand::Release(group) => json!({"group": group.0}),
             OperatorCommand::Add(node) => place(node),
             OperatorCommand::Zone(node, zone) => json!({"node": node.as_str(), "zone": zone}),
+            OperatorCommand::Double(groups) | OperatorCommand::Doubled(groups) => {
+                json!({"groups": groups})
+            }
         }
     }
 
@@ -86,8 +96,8 @@ impl OperatorCommand {
     fn of(event: &Value) -> Option<OperatorCommand> {
         let payload = &event["payload"];
         let node = || payload["node"].as_str().and_then(NodeName::new);
-        let group =
-            || payload["group"].as_u64().and_then(|group| u32::try_from(group).ok()).map(GroupId);
+        let number = |name| payload[name].as_u64().and_then(|number| u32::try_from(number).ok());
+        let group = || number("group").map(GroupId);
         Some(match event["type"].as_str()? {
             "drain" => OperatorCommand::Drain(node()?),
             "undrain" => OperatorCommand::Undrain(node()?),
@@ -97,6 +107,8 @@ impl OperatorCommand {
             "remove" => OperatorCommand::Remove(node()?),
             "zone" if payload["zone"].is_null() => OperatorCommand::Zone(node()?, None),
             "zone" => OperatorCommand::Zone(node()?, Some(payload["zone"].as_str()?.into())),
+            "double" => OperatorCommand::Double(number("groups")?),
+            "doubled" => OperatorCommand::Doubled(number("groups")?),
             _ => return None,
         })
     }
@@ -117,6 +129,7 @@ pub struct Intent {
     removed: BTreeMap<NodeName, Option<NodeEntry>>,
     /// The zones of nodes that have one.
     zones: BTreeMap<NodeName, Box<str>>,
+    doublings: Doublings,
 }
 
 impl Intent {
@@ -133,6 +146,10 @@ impl Intent {
     /// The groups that operators want a certain node to lead.
     pub fn preferred(&self) -> &BTreeMap<GroupId, NodeName> {
         &self.preferred
+    }
+
+    pub fn doublings(&self) -> Doublings {
+        self.doublings
     }
 
     /// Whether operators have removed a node, so that it holds no data whatever is configured.
@@ -206,6 +223,14 @@ impl Intent {
             Some(OperatorCommand::Zone(node, None)) => {
                 self.zones.remove(&node);
             }
+            // Nodes record these two only right behind the event that they have checked them against.
+            Some(OperatorCommand::Double(groups)) => {
+                self.doublings.ordered += 1;
+                for (group, node) in self.preferred.clone() {
+                    self.preferred.insert(GroupId(group.0 + groups), node);
+                }
+            }
+            Some(OperatorCommand::Doubled(_)) => self.doublings.complete = self.doublings.ordered,
             None => {}
         }
     }
@@ -236,6 +261,7 @@ impl Intent {
             "added": self.added.values().map(place).collect::<Vec<Value>>(),
             "removed": removed,
             "zones": zones,
+            "doublings": {"ordered": self.doublings.ordered, "complete": self.doublings.complete},
         })
         .to_string()
     }
@@ -259,10 +285,12 @@ impl Intent {
         for item in value["removed"].as_array()? {
             intent.removed.insert(NodeName::new(item["node"].as_str()?)?, entry(item));
         }
-        // The release before stored none.
+        // The release before stored neither zones nor doublings.
         for (node, zone) in value["zones"].as_object().into_iter().flatten() {
             intent.zones.insert(NodeName::new(node.as_str())?, zone.as_str()?.into());
         }
+        let count = |name| u8::try_from(value["doublings"][name].as_u64().unwrap_or(0)).ok();
+        intent.doublings = Doublings { ordered: count("ordered")?, complete: count("complete")? };
         Some(intent)
     }
 }
@@ -297,8 +325,8 @@ pub fn create() -> Create {
     }
 }
 
-/// The append for a command. If `expected` is given, it succeeds only if there is no later event. A repeated command
-/// changes nothing, so retries need not be recognized.
+/// The append for a command. If `expected` is given, it succeeds only if there is no later event. A command without
+/// that condition changes nothing when it is repeated, so retries need not be recognized.
 pub fn append(word: &OperatorCommand, expected: Option<Seq>) -> Append {
     let (kind, payload) = (json!(word.name()), word.payload());
     let fragment = format!(

@@ -6,8 +6,8 @@
 //! [`stream`], [`ending`] and [`expiry`]), [`ask`] what clients ask of shards, [`api`]
 //! the replies, and [`exchange`] the messages between connections and shards. [`fence`] limits the sessions that a
 //! client reaches, [`context`] has the types of the two older APIs, [`canonical`] the canonical JSON behind
-//! fingerprints, and [`json`] checks and merges metadata. [`cluster`] computes which nodes hold a group, [`config`]
-//! turns environment variables into validated settings, [`metric`] lists every metric, [`route`] every HTTP route, and
+//! fingerprints, and [`json`] checks and merges metadata. [`cluster`] computes which nodes hold a group,
+//! [`doubling`] how groups divide, [`config`] turns environment variables into validated settings, [`metric`] lists every metric, [`route`] every HTTP route, and
 //! [`claims`] describes the claims in tokens.
 #![forbid(unsafe_code)]
 
@@ -19,6 +19,7 @@ pub mod cluster;
 pub mod command;
 pub mod config;
 pub mod context;
+pub mod doubling;
 pub mod ending;
 pub mod error;
 pub mod exchange;

@@ -94,6 +94,8 @@ pub enum Operation {
     Release,
     /// Moves sessions to another tenant.
     MoveSessions,
+    /// Doubles the number of groups.
+    DoubleGroups,
     /// Adds a node to the cluster.
     AddMember,
     /// Removes a node from the cluster.
@@ -194,6 +196,7 @@ routes! {
     Undrain             POST  "/ops/undrain"                Operator "Let a drained node lead again";
     Transfer            POST  "/ops/transfer"               Operator "Have a node lead a group";
     Release             POST  "/ops/release"                Operator "Let any node lead a group";
+    DoubleGroups        POST  "/ops/groups/double"          Operator "Double the number of groups";
     MoveSessions        POST  "/ops/sessions/move"          Operator "Move sessions to another tenant";
     AddMember           POST  "/ops/members/add"            Operator "Add a member to the cluster";
     RemoveMember        POST  "/ops/members/remove"         Operator "Remove a member from the cluster";

@@ -1,6 +1,7 @@
 mod canonical;
 mod cluster;
 mod config;
+mod doubling;
 mod history;
 mod intent;
 mod json;

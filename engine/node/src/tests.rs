@@ -8,6 +8,7 @@ mod files;
 mod forward;
 mod inline_sync;
 mod leader_lookup;
+mod lists;
 mod manifest;
 mod moves;
 mod node;

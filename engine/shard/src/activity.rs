@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::api::{Activity, SessionChange, TailMessage, Watch};
+use model::api::{Activity, SessionChange, TailMessage};
 use model::ids::{Seq, SessionId};
 use model::intent::is_reserved;
 
@@ -11,6 +11,7 @@ use crate::machine::Machine;
 use crate::session::Session;
 use crate::sessions::Slot;
 use crate::tails::Tails;
+use crate::watches::Subject;
 
 /// Monotonic microseconds between two reports of a session.
 const PAUSE_MICROS: u64 = 1_000_000;
@@ -51,7 +52,7 @@ impl Tails {
         machine: &Machine,
     ) {
         let (id, session) = (machine.sessions.id(slot), machine.sessions.get(slot));
-        let watch = Watch::Activity(session.group);
+        let watch = Subject::Activity(session.group);
         if session.kind().is_none() && self.is_open(&watch) {
             let change = change(activity(id, session));
             self.notify(&watch, &TailMessage::Change(Box::new(change)));
@@ -64,7 +65,7 @@ impl Tails {
 
     fn report(&mut self, slot: Slot, monotonic: u64, machine: &Machine) {
         let (id, session) = (machine.sessions.id(slot), machine.sessions.get(slot));
-        let watch = Watch::Activity(session.group);
+        let watch = Subject::Activity(session.group);
         if session.kind().is_some() || is_reserved(id.as_str()) || !self.is_open(&watch) {
             return;
         }

@@ -57,6 +57,13 @@ impl RecentAppends {
         recent.push_back((number, done));
     }
 
+    /// Gives a new group what its parent remembers: a number does not say which session it belongs to.
+    pub(crate) fn share(&mut self, parent: GroupId, child: GroupId) {
+        if let Some(recent) = self.0.get(&parent).cloned() {
+            self.0.insert(child, recent);
+        }
+    }
+
     fn find(&self, group: GroupId, number: [u8; 16]) -> Option<Done> {
         let recent = self.0.get(&group)?;
         recent.iter().rev().find(|(known, _)| *known == number).map(|(_, done)| *done)
@@ -66,14 +73,14 @@ impl RecentAppends {
 impl Machine {
     /// Remembers appended events that no session recognizes as duplicates, from `first` on.
     pub(crate) fn note_appended(&mut self, group: GroupId, number: [u8; 16], first: Seq) {
-        if self.is_shared() {
+        if self.is_shared {
             self.recent.note(group, number, Done::Appended(first));
         }
     }
 
     /// The same for a change of a context or conversation.
     pub(crate) fn note_changed(&mut self, group: GroupId, number: [u8; 16], answer: &ContextReply) {
-        if self.is_shared() {
+        if self.is_shared {
             self.recent.note(group, number, Done::of(answer));
         }
     }

@@ -19,6 +19,7 @@ use raft::{Index, Membership, NodeId, Term};
 
 use crate::codec::{FRAME_HEAD_BYTES, Put, Take, put_frame};
 use crate::deletions::{self, Record};
+use crate::divisions::{Lineage, doublings};
 use crate::extras::{put_sections, take_sections};
 use crate::membership::{put_membership, take_membership};
 use crate::session::{DedupeEntry, DedupeTable, Extent, Session};
@@ -33,10 +34,13 @@ const FORMAT: u16 = 2;
 const FORMAT_LATER: u16 = 3;
 /// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives of ids.
 const FORMAT_ENDING: u16 = 4;
+/// The same with the lineage of each group. Used as soon as a group has divided.
+const FORMAT_DIVIDED: u16 = 5;
 
 /// A frame that is no session's begins with an empty id and one of these numbers.
 const NUMBERS_LIVES: u16 = 1;
 const DELETION: u16 = 2;
+const LINEAGE: u16 = 3;
 
 /// The state of the shard as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,18 +74,27 @@ pub struct GroupMark {
     pub has_later_commands: bool,
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
+    /// It decides which sessions the group has. Their frames may name a group that was divided from it later.
+    pub lineage: Lineage,
+}
+
+impl GroupMark {
+    /// The oldest format that can hold the group.
+    fn format(&self) -> u16 {
+        match self {
+            GroupMark { lineage, .. } if !lineage.is_empty() => FORMAT_DIVIDED,
+            GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
+            GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
+            GroupMark { .. } => FORMAT,
+        }
+    }
 }
 
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
-        let is_later = head.groups.iter().any(|mark| mark.has_later_commands);
-        let is_ending = head.groups.iter().any(|mark| mark.numbers_lives);
+        let format = head.groups.iter().map(GroupMark::format).max().unwrap_or(FORMAT);
         out.put(HEAD_MAGIC);
-        out.put_u16(match (is_ending, is_later) {
-            (true, _) => FORMAT_ENDING,
-            (false, true) => FORMAT_LATER,
-            (false, false) => FORMAT,
-        });
+        out.put_u16(format);
         out.put_u64(identity.log_id);
         out.put_u32(identity.shard.0);
         out.put_u64(head.number);
@@ -96,10 +109,13 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
             out.put_u64(mark.current_term.0);
             put_optional(out, mark.vote.map(|node| node.0));
             put_membership(out, &mark.membership);
-            if is_later || is_ending {
+            if FORMAT_LATER <= format {
                 out.put_u16(
                     u16::from(mark.has_later_commands) | u16::from(mark.numbers_lives) << 1,
                 );
+            }
+            if FORMAT_DIVIDED <= format {
+                put_lineage(out, &mark.lineage);
             }
         }
         put_optional(out, head.newest_chunk);
@@ -108,6 +124,14 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
             out.put_u64(*chunk);
         }
     });
+}
+
+fn put_lineage(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+    out.put_u16(doublings(lineage).into());
+    for (term, index) in lineage {
+        out.put_u64(term.0);
+        out.put_u64(index.0);
+    }
 }
 
 fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
@@ -152,6 +176,15 @@ pub(crate) fn put_numbers_lives(out: &mut Vec<u8>) {
     put_frame(out, |out| {
         out.put_bytes(&[]);
         out.put_u16(NUMBERS_LIVES);
+    });
+}
+
+/// Appends the frame with the lineage of a snapshot's group.
+pub(crate) fn put_lineage_frame(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(LINEAGE);
+        put_lineage(out, lineage);
     });
 }
 
@@ -220,12 +253,14 @@ pub(crate) struct Contents {
     pub(crate) deletions: Vec<(deletions::Key, Record)>,
     /// Whether the group numbers the lives of ids.
     pub(crate) numbers_lives: bool,
+    pub(crate) lineage: Option<Lineage>,
 }
 
 enum Frame {
     Session(Box<Loaded>),
     Deletion(deletions::Key, Record),
     NumbersLives,
+    Lineage(Lineage),
 }
 
 impl<'a> Reader<'a> {
@@ -240,14 +275,14 @@ impl<'a> Reader<'a> {
             return Err("not a checkpoint".to_owned());
         }
         let format = take.u16().ok_or("checkpoint head is cut short")?;
-        if !(FORMAT..=FORMAT_ENDING).contains(&format) {
+        if !(FORMAT..=FORMAT_DIVIDED).contains(&format) {
             return Err(format!("checkpoint format {format} is unknown to this program"));
         }
         let whose = (take.u64(), take.u32());
         if whose != (Some(identity.log_id), Some(identity.shard.0)) {
             return Err("checkpoint belongs to another shard or data directory".to_owned());
         }
-        let head = take_head(&mut take, FORMAT < format).ok_or("checkpoint head is cut short")?;
+        let head = take_head(&mut take, format).ok_or("checkpoint head is cut short")?;
         Ok((head, Reader { frames, read: 0, deletions: Vec::new() }))
     }
 
@@ -268,13 +303,13 @@ impl<'a> Reader<'a> {
             match frame {
                 Frame::Session(loaded) => return Ok(Some(*loaded)),
                 Frame::Deletion(key, record) => self.deletions.push((key, record)),
-                Frame::NumbersLives => {}
+                Frame::NumbersLives | Frame::Lineage(_) => {}
             }
         }
     }
 }
 
-fn take_head(take: &mut Take<'_>, is_later: bool) -> Option<Head> {
+fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
     let number = take.u64()?;
     let floor = LogFloor {
         segment: crate::effect::SegmentNumber(take.u64()?),
@@ -292,12 +327,16 @@ fn take_head(take: &mut Take<'_>, is_later: bool) -> Option<Head> {
             membership: Arc::new(take_membership(take)?),
             has_later_commands: false,
             numbers_lives: false,
+            lineage: Lineage::new(),
         });
         let mark = groups.last_mut().expect("it was just added");
-        let flags = if is_later { take.u16()? } else { 0 };
+        let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
         (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
         if 3 < flags {
             return None;
+        }
+        if FORMAT_DIVIDED <= format {
+            mark.lineage = take_lineage(take)?;
         }
     }
     let newest_chunk = take_optional(take)?;
@@ -306,6 +345,10 @@ fn take_head(take: &mut Take<'_>, is_later: bool) -> Option<Head> {
         chunks.push(take.u64()?);
     }
     Some(Head { number, floor, groups, newest_chunk, chunks })
+}
+
+fn take_lineage(take: &mut Take<'_>) -> Option<Lineage> {
+    (0..take.u16()?).map(|_| Some((Term(take.u64()?), Index(take.u64()?)))).collect()
 }
 
 fn take_optional(take: &mut Take<'_>) -> Option<Option<u64>> {
@@ -339,6 +382,7 @@ pub(crate) fn take_contents(bytes: &[u8], contents: &mut Contents) -> Option<usi
             Frame::Session(loaded) => contents.sessions.push(*loaded),
             Frame::Deletion(key, record) => contents.deletions.push((key, record)),
             Frame::NumbersLives => contents.numbers_lives = true,
+            Frame::Lineage(lineage) => contents.lineage = Some(lineage),
         }
     }
 }
@@ -349,6 +393,7 @@ fn take_frame(take: &mut Take<'_>) -> Option<Frame> {
         return match take.u16()? {
             NUMBERS_LIVES => Some(Frame::NumbersLives),
             DELETION => take_deletion(take),
+            LINEAGE => take_lineage(take).map(Frame::Lineage),
             _ => None,
         };
     }

@@ -125,6 +125,16 @@ impl Deletions {
         all.take_while(move |((of, ..), _)| *of == group)
     }
 
+    /// Gives the deletions of some ids to another group.
+    pub(crate) fn move_some(&mut self, from: GroupId, to: GroupId, moves: impl Fn(&str) -> bool) {
+        let keys = self.of_group(from, None).map(|(key, _)| key);
+        for key in keys.filter(|key| moves(key.1.as_str())).cloned().collect::<Vec<Key>>() {
+            let record = self.records.remove(&key).expect("it was just found");
+            self.pending.remove(&(from, record.index));
+            self.add((to, key.1, key.2), record);
+        }
+    }
+
     /// Forgets the deletions of a group.
     pub(crate) fn forget_group(&mut self, group: GroupId) {
         self.records.retain(|(of, ..), _| *of != group);

@@ -139,7 +139,7 @@ impl Machine {
         let free: Vec<Slot> = self.sessions.gone().filter(is_free).take(FREED_PER_TURN).collect();
         for slot in &free {
             let group = self.sessions.get(*slot).group;
-            if let Some(slots) = self.by_group.as_mut().and_then(|groups| groups.get_mut(&group)) {
+            if let Some(slots) = self.by_group.get_mut(&group) {
                 let born = self.sessions.get(*slot).born;
                 let place = slots.binary_search_by_key(&born, |slot| self.sessions.get(*slot).born);
                 slots.remove(place.expect("a group has the slots of its sessions"));
@@ -156,13 +156,8 @@ impl Machine {
     /// The sessions of a group, with the lives of their ids.
     pub(crate) fn lives_of(&self, group: GroupId) -> BTreeMap<SessionId, u64> {
         let sessions = &self.sessions;
-        let life = |id: &SessionId, slot| (id.clone(), sessions.get(slot).life);
-        if self.is_shared() {
-            let slots = self.of_group(group).iter().filter(|slot| !sessions.is_gone(**slot));
-            return slots.map(|slot| life(sessions.id(*slot), *slot)).collect();
-        }
-        let of_group = sessions.after(None).filter(|(_, slot)| sessions.get(*slot).group == group);
-        of_group.map(|(id, slot)| life(id, slot)).collect()
+        let slots = self.of_group(group).iter().filter(|slot| !sessions.is_gone(**slot));
+        slots.map(|slot| (sessions.id(*slot).clone(), sessions.get(*slot).life)).collect()
     }
 
     /// The receipt of the newest deletion of an id, or of the session that was created then.
@@ -185,13 +180,14 @@ impl Machine {
         Applied::Noted
     }
 
-    pub(crate) fn mark_lives(&mut self, command: &ArchivedMarkLives) -> Applied {
+    pub(crate) fn mark_lives(&mut self, group: GroupId, command: &ArchivedMarkLives) -> Applied {
         let archive = command.archive.to_native();
         let mut last = None;
         for mark in command.marks.iter() {
             let id = mark.session.as_str();
             let Some(slot) = self.sessions.find(id) else { continue };
-            if self.sessions.get(slot).life == mark.life.to_native() {
+            let session = self.sessions.get(slot);
+            if (session.group, session.life) == (group, mark.life.to_native()) {
                 self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
                 last = Some(slot);
             }

@@ -141,6 +141,11 @@ impl Flush {
         self.next_number
     }
 
+    /// Whether the newest checkpoint on disk has this number or a later one.
+    pub(crate) fn has_published(&self, number: u64) -> bool {
+        Some(number) <= self.published
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.job.is_some()
     }
@@ -149,6 +154,7 @@ impl Flush {
     pub(crate) fn begin(&mut self, machine: &mut Machine, floor: LogFloor, marks: Vec<GroupMark>) {
         assert!(self.job.is_none(), "one flush at a time");
         assert_eq!(machine.capture.number, 0, "no flush captures");
+        assert!(marks.is_sorted_by_key(|mark| mark.group), "groups are looked up by search");
         let number = self.take_number();
         machine.capture = Capture { number, ..Capture::default() };
         let chunk = (0 < machine.hot_bytes).then(|| Stream::new(FileName::Chunk(number)));
@@ -331,7 +337,11 @@ impl Job {
                 is_last = false;
                 break;
             }
-            if record.index.0 <= covered(&self.marks, key.0) {
+            // A group that began after that moment is covered as far as the ancestor that had its sessions.
+            let parent = |group: &GroupId| machine.divisions.placement.parent(*group);
+            let mut groups = std::iter::successors(Some(key.0), parent);
+            let mark = groups.find_map(|group| mark_of(&self.marks, group));
+            if mark.is_some_and(|mark| record.index <= mark.index) {
                 put_deletion(&mut self.scratch, key, record);
                 self.deletions += 1;
             }
@@ -455,7 +465,9 @@ impl Job {
 
 /// The last entry of a group that a checkpoint covers.
 pub(crate) fn covered(marks: &[GroupMark], group: GroupId) -> u64 {
-    assert!(marks.is_sorted_by_key(|mark| mark.group));
-    let place = marks.binary_search_by_key(&group, |mark| mark.group);
-    place.map_or(0, |place| marks[place].index.0)
+    mark_of(marks, group).map_or(0, |mark| mark.index.0)
+}
+
+fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark> {
+    marks.binary_search_by_key(&group, |mark| mark.group).ok().map(|place| &marks[place])
 }

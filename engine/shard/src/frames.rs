@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use model::ids::GroupId;
 use model::limits::{SNAPSHOT_AHEAD_BYTES_MAX, SNAPSHOT_PART_BYTES};
+use raft::{Index, Term};
 
-use crate::checkpoint::{put_deletion, put_numbers_lives, put_session};
+use crate::checkpoint::{put_deletion, put_lineage_frame, put_numbers_lives, put_session};
 use crate::deletions::{Deletions, Key};
 use crate::machine::Place;
 use crate::session::Session;
@@ -37,9 +38,17 @@ pub(crate) struct Frames {
 impl Frames {
     /// Begins with the present sessions of a group, in the order of their creation. The group may number the lives of
     /// ids.
-    pub(crate) fn begin(at: Place, slots: &[Slot], sessions: &Sessions) -> Frames {
+    pub(crate) fn begin(
+        at: Place,
+        lineage: &[(Term, Index)],
+        slots: &[Slot],
+        sessions: &Sessions,
+    ) -> Frames {
         let born = |slot: &Slot| sessions.get(*slot).born;
         let mut ahead = Vec::new();
+        if !lineage.is_empty() {
+            put_lineage_frame(&mut ahead, lineage);
+        }
         if at.numbers_lives {
             put_numbers_lives(&mut ahead);
         }

@@ -8,11 +8,12 @@ use model::api::{TailOpen, Watch};
 use model::ask::{Ask, RetrySafety};
 use model::cluster::{MemberId, NameTag};
 use model::error::Code;
-use model::ids::GroupId;
+use model::ids::{GroupId, Placement};
 use raft::{Entry, Index, Node, NodeId, Role, Snapshot, Term};
 
 use crate::checkpoint::GroupMark;
 use crate::cluster::tag;
+use crate::divisions::Lineage;
 use crate::effect::{Lack, TailId, Ticket};
 
 #[derive(Debug)]
@@ -74,6 +75,12 @@ pub(crate) struct Group {
     pub(crate) has_later_commands: bool,
     /// Whether the group numbers the lives of ids: a command that ends sessions was applied.
     pub(crate) numbers_lives: bool,
+    /// Where the log ended when this process had asked the other members what it may have lost. No earlier process of
+    /// this node has applied an entry behind that.
+    pub(crate) rejoined_at: Option<Index>,
+    /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile, so the node stays
+    /// ready without a vote in it.
+    pub(crate) is_expected: bool,
 }
 
 #[derive(Debug)]
@@ -100,6 +107,19 @@ pub(crate) enum Read {
     Ask(Ticket, Box<Ask>),
     Tail(TailId, TailOpen),
     Watch(TailId, Watch),
+}
+
+impl Read {
+    /// A hash slot of the sessions that it concerns.
+    pub(crate) fn hash_slot(&self, placement: Placement) -> u32 {
+        match self {
+            Read::Ask(_, ask) => {
+                placement.hash_slot(ask.session().expect("it went to one group").as_str())
+            }
+            Read::Tail(_, open) => placement.hash_slot(open.session.as_str()),
+            Read::Watch(_, watch) => watch.hash_slot(placement),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -156,6 +176,8 @@ impl Group {
             presumed_removed: false,
             has_later_commands: false,
             numbers_lives: false,
+            rejoined_at: None,
+            is_expected: false,
         }
     }
 
@@ -180,17 +202,22 @@ impl Group {
     /// members change, it must also be among the old voters as long as those count for the quorum. Until then the
     /// quorum consists of other nodes, and none of them can be stopped in exchange for this one.
     pub(crate) fn lack(&self, own: NodeId) -> Option<Lack> {
-        let members = self.node.membership();
-        let counts = members.voters.contains(&own)
-            && (!members.is_joint() || members.outgoing.contains(&own));
-        if self.wanted.contains(&tag(own)) && !(counts && self.is_hosted(own)) {
-            return Some(Lack::Membership);
+        if self.lacks_vote(own) {
+            return (!self.is_expected).then_some(Lack::Membership);
         }
         if !self.is_hosted(own) || self.is_ready() {
             return None;
         }
         let is_led = self.node.status().leader.is_some();
         Some(if is_led { Lack::Progress } else { Lack::Leader })
+    }
+
+    /// Whether this node should hold the group, and does not count for its quorum.
+    pub(crate) fn lacks_vote(&self, own: NodeId) -> bool {
+        let members = self.node.membership();
+        let counts = members.voters.contains(&own)
+            && (!members.is_joint() || members.outgoing.contains(&own));
+        self.wanted.contains(&tag(own)) && !(counts && self.is_hosted(own))
     }
 
     /// Whether the group can commit and what is applied here is not behind.
@@ -341,7 +368,18 @@ impl Group {
         }
     }
 
-    /// Records that a snapshot from another node was installed.
+    /// Notes that the group begins on this node. What was seen of it before says nothing of its leader.
+    pub(crate) fn note_begun(&mut self) {
+        (self.leaderless_since, self.leaderless_and_unwanted_since) = (None, None);
+        (self.leaderless_too_long, self.presumed_removed) = (false, false);
+        // Its sessions bring their tails along, which must end if this node is no member.
+        self.was_hosted = true;
+        // The entry that made it is of the newest format.
+        (self.has_later_commands, self.numbers_lives) = (true, true);
+        self.rejoined_at = None;
+    }
+
+    /// Records that the group's state was replaced by that of a snapshot, or taken from its parent.
     pub(crate) fn note_installed(&mut self, head: &Snapshot) {
         assert!(self.applied.1 < head.last.1, "a snapshot is ahead of what it replaces");
         self.applied = head.last;
@@ -393,7 +431,7 @@ impl Group {
     }
 
     /// The group's part of a checkpoint.
-    pub(crate) fn mark(&self) -> GroupMark {
+    pub(crate) fn mark(&self, lineage: Lineage) -> GroupMark {
         let hard_state = self.node.hard_state();
         GroupMark {
             group: self.id,
@@ -404,6 +442,7 @@ impl Group {
             membership: self.node.membership_applied(),
             has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
+            lineage,
         }
     }
 }

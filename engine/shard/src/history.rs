@@ -121,14 +121,19 @@ impl Machine {
     }
 
     /// Advances how far sessions are archived. Within one archive this never goes back; another archive begins anew.
-    pub(crate) fn mark_archived(&mut self, command: &ArchivedMarkArchived) -> Applied {
+    pub(crate) fn mark_archived(
+        &mut self,
+        group: GroupId,
+        command: &ArchivedMarkArchived,
+    ) -> Applied {
         let archive = command.archive.to_native();
         let mut last = None;
         for mark in command.marks.iter() {
             let id = mark.session.as_str();
             let Some(slot) = self.sessions.find(id) else { continue };
+            let session = self.sessions.get(slot);
             // These marks are older than the second life of any id.
-            if self.sessions.get(slot).life == 0 {
+            if (session.group, session.life) == (group, 0) {
                 self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
                 last = Some(slot);
             }

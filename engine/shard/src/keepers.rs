@@ -78,9 +78,9 @@ impl Machine {
     fn waits_for_keepers(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         let mut keepers = self.forks.leaving_keepers.get(&session.tree()).into_iter().flatten();
-        // Replicas agree only on the sessions of the same group.
-        session.role() != Role::Keeper
-            && keepers.any(|keeper| self.sessions.get(*keeper).group == session.group)
+        // Replicas agree only on the sessions of the same hash slot: their groups may divide at different moments.
+        let hash_slot = |slot| self.divisions.placement.hash_slot(self.sessions.id(slot).as_str());
+        session.role() != Role::Keeper && keepers.any(|it| hash_slot(*it) == hash_slot(slot))
     }
 
     /// Applies a step. One that was proposed twice, or is out of date, copies nothing.

@@ -31,6 +31,7 @@ pub mod cluster;
 mod codec;
 mod context;
 mod deletions;
+mod divisions;
 pub mod effect;
 mod ending;
 mod expiry;
@@ -73,6 +74,7 @@ pub mod wal;
 mod watches;
 
 pub use context::ContextReplay;
+pub use divisions::Lineage;
 pub use raft::NodeId;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

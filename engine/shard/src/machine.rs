@@ -14,19 +14,21 @@ use model::ending::Deletion;
 use model::error::{Code, Refusal};
 use model::expiry::Expire;
 use model::history::{Import, ImportWith};
-use model::ids::{GroupId, Micros, SessionId};
+use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::json;
 use model::limits::BODY_BYTES_MAX;
 use model::run::{ChangeRun, LinesReply, RunReply};
 use model::stream::StreamReply;
-use raft::Index;
+use raft::{Index, Term};
 
 use crate::append_outcome::RecentAppends;
 use crate::capture::Capture;
 use crate::context::Context;
 use crate::deletions::Deletions;
+use crate::divisions::{Divided, Divisions};
 use crate::forks::Forks;
 use crate::frames::Frames;
+use crate::group::UNKNOWN;
 use crate::keepers::id_is_not_free;
 use crate::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session, event_cost};
 use crate::session_budget::fixed_bytes;
@@ -38,9 +40,11 @@ use crate::unarchived::Archiving;
 #[derive(Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) sessions: Sessions,
-    /// The sessions of each group, in the order of their creation. Kept only where another node may ask for all of
-    /// them.
-    pub(crate) by_group: Option<BTreeMap<GroupId, Vec<Slot>>>,
+    /// The sessions of each group, in the order of their creation.
+    pub(crate) by_group: BTreeMap<GroupId, Vec<Slot>>,
+    pub(crate) divisions: Divisions,
+    /// Whether other nodes may ask what became of an append.
+    pub(crate) is_shared: bool,
     /// Bytes of events in memory.
     pub(crate) hot_bytes: u64,
     /// Bytes that contexts and conversations hold beside their events.
@@ -71,6 +75,7 @@ pub(crate) struct Machine {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Place {
     pub(crate) group: GroupId,
+    pub(crate) term: Term,
     pub(crate) index: Index,
     /// Whether the group numbers the lives of ids: those that begin with this entry have its index.
     pub(crate) numbers_lives: bool,
@@ -111,6 +116,10 @@ pub(crate) enum Applied {
     Expired(Slot),
     /// Something was recorded that no client waits for.
     Noted,
+    /// The group has divided.
+    Divided(Divided),
+    /// The command is not carried out: an earlier entry gave its session to another group.
+    Moved,
     Refused(Box<Refusal>),
 }
 
@@ -121,19 +130,17 @@ impl From<Code> for Applied {
 }
 
 impl Machine {
-    /// A machine without sessions. `shared` is set if other nodes may ask for all sessions of a group.
-    pub(crate) fn new(shared: bool) -> Machine {
-        Machine { by_group: shared.then(BTreeMap::new), ..Machine::default() }
-    }
-
-    /// Whether other nodes may ask for the sessions.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.by_group.is_some()
+    /// A machine without sessions.
+    pub(crate) fn new(placement: Placement, is_shared: bool) -> Machine {
+        Machine { divisions: Divisions::new(placement), is_shared, ..Machine::default() }
     }
 
     /// Applies the command of an entry.
     pub(crate) fn apply(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
         self.life = if at.numbers_lives { at.index.0 } else { 0 };
+        if let Some(outcome) = self.skip_foreign(at.group, command) {
+            return outcome;
+        }
         let outcome = self.carry_out(at, command);
         match &outcome {
             Applied::Session(slot)
@@ -145,8 +152,30 @@ impl Machine {
             | Applied::Expired(slot)
             | Applied::Context(slot, _) => self.recount(*slot),
             Applied::Deleted(..) | Applied::Noted | Applied::Refused(_) => {}
+            Applied::Divided(_) | Applied::Moved => {}
         }
         outcome
+    }
+
+    /// The outcome of a command whose session belongs to another group.
+    fn skip_foreign(&self, group: GroupId, command: &ArchivedCommand) -> Option<Applied> {
+        use ArchivedCommand as C;
+        let divisions = &self.divisions;
+        // Marks name several sessions, and skip foreign ones one by one.
+        if divisions.most() == 0
+            || matches!(
+                command,
+                C::MarkArchived(_) | C::MarkLives(_) | C::MarkErased(_) | C::Divide(_)
+            )
+        {
+            return None;
+        }
+        let hash_slot = divisions.placement.hash_slot(command.session());
+        if !divisions.placement.contains(divisions.range(group), hash_slot) {
+            return Some(Applied::Moved);
+        }
+        // The session lies in a gap. Other replicas have carried the command out, and a snapshot has brought the result.
+        (divisions.nearest(hash_slot) != group).then(|| UNKNOWN.into())
     }
 
     fn carry_out(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
@@ -190,7 +219,7 @@ impl Machine {
             ArchivedCommand::AppendBatch(batch) => {
                 self.append_batch(batch, ProducerScope::default())
             }
-            ArchivedCommand::MarkArchived(marks) => self.mark_archived(marks),
+            ArchivedCommand::MarkArchived(marks) => self.mark_archived(group, marks),
             ArchivedCommand::Import(part) => {
                 let part = rkyv::deserialize::<Import, rkyv::rancor::Error>(&**part);
                 self.import(group, &part.expect("what is there can be copied"))
@@ -200,7 +229,7 @@ impl Machine {
             ArchivedCommand::AppendWith(append) => self.append_with(append),
             ArchivedCommand::Delete(delete) => self.delete(group, at.index, delete),
             ArchivedCommand::MarkErased(erased) => self.mark_erased(group, erased),
-            ArchivedCommand::MarkLives(marks) => self.mark_lives(marks),
+            ArchivedCommand::MarkLives(marks) => self.mark_lives(group, marks),
             ArchivedCommand::ChangeRun(change) => {
                 let change = rkyv::deserialize::<ChangeRun, rkyv::rancor::Error>(&**change);
                 self.change_run(&change.expect("what is there can be copied"))
@@ -217,6 +246,9 @@ impl Machine {
             }
             ArchivedCommand::Fork(fork) => self.fork(group, fork),
             ArchivedCommand::KeepShared(step) => self.keep_shared((group, at.index), step),
+            ArchivedCommand::Divide(divide) => {
+                Applied::Divided(self.divide(group, divide.doubling, (at.term, at.index)))
+            }
             ArchivedCommand::Expire(expire) => {
                 let expire = rkyv::deserialize::<Expire, rkyv::rancor::Error>(&**expire);
                 self.expire((group, at.index), &expire.expect("what is there can be copied"))
@@ -246,7 +278,12 @@ impl Machine {
 
     /// Begins to encode the present state of a group's sessions for a snapshot.
     pub(crate) fn begin_frames(&mut self, number: u64, at: Place) -> &mut Frames {
-        let frames = Frames::begin(at, self.of_group(at.group), &self.sessions);
+        let frames = Frames::begin(
+            at,
+            self.divisions.lineage(at.group),
+            self.of_group(at.group),
+            &self.sessions,
+        );
         let before = self.frames.insert(number, frames);
         assert!(before.is_none(), "a snapshot is begun once");
         self.frames.get_mut(&number).expect("it was just begun")
@@ -255,8 +292,7 @@ impl Machine {
     /// The next of these frames; empty after the last. `None` if the state of that moment is lost.
     pub(crate) fn next_frames(&mut self, number: u64) -> Option<Vec<u8>> {
         let frames = self.frames.get_mut(&number)?;
-        let groups = self.by_group.as_ref().expect("a node that is alone is not asked");
-        let group = groups.get(&frames.group()).map_or(&[][..], Vec::as_slice);
+        let group = self.by_group.get(&frames.group()).map_or(&[][..], Vec::as_slice);
         frames.next(group, &self.sessions, &self.deletions)
     }
 
@@ -294,15 +330,12 @@ impl Machine {
         self.index_sharing(slot);
         self.recount(slot);
         self.note_times(slot);
-        if let Some(groups) = &mut self.by_group {
-            groups.entry(group).or_default().push(slot);
-        }
+        self.by_group.entry(group).or_default().push(slot);
         slot
     }
 
     pub(crate) fn of_group(&self, group: GroupId) -> &[Slot] {
-        let groups = self.by_group.as_ref().expect("a node that is alone is not asked");
-        groups.get(&group).map_or(&[], Vec::as_slice)
+        self.by_group.get(&group).map_or(&[], Vec::as_slice)
     }
 
     /// Installs a session from another replica's snapshot, in place of an earlier state of the same session. Its tails
@@ -322,7 +355,7 @@ impl Machine {
         self.unindex_sharing(slot);
         let known = self.sessions.get_mut(slot);
         assert!(known.last_seq <= session.last_seq, "a snapshot is ahead of what it replaces");
-        assert!(known.group == session.group, "a session stays in its group");
+        assert!(known.group == session.group, "a group takes its range before its sessions");
         session.tails = std::mem::take(&mut known.tails);
         (session.counted_bytes, session.born) = (known.counted_bytes, known.born);
         self.hot_bytes -= known.hot.iter().map(event_cost).sum::<u64>();

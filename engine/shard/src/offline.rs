@@ -33,7 +33,7 @@ pub struct StoredSession<'a> {
 }
 
 impl Opening {
-    /// The sessions of these groups, with the effect of all entries in the log. That includes entries that this replica
+    /// The sessions of these founding groups and their descendants, with the effect of all entries in the log. That includes entries that this replica
     /// cannot know to be committed: no acknowledged event may be missing. The records of the groups must have been
     /// read.
     ///
@@ -41,14 +41,16 @@ impl Opening {
     /// A command that cannot be decoded.
     pub fn into_sessions(self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, String> {
         let (mut machine, logs) = self.into_history();
-        for (group, mut numbers_lives, entries) in logs {
+        // A parent comes before the groups that its entries make.
+        for (group, numbers_lives, entries) in logs {
+            let mut numbers_lives = numbers_lives || !machine.divisions.lineage(group).is_empty();
             for entry in entries {
-                let index = entry.index;
+                let (term, index) = (entry.term, entry.index);
                 match &entry.content {
                     Content::Command(payload) => {
                         let command = decode(payload)?;
                         numbers_lives |= command.format() == COMMAND_FORMAT_3;
-                        machine.apply(Place { group, index, numbers_lives }, command);
+                        machine.apply(Place { group, term, index, numbers_lives }, command);
                     }
                     Content::NoOp | Content::Membership(_) => {}
                     // Without this error, its events would be missing without notice.
@@ -63,13 +65,17 @@ impl Opening {
 }
 
 impl StoredSessions {
+    fn is_wanted(&self, group: GroupId) -> bool {
+        self.groups.contains(&self.machine.divisions.placement.ancestor(group, 0))
+    }
+
     /// All of them, in byte order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = StoredSession<'_>> {
         let sessions = &self.machine.sessions;
         let all = sessions.after(None);
         let all = all.map(|(id, slot)| StoredSession { id, session: sessions.get(slot) });
         let all = all.filter(|stored| stored.session.role() == Role::Shown);
-        all.filter(|stored| self.groups.contains(&stored.session.group))
+        all.filter(|stored| self.is_wanted(stored.session.group))
     }
 
     /// The session that stores an event for one of them, and the last event that it stores for it. For a fork this may
@@ -82,11 +88,10 @@ impl StoredSessions {
 
     pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
         let all = self.machine.deletions.after(None);
-        let all = all
-            .filter(|((group, id, _), _)| self.groups.contains(group) && !is_keeper(id.as_str()));
+        let all =
+            all.filter(|((group, id, _), _)| self.is_wanted(*group) && !is_keeper(id.as_str()));
         let Machine { forks, sessions, .. } = &self.machine;
-        let begun =
-            forks.leaving.iter().filter(|slot| self.groups.contains(&sessions.get(**slot).group));
+        let begun = forks.leaving.iter().filter(|slot| self.is_wanted(sessions.get(**slot).group));
         let begun = begun.filter_map(|slot| self.machine.ended(sessions.id(*slot), None));
         all.map(|(key, record)| deletion(key, record)).chain(begun)
     }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::command::decode;
+use model::doubling::HashRange;
 use model::ids::GroupId;
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX, OPENED_LOG_SHARE};
 use raft::{
@@ -15,6 +16,7 @@ use raft::{
 
 use crate::checkpoint::{GroupMark, Head, Reader};
 use crate::chunk;
+use crate::divisions::doublings;
 use crate::effect::FileName;
 use crate::flush::Flush;
 use crate::group::Group;
@@ -23,6 +25,7 @@ use crate::membership::{read_membership, read_snapshot_record};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
 use crate::sessions::Slot;
+use crate::shard::dividing::Dividing;
 use crate::shard::{OldFiles, Options, Shard};
 use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
 
@@ -62,23 +65,17 @@ impl Opening {
     /// An empty shard.
     pub fn new(options: Options) -> Opening {
         let groups = options.placement.groups_of(options.shard);
-        let fresh = |group| {
-            let log = GroupLog {
-                hard_state: HardState::default(),
-                floor: (Term(0), Index(0)),
-                membership: options.cluster.first_members(group),
-                snapshot: None,
-                entries: BTreeMap::new(),
-                below: BTreeMap::new(),
-                has_later_commands: false,
-                numbers_lives: false,
-            };
-            (group, log)
-        };
+        let fresh = |group| (group, GroupLog::new(options.cluster.first_members(group)));
         let groups = groups.map(fresh).collect();
-        let mut machine = Machine::new(!options.cluster.is_alone());
+        let mut machine = Machine::new(options.placement, !options.cluster.is_alone());
         machine.sessions.index_later();
         Opening { machine, head: None, groups, chunks: BTreeSet::new(), command_bytes: 0, options }
+    }
+
+    /// The log of a group; `None` if this shard cannot have the group.
+    fn log_of(&mut self, group: GroupId) -> Option<&mut GroupLog> {
+        let is_own = self.options.has(group);
+        is_own.then(|| self.groups.entry(group).or_insert_with(|| GroupLog::new(Arc::default())))
     }
 
     /// Loads the newest checkpoint. Must be the first call, if there is a checkpoint.
@@ -90,15 +87,22 @@ impl Opening {
         let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
         for mark in &head.groups {
             let GroupMark { group, term, index, current_term, vote, membership, .. } = mark;
-            let log = self.groups.get_mut(group).ok_or("checkpoint names a foreign group")?;
+            let is_possible = self.machine.divisions.is_possible(*group, &mark.lineage);
+            let log = self.log_of(*group).filter(|_| is_possible);
+            let log = log.ok_or("checkpoint names a foreign group")?;
             log.hard_state = HardState { term: *current_term, vote: *vote };
             log.floor = (*term, *index);
             log.membership = Arc::clone(membership);
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
+            self.machine.divisions.set(*group, mark.lineage.clone());
         }
-        while let Some((id, session)) = reader.next_session()? {
-            if self.options.placement.group(id.as_str()) != session.group {
+        let placement = self.options.placement;
+        while let Some((id, mut session)) = reader.next_session()? {
+            let named = session.group;
+            session.group = self.machine.divisions.home(id.as_str());
+            let is_related = placement.ancestor(named, 0) == placement.ancestor(session.group, 0);
+            if !is_related || !self.machine.divisions.exists(session.group) {
                 return Err(format!("checkpoint holds session {id}, which lives elsewhere"));
             }
             if self.machine.sessions.find(id.as_str()).is_some() {
@@ -106,8 +110,9 @@ impl Opening {
             }
             self.machine.insert(id, session);
         }
-        for (key, record) in reader.deletions {
-            self.machine.deletions.add(key, record);
+        for ((_, id, life), record) in reader.deletions {
+            let group = self.machine.divisions.home(id.as_str());
+            self.machine.deletions.add((group, id, life), record);
         }
         self.chunks.extend(&head.chunks);
         Ok(self.head.insert(head))
@@ -160,13 +165,15 @@ impl Opening {
             }
             _ => None,
         };
-        let log = self.groups.get_mut(&group);
+        #[cfg(feature = "sabotage")]
+        let forgets = self.options.sabotage == Some(Sabotage::ForgetPromises);
+        let log = self.log_of(group);
         let log = log.ok_or_else(|| format!("log holds a record of foreign group {}", group.0))?;
         match record.kind {
             RecordKind::HardState { term, vote } => {
                 let hard_state = HardState { term: Term(term), vote: vote.map(NodeId) };
                 #[cfg(feature = "sabotage")]
-                if self.options.sabotage == Some(Sabotage::ForgetPromises) {
+                if forgets {
                     log.hard_state = hard_state;
                 }
                 log.promised(hard_state);
@@ -212,7 +219,7 @@ impl Opening {
         Ok(Content::Command(Arc::from(payload)))
     }
 
-    /// Snapshot files that must be loaded once the log is read.
+    /// Snapshot files that must be loaded once the log is read, in this order: a parent before its children.
     pub fn snapshots(&self) -> Vec<u64> {
         self.groups.values().filter_map(|log| log.snapshot).collect()
     }
@@ -233,10 +240,17 @@ impl Opening {
         }
         log.has_later_commands |= mark.has_later_commands;
         log.numbers_lives |= mark.numbers_lives;
-        let group = mark.group;
+        let (group, placement) = (mark.group, self.options.placement);
+        if !self.machine.divisions.is_possible(group, &mark.lineage) {
+            return Err("snapshot names a foreign group".to_owned());
+        }
+        self.machine.take_range(group, mark.lineage.clone());
+        let range = HashRange { group, doublings: doublings(&mark.lineage) };
         let mut missing = self.machine.lives_of(group);
         while let Some((id, session)) = reader.next_session()? {
-            if session.group != group || self.options.placement.group(id.as_str()) != group {
+            if session.group != group
+                || !placement.contains(range, placement.hash_slot(id.as_str()))
+            {
                 return Err(format!("snapshot holds session {id}, which lives elsewhere"));
             }
             match missing.remove(&id) {
@@ -245,7 +259,7 @@ impl Opening {
             }
             self.machine.install(id, session);
         }
-        // They were deleted while this node was away.
+        // They were deleted while this node was away, or went to a group that was divided from this one.
         for id in missing.keys() {
             self.machine.remove(id.as_str());
         }
@@ -295,11 +309,12 @@ impl Opening {
     /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers the lives of ids, and
     /// its entries after them.
     pub(crate) fn into_history(self) -> (Machine, Vec<(GroupId, bool, Vec<Entry>)>) {
-        let logs = self
-            .groups
-            .into_iter()
-            .map(|(group, mut log)| (group, log.numbers_lives, log.history()));
-        (self.machine, logs.collect())
+        let divisions = &self.machine.divisions;
+        let history = |(group, mut log): (GroupId, GroupLog)| {
+            (group, log.numbers_lives, log.history(divisions.exists(group)))
+        };
+        let logs = self.groups.into_iter().map(history).collect();
+        (self.machine, logs)
     }
 
     /// Completes the shard. `files` are all its files except the log and those already removed. The shard removes those
@@ -307,14 +322,24 @@ impl Opening {
     ///
     /// # Panics
     /// If a snapshot was not loaded.
-    pub fn finish(self, mut recovered: Recovered, files: Vec<FileName>) -> Shard {
+    pub fn finish(mut self, mut recovered: Recovered, files: Vec<FileName>) -> Shard {
         let identity = self.options.identity();
         let mut unnamed = files.clone();
         unnamed.retain(|name| !self.names(*name));
         let mut snapshot_files = BTreeMap::new();
+        let placement = self.options.placement;
+        let named = self.groups.keys().next_back().map_or(0, |last| placement.made_by(*last));
+        for group in self.options.groups_after(named.max(self.machine.divisions.most())) {
+            self.log_of(group);
+        }
         let mut groups = Vec::with_capacity(self.groups.len());
+        let mut dividing = Dividing::default();
         for (id, mut log) in self.groups {
-            let entries = log.history();
+            let exists = self.machine.divisions.exists(id);
+            let mut entries = log.history(exists);
+            if !exists && !entries.is_empty() {
+                dividing.park(groups.len(), std::mem::take(&mut entries));
+            }
             if let Some(file) = log.snapshot {
                 snapshot_files.insert(file, (id, log.floor.1.0));
             }
@@ -323,7 +348,7 @@ impl Opening {
             if term != Term(0) {
                 recovered.hard_states.insert(id, wal::HardState { term: term.0, vote });
             }
-            groups.push(open_group(&self.options, id, log, entries));
+            groups.push(open_group(&self.options, id, log, entries, exists));
         }
         let (number, chunks) = (self.head.as_ref().map(|head| head.number), self.chunks);
         // No file number is reused: a record that refers to the first file may still be in flight to the log.
@@ -331,12 +356,37 @@ impl Opening {
         let flush = Flush::new(identity, number, chunks, newest);
         let wal = Wal::new(identity, self.options.segment_bytes, recovered);
         let files = OldFiles { snapshots: snapshot_files, unnamed };
-        Shard::assemble(self.options, groups, self.machine, wal, flush, files)
+        Shard::assemble(self.options, groups, self.machine, wal, flush, files, dividing)
     }
 }
 
-/// A group as it was when its node stopped. If this node is the only member, it becomes leader at once.
-fn open_group(options: &Options, id: GroupId, log: GroupLog, entries: Vec<Entry>) -> Group {
+/// A group that does not exist on this node yet: it has no members and no state.
+pub(crate) fn empty_group(options: &Options, id: GroupId) -> Group {
+    open_group(options, id, GroupLog::new(Arc::default()), Vec::new(), false)
+}
+
+/// A group as it was when its node stopped.
+fn open_group(
+    options: &Options,
+    id: GroupId,
+    log: GroupLog,
+    entries: Vec<Entry>,
+    exists: bool,
+) -> Group {
+    let snapshot = Snapshot { last: log.floor, membership: log.membership };
+    // A torn end of the log may have been acknowledged, and a disk that reported a sync too early may have lost the end
+    // without a trace. So a node that restarts asks the other members before it votes, whatever its log looks like.
+    let tail_uncertain = exists.then_some(Life(options.life));
+    let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
+    let wanted = options.cluster.wanted(options.placement.ancestor(id, 0));
+    let mut group = Group::new(id, open_node(options, id, restored), log.floor, wanted);
+    group.has_later_commands = log.has_later_commands;
+    group.numbers_lives = log.numbers_lives;
+    group
+}
+
+/// The Raft node of a group. If this node is the only member, it becomes leader at once.
+pub(crate) fn open_node(options: &Options, id: GroupId, restored: Restored) -> Node {
     let timing = options.cluster.timing;
     let config = Config {
         id: options.cluster.own,
@@ -352,13 +402,6 @@ fn open_group(options: &Options, id: GroupId, log: GroupLog, entries: Vec<Entry>
             _ => None,
         },
     };
-    let snapshot = Snapshot { last: log.floor, membership: log.membership };
-    let (floor, has_later_commands) = (log.floor, log.has_later_commands);
-    let numbers_lives = log.numbers_lives;
-    // A torn end of the log may have been acknowledged, and a disk that reported a sync too early may have lost the end
-    // without a trace. So a node that restarts asks the other members before it votes, whatever its log looks like.
-    let tail_uncertain = Some(Life(options.life));
-    let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
     let mut node = Node::new(config, restored);
     if options.cluster.is_copy {
         node.await_all_answers();
@@ -366,10 +409,7 @@ fn open_group(options: &Options, id: GroupId, log: GroupLog, entries: Vec<Entry>
     if node.membership().voters == [options.cluster.own] && !node.membership().is_joint() {
         node.campaign();
     }
-    let mut group = Group::new(id, node, floor, options.cluster.wanted(id));
-    group.has_later_commands = has_later_commands;
-    group.numbers_lives = numbers_lives;
-    group
+    node
 }
 
 /// Decodes the members in an entry's payload.
@@ -379,6 +419,19 @@ fn members(payload: &[u8]) -> Result<Content, String> {
 }
 
 impl GroupLog {
+    fn new(membership: Arc<Membership>) -> GroupLog {
+        GroupLog {
+            hard_state: HardState::default(),
+            floor: (Term(0), Index(0)),
+            membership,
+            snapshot: None,
+            entries: BTreeMap::new(),
+            below: BTreeMap::new(),
+            has_later_commands: false,
+            numbers_lives: false,
+        }
+    }
+
     /// Takes a hard state from the log. The checkpoint's may be newer: it has the accepted state, and is published
     /// without waiting for the log.
     fn promised(&mut self, hard_state: HardState) {
@@ -417,8 +470,11 @@ impl GroupLog {
     /// beginning was replaced and is missing. The log's entry at the floor itself proves nothing. It may belong to an
     /// older history although the entries after it do not, since the floor's entry was durable in the checkpoint and
     /// never written to the log again.
-    fn history(&mut self) -> Vec<Entry> {
-        let mut last = self.floor;
+    ///
+    /// A group that does not exist yet has no floor. Its entries begin after the one of its parent that makes it.
+    fn history(&mut self, exists: bool) -> Vec<Entry> {
+        let first = self.entries.keys().next().filter(|_| !exists);
+        let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
         let mut history = Vec::new();
         for (index, (term, content)) in std::mem::take(&mut self.entries) {
             if index != last.1.next() || term < last.0 {

@@ -2,6 +2,7 @@
 //! `leadership` transfers leaderships accordingly, and `members` changes the members of groups.
 
 use model::cluster::{DataNode, NameTag, ZoneTag};
+use model::doubling::Doublings;
 use model::ids::GroupId;
 
 use raft::NodeId;
@@ -24,6 +25,7 @@ pub struct OperatorTargets {
     pub draining: Vec<NameTag>,
     /// The groups that operators want a certain node to lead, ascending.
     pub preferred: Vec<(GroupId, NameTag)>,
+    pub doublings: Doublings,
 }
 
 impl OperatorTargets {

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Event, EventsPage, List, ListOrder, Reply, SessionRow, Visibility};
+use model::doubling::HashRange;
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, Seq, SessionId};
 use model::intent::INTENT_SESSION;
@@ -36,6 +37,8 @@ struct Page {
     born: u64,
     /// The same of the session whose block is being read.
     source_born: u64,
+    /// The session's group when the page began.
+    group: GroupId,
     cursor: Seq,
     limit: usize,
     bytes: usize,
@@ -60,6 +63,7 @@ impl Pages {
             slot,
             born: machine.sessions.get(slot).born,
             source_born: 0,
+            group: machine.sessions.get(slot).group,
             cursor: ask.cursor,
             limit: ask.limit as usize,
             bytes: 0,
@@ -78,6 +82,10 @@ impl Pages {
     ) -> Option<Reply> {
         let mut page = self.pages.remove(&ticket).expect("a page waits for the blocks it wants");
         if !machine.sessions.is_there(&page.session, page.slot, page.born) {
+            // It may live on in a group that this node lacks.
+            if machine.divisions.home(page.session.as_str()) != page.group {
+                return Some(Reply::NotLeader { leader: None });
+            }
             return Some(Reply::from(Refusal::from(Code::SessionNotFound)));
         }
         let source = machine.source(page.slot, page.cursor.next());
@@ -195,13 +203,22 @@ impl Lists {
         None
     }
 
+    /// Has the lists of a group's sessions go on with both of its halves.
+    pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
+        for Scan { groups, .. } in &mut self.scans {
+            if groups.binary_search(&parent).is_ok() {
+                groups.insert(groups.partition_point(|group| *group < child), child);
+            }
+        }
+    }
+
     /// Continues the list that has waited longest. It checks fewer sessions while writes are in flight. When a list
-    /// ends, `led` says which groups this node still leads.
+    /// ends, `led` gives the ranges of the groups that this node still leads.
     pub(crate) fn work(
         &mut self,
         sessions: &Sessions,
         has_writes: bool,
-        led: impl Fn(GroupId) -> bool,
+        led: impl Fn(GroupId) -> Option<HashRange>,
     ) -> Option<(Ticket, Reply)> {
         let mut scan = self.scans.pop_front()?;
         let cursor = scan.list.cursor.take();
@@ -299,8 +316,8 @@ impl Scan {
             || (!self.rows.is_empty() && PAGE_BYTES_MAX < self.bytes + size)
     }
 
-    fn end(self, more: bool, led: impl Fn(GroupId) -> bool) -> (Ticket, Reply) {
-        let groups = self.groups.into_iter().filter(|group| led(*group)).collect();
+    fn end(self, more: bool, led: impl Fn(GroupId) -> Option<HashRange>) -> (Ticket, Reply) {
+        let groups = self.groups.into_iter().filter_map(led).collect();
         (self.ticket, Reply::Sessions { rows: self.rows, more, groups })
     }
 }

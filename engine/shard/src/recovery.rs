@@ -92,7 +92,7 @@ pub struct Read {
     pub counts: (usize, u64),
 }
 
-/// Reads a shard's files, with the log records of the selected groups.
+/// Reads a shard's files, with the log records of the selected founding groups and their descendants.
 ///
 /// # Errors
 /// Files that cannot be read, are missing or are damaged.
@@ -103,6 +103,7 @@ pub fn read<F: Files>(
     mut see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
     let (identity, segment_bytes) = (options.identity(), options.segment_bytes);
+    let placement = options.placement;
     let mut opening = Opening::new(options);
     let (segments, others): (Vec<FileName>, Vec<FileName>) =
         files.names()?.into_iter().partition(|name| matches!(name, FileName::Segment(_)));
@@ -125,7 +126,7 @@ pub fn read<F: Files>(
         let mut sink = |record: &Record<'_>, place| {
             records += 1;
             see(Seen::Record(record));
-            if is_wanted(record.group)
+            if is_wanted(placement.ancestor(record.group, 0))
                 && let Err(what) = opening.record(record, place)
             {
                 refused.get_or_insert(what);

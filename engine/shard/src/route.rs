@@ -157,7 +157,9 @@ impl Route {
             }
             StepOutcome::Elsewhere(None) | StepOutcome::Unreached | StepOutcome::Unknown => {}
         }
-        match self.untried() {
+        // This node may be one that should hold the group and does not yet.
+        let last_leader = self.leader.filter(|leader| !self.asked.contains(leader));
+        match last_leader.or_else(|| self.untried()) {
             Some(node) => self.ask(node),
             // A group that is moving to the nodes that should hold it may still be elsewhere.
             None if !self.strayed.1 => {

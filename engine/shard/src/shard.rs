@@ -4,7 +4,8 @@
 //! The files below `shard/` hold the parts.
 //!
 //! * Groups: `active_groups` (which groups have something to do), `commit` (entries to the log, committed entries to
-//!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for).
+//!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for),
+//!   `dividing` (groups that divide) and `held` (requests that wait for that).
 //! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
 //!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
 //!   `keeper_copies` (events that deleted sessions shared with forks), `id_reuse` (new sessions that wait for an id).
@@ -18,11 +19,13 @@
 mod active_groups;
 mod commit;
 mod contexts;
+pub(crate) mod dividing;
 mod erasure;
 mod event_server;
 mod eviction;
 mod export;
 mod growth;
+mod held;
 mod id_reuse;
 mod import;
 mod keeper_copies;
@@ -52,6 +55,7 @@ use raft::{NodeId, Role};
 
 use crate::checkpoint::put_session;
 use crate::cluster::{Cluster, tag};
+use crate::divisions::Lineage;
 use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
 use crate::flush::Flush;
 use crate::group::Group;
@@ -61,10 +65,12 @@ use crate::reads::{Purpose, Reads};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
 use crate::shard::active_groups::ActiveGroups;
+use crate::shard::dividing::Dividing;
 use crate::shard::erasure::Erasure;
 use crate::shard::event_server::EventServer;
 use crate::shard::eviction::Eviction;
 use crate::shard::export::Exports;
+use crate::shard::held::Held;
 use crate::shard::id_reuse::IdReuse;
 use crate::shard::import::Imports;
 use crate::shard::keeper_copies::KeeperCopies;
@@ -152,6 +158,27 @@ impl Options {
         }
     }
 
+    /// Whether a group belongs to this shard, now or after further doublings.
+    pub(crate) fn has(&self, group: GroupId) -> bool {
+        self.placement.can_have(group) && self.placement.shard(group) == self.shard
+    }
+
+    /// The groups of this shard after some doublings, ascending.
+    pub(crate) fn groups_after(&self, doublings: u8) -> impl Iterator<Item = GroupId> + use<> {
+        let (placement, shard) = (self.placement, self.shard);
+        let firsts = (0..placement.groups_after(doublings)).step_by(placement.groups() as usize);
+        firsts
+            .flat_map(move |first| placement.groups_of(shard).map(move |it| GroupId(first + it.0)))
+    }
+
+    /// The place of a group among those.
+    pub(crate) fn slot_of(&self, group: GroupId) -> usize {
+        let (founding, shards) = (self.placement.groups(), self.placement.shards());
+        let founding_here = (founding - self.shard.0).div_ceil(shards);
+        assert_eq!(self.placement.shard(group), self.shard, "routed here");
+        (group.0 / founding * founding_here + group.0 % founding / shards) as usize
+    }
+
     /// The identity that the log's files carry.
     pub fn identity(&self) -> LogIdentity {
         LogIdentity { log_id: self.log_id, shard: self.shard }
@@ -162,14 +189,16 @@ impl Options {
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) options: Options,
-    /// By slot: the shard has every `shards`-th group.
+    /// By slot, in ascending order. With each doubling come groups that may not exist on this node yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
+    dividing: Dividing,
     pub(crate) machine: Machine,
 
     // What clients ask for.
     proposals: Proposals,
     id_reuse: IdReuse,
+    held: Held,
     queries: Queries,
     tails: Tails,
 
@@ -217,6 +246,7 @@ impl Shard {
         wal: Wal,
         flush: Flush,
         files: OldFiles,
+        dividing: Dividing,
     ) -> Shard {
         let newest = wal.durable_batch();
         #[cfg(feature = "sabotage")]
@@ -224,11 +254,13 @@ impl Shard {
             Some(Sabotage::RepeatSnapshotNumbers) => crate::effect::BatchNumber(0),
             _ => newest,
         };
-        Shard {
+        let mut shard = Shard {
             active_groups: ActiveGroups::new(groups.len()),
+            dividing,
             machine,
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
+            held: Held::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
@@ -241,7 +273,7 @@ impl Shard {
             erasure: Erasure::default(),
             keeper_copies: KeeperCopies::default(),
             files,
-            neighbours: Neighbours::default(),
+            neighbours: Neighbours::new(options.placement),
             targets: OperatorTargets::of(&options.cluster),
             // A run that sends snapshots has led, and so has written at least one batch.
             exports: Exports::new(newest.0 << EXPORT_NUMBER_BITS),
@@ -254,14 +286,16 @@ impl Shard {
             facts: Facts::default(),
             options,
             groups,
-        }
+        };
+        shard.resume_divisions();
+        shard
     }
 
     /// Handles one input. Changes state and has no effects.
     pub fn step(&mut self, input: Input, now: Now) {
         match input {
             Input::Client(ToShard::Ask { ticket, ask }) => self.ask(ticket, ask, now),
-            Input::Client(ToShard::Open { tail, what }) => self.follow(tail, what),
+            Input::Client(ToShard::Open { tail, what }) => self.follow(tail, what, now),
             Input::Client(ToShard::Credit { tail, bytes }) => self.tails.credit(tail, bytes),
             Input::Client(ToShard::Close { tail }) => {
                 self.tails.close(tail, &mut self.machine);
@@ -290,6 +324,7 @@ impl Shard {
         self.work_on_repairs(now);
         self.work_on_eviction(now);
         self.work_on_keepers(now);
+        self.work_on_divisions(now);
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_flush(now);
@@ -404,6 +439,11 @@ impl Shard {
             .map(move |group| (group.id, group.node.status().leader, group.is_hosted(own)))
     }
 
+    /// The groups that have divided on this node or were made by a division, with the entries that did so.
+    pub fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
+        self.machine.divisions.lineages()
+    }
+
     /// The Raft status of each of the shard's groups.
     pub fn statuses(&self) -> impl Iterator<Item = (GroupId, raft::Status)> {
         self.groups.iter().map(|group| (group.id, group.node.status()))
@@ -458,13 +498,12 @@ impl Shard {
     }
 
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {
-        assert_eq!(self.options.placement.shard(group), self.options.shard, "routed here");
-        ((group.0 - self.options.shard.0) / self.options.placement.shards()) as usize
+        self.options.slot_of(group)
     }
 
     /// The slot of the group that holds a session.
     pub(crate) fn home(&self, session: &str) -> usize {
-        self.slot_of(self.options.placement.group(session))
+        self.slot_of(self.machine.divisions.home(session))
     }
 
     pub(crate) fn refuse(&mut self, ticket: Ticket, code: Code) {
@@ -503,6 +542,7 @@ impl Shard {
             self.check_import(now);
             self.look_at_hosting(now);
             self.look_at_repairs(now);
+            self.order_divisions(now);
         }
         let stalled = self.drop_leaderships_if_stalled(now);
         if self.neighbours.pulse_at <= now.monotonic && !stalled {

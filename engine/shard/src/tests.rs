@@ -2,6 +2,7 @@ mod aligned;
 mod append_outcome;
 mod cluster;
 mod contexts;
+mod doubling;
 mod ending;
 mod eviction;
 mod expiry;

@@ -272,6 +272,19 @@ impl Archiving {
         self.archive
     }
 
+    /// Counts a session for another group.
+    pub(crate) fn move_session(&mut self, slot: Slot, from: GroupId, to: GroupId) {
+        let events = self.events.get(&slot).copied();
+        if events.is_none() && !self.rows.contains_key(&slot) {
+            return;
+        }
+        let events = events.unwrap_or(0);
+        let sum = self.sums.entry(from).or_default();
+        (sum.events, sum.sessions) = (sum.events - events, sum.sessions - 1);
+        let sum = self.sums.entry(to).or_default();
+        (sum.events, sum.sessions) = (sum.events + events, sum.sessions + 1);
+    }
+
     /// Forgets a deleted session.
     pub(crate) fn forget(&mut self, slot: Slot, session: &Session) {
         self.set_row(slot, session.group, None);

@@ -16,9 +16,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::{SessionChange, TailMessage, Watch};
 use model::command::Principal;
+use model::doubling::HashRange;
 use model::error::{Code, Refusal};
 use model::fence::Creators;
-use model::ids::{GroupId, SessionId};
+use model::ids::SessionId;
 use model::intent::is_private;
 use model::limits::LIFECYCLE_QUEUE_BYTES;
 use node::{Gateway, Tail};
@@ -35,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Changes {
     state: Rc<RefCell<State>>,
     /// What is watched of each group.
-    watch: fn(GroupId) -> Watch,
+    watch: fn(HashRange) -> Watch,
 }
 
 /// The sessions that a listener hears of.
@@ -284,21 +285,33 @@ impl Queue {
 }
 
 /// Reads the watches of all groups until there is no listener left, or one of the watches ends.
-async fn read(gateway: Gateway, state: Rc<RefCell<State>>, watch: fn(GroupId) -> Watch) {
-    let mut reader = Reader::new(&gateway, watch);
-    poll_fn(|cx| reader.poll(cx, &state)).await;
-    drop(reader);
+async fn read(gateway: Gateway, state: Rc<RefCell<State>>, watch: fn(HashRange) -> Watch) {
+    loop {
+        let doublings = gateway.doublings().ordered;
+        let mut reader = Reader::new(&gateway, watch);
+        poll_fn(|cx| reader.poll(cx, &state)).await;
+        // Open watches go on when their groups divide. The others need the new groups, and no listener has begun yet.
+        let mut state = state.borrow_mut();
+        if state.stage != Stage::Opening || doublings == gateway.doublings().ordered {
+            break;
+        }
+        state.refusal = None;
+    }
     let mut state = state.borrow_mut();
     state.stage = Stage::Idle;
     state.interested.clear();
     std::mem::take(&mut state.listeners).into_values().for_each(|mut queue| queue.wake());
 }
 
-/// Opens a watch on a group, as soon as a node can serve it.
+/// Opens a watch on a group, as soon as a node can serve it. Gives up when the groups are doubled.
 async fn open(gateway: &Gateway, watch: Watch) -> Result<Tail, Refusal> {
+    let is_current = || watch.range().is_some_and(|it| it.doublings == gateway.doublings().ordered);
     loop {
         match gateway.follow(watch.clone()).await {
-            Err(refusal) if [Code::RaftUnavailable, Code::RaftTimeout].contains(&refusal.code) => {
+            Err(refusal)
+                if [Code::RaftUnavailable, Code::RaftTimeout].contains(&refusal.code)
+                    && is_current() =>
+            {
                 rt::sleep(PAUSE).await;
             }
             opened => return opened,
@@ -327,7 +340,7 @@ enum WatchState {
 }
 
 impl Reader {
-    fn new(gateway: &Gateway, watch: fn(GroupId) -> Watch) -> Reader {
+    fn new(gateway: &Gateway, watch: fn(HashRange) -> Watch) -> Reader {
         let ready = Ready::default();
         let group = |(group, number)| {
             let bell = ready.bell(number);
@@ -336,7 +349,7 @@ impl Reader {
             let watch = WatchState::Opening(Box::pin(opening));
             Group { waker: Waker::from(Arc::clone(&bell)), bell, watch }
         };
-        let groups: Vec<Group> = gateway.all_groups().zip(0..).map(group).collect();
+        let groups: Vec<Group> = gateway.all_ranges().zip(0..).map(group).collect();
         Reader { opening: groups.len(), groups, ready }
     }
 

@@ -260,7 +260,9 @@ async fn handle(
         O::ReadyNodes | O::Drained | O::Group | O::Members => not_served(),
         O::AnyEvents | O::AnySessions => not_served(),
         O::Overview | O::Import | O::Drain | O::Undrain | O::Transfer => not_served(),
-        O::Release | O::MoveSessions | O::AddMember | O::RemoveMember => not_served(),
+        O::DoubleGroups | O::Release | O::MoveSessions | O::AddMember | O::RemoveMember => {
+            not_served()
+        }
     }
 }
 

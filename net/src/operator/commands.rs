@@ -182,18 +182,18 @@ impl Operator {
 
 /// Records the command that `decide` returns, unless another command was recorded meanwhile. In
 /// that case decides again. Records nothing if no change is needed.
-async fn decided(
+pub(super) async fn decided<T>(
     gateway: &Gateway,
-    decide: impl Fn(&Intent) -> Result<Decided, Refusal>,
-) -> Result<(NodeName, Seq), Refusal> {
+    decide: impl Fn(&Intent) -> Result<(T, Option<OperatorCommand>), Refusal>,
+) -> Result<(T, Seq), Refusal> {
     let stopper = gateway.stopper();
     let mut left = TRIES;
     loop {
         let intent = stopper.status().intent();
-        let (node, word) = decide(&intent)?;
-        let Some(word) = word else { return Ok((node, intent.seq())) };
+        let (subject, word) = decide(&intent)?;
+        let Some(word) = word else { return Ok((subject, intent.seq())) };
         match say(gateway, word, Some(intent.seq())).await {
-            Ok(seq) => return Ok((node, seq)),
+            Ok(seq) => return Ok((subject, seq)),
             Err(refusal) if refusal.code == Code::ExpectedSeqConflict && 0 < left => {
                 left -= 1;
                 await_heard(gateway, intent.seq().next()).await;

@@ -116,6 +116,7 @@ async fn listen(
             draining = join(intent.draining().keys().map(NodeName::as_str).collect()),
             data = join(write.iter().map(NodeName::as_str).collect()),
             preferred = intent.preferred().len(),
+            groups = operator.groups(status),
             "operator settings applied"
         );
     }

@@ -61,7 +61,7 @@ pub(crate) fn shares(
 
 /// The nodes, their roles, and whether all groups are where they should be.
 pub(crate) async fn members(operator: &Operator, gateway: &Gateway) -> Value {
-    let rows = gateway.groups().await;
+    let rows = gateway.groups(gateway.doublings().complete).await;
     let stopper = gateway.stopper();
     let status = stopper.status();
     let (cluster, intent) = (&operator.config.cluster, status.intent());
@@ -90,12 +90,14 @@ pub(crate) async fn members(operator: &Operator, gateway: &Gateway) -> Value {
         let leader = row.map(|row| name_of(&known, row.leader.tag()));
         json!({"group": group.0, "node": node.as_str(), "leader": leader})
     };
+    let is_doubled =
+        rows.len() == gateway.placement().groups_after(intent.doublings().ordered) as usize;
     json!({
         "members": listed.map(node).collect::<Vec<Value>>(),
         "preferred": intent.preferred().iter().map(preferred).collect::<Vec<Value>>(),
         "groups_moving": moving,
         "groups_without_leader": rows.iter().filter(|row| row.is_none()).count(),
-        "settled": moving == 0 && status.is_up_to_date(),
+        "settled": moving == 0 && status.is_up_to_date() && is_doubled,
     })
 }
 

@@ -103,7 +103,7 @@ pub(crate) fn says_ready(report: &[u8]) -> bool {
 
 /// The overview, as JSON.
 pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
-    let rows = gateway.groups().await;
+    let rows = gateway.groups(gateway.doublings().complete).await;
     let reports: BTreeMap<NameTag, Value> = gateway
         .reports()
         .await
@@ -158,6 +158,7 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
         "deletions_pending": deletions_pending(&nodes, cluster.factor),
         "leaders": rows.iter().map(leader).collect::<Vec<Option<String>>>(),
         "groups_moving": moving,
+        "groups_doubling": intent.doublings().is_running(),
         "groups_without_leader": leaderless,
         "groups_lost_with_a_zone": lost_with_a_zone(&rows, &data),
     })

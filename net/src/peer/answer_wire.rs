@@ -13,6 +13,7 @@ use model::api::{
 use model::cluster::{MemberId, PEER_PROTOCOL_BEFORE};
 use model::command::Principal;
 use model::context::{ContextReply, Notice};
+use model::doubling::HashRange;
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, Seq, SessionId};
@@ -34,8 +35,7 @@ pub(super) enum WireReply<'a> {
     Sessions {
         rows: Vec<WireRow<'a>>,
         more: bool,
-        #[rkyv(with = InlineAsBox)]
-        groups: &'a [GroupId],
+        groups: Vec<GroupId>,
     },
     Events {
         events: WireEvents<'a>,
@@ -55,7 +55,7 @@ pub(super) enum WireReply<'a> {
         rows: &'a [SessionRow],
         more: bool,
         #[rkyv(with = InlineAsBox)]
-        groups: &'a [GroupId],
+        groups: &'a [HashRange],
     },
     Deletion(#[rkyv(with = InlineAsBox)] &'a Deletion),
     AppendedButStop(#[rkyv(with = InlineAsBox)] &'a [Appended]),
@@ -139,7 +139,13 @@ impl<'a> WireReply<'a> {
             }
             Reply::Sessions { rows, more, groups } => {
                 let rows = rows.iter().map(WireRow::from).collect();
-                WireReply::Sessions { rows, more: *more, groups }
+                // That release knows no divided groups. Its list stays incomplete without them, and is refused.
+                let whole = groups.iter().filter(|range| range.doublings == 0);
+                WireReply::Sessions {
+                    rows,
+                    more: *more,
+                    groups: whole.map(|it| it.group).collect(),
+                }
             }
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
@@ -257,7 +263,8 @@ pub(super) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
                 return None;
             }
             let rows: Option<Vec<SessionRow>> = rows.iter().map(older_row).collect();
-            sessions(rows?, *more, groups.iter().map(owned).collect())?
+            let groups = groups.iter().map(|group| owned::<GroupId>(group).into());
+            sessions(rows?, *more, groups.collect())?
         }
         W::Rows { rows, more, groups } => {
             let rows: Option<Vec<SessionRow>> = rows.iter().map(session_row).collect();
@@ -303,11 +310,11 @@ fn group_row(wire: &ArchivedGroupRow) -> Option<GroupRow> {
 }
 
 /// A page of sessions, each once.
-fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<GroupId>) -> Option<Reply> {
+fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<HashRange>) -> Option<Reply> {
     let ids: BTreeSet<&SessionId> = rows.iter().map(|row| &row.id).collect();
     let is_sound = rows.len() <= LIST_LIMIT_MAX as usize
         && ids.len() == rows.len()
-        && groups.iter().all(|group| group.0 < GROUPS_MAX);
+        && groups.iter().all(|range| range.group.0 < GROUPS_MAX);
     is_sound.then_some(Reply::Sessions { rows, more, groups })
 }
 

@@ -13,7 +13,7 @@ use model::context::{Change, Kind, NewestPage, NumberedChange};
 use model::exchange::{FromShard, ToShard};
 use model::fence::Fence;
 use model::history::Import;
-use model::ids::{Seq, SessionId};
+use model::ids::{GroupId, Seq, SessionId};
 use node::ClientMessage;
 use rkyv::rancor::Error;
 use rkyv::with::{Inline, InlineAsBox};
@@ -30,34 +30,19 @@ struct WireBatch<'a> {
 
 #[derive(Debug, Archive, Serialize)]
 enum WireMessage<'a> {
-    Request {
-        ticket: u64,
-        request: WireRequest<'a>,
-    },
-    Reply {
-        ticket: u64,
-        reply: WireReply<'a>,
-    },
-    TailOpen {
-        tail: u64,
-        open: WireTailOpen<'a>,
-    },
-    Tail {
-        tail: u64,
-        message: WireTail<'a>,
-    },
-    TailCredit {
-        tail: u64,
-        bytes: u64,
-    },
-    TailClose {
-        tail: u64,
-    },
-    WatchOpen {
-        tail: u64,
-        #[rkyv(with = InlineAsBox)]
-        watch: &'a Watch,
-    },
+    Request { ticket: u64, request: WireRequest<'a> },
+    Reply { ticket: u64, reply: WireReply<'a> },
+    TailOpen { tail: u64, open: WireTailOpen<'a> },
+    Tail { tail: u64, message: WireTail<'a> },
+    TailCredit { tail: u64, bytes: u64 },
+    TailClose { tail: u64 },
+    WatchOpen { tail: u64, watch: Box<WireWatch<'a>> },
+}
+
+#[derive(Debug, Archive, Serialize)]
+enum WireWatch<'a> {
+    Group(GroupId),
+    Context(Kind, #[rkyv(with = Inline)] &'a SessionId),
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -176,7 +161,12 @@ impl<'a> From<&'a ClientMessage> for WireMessage<'a> {
                 WireMessage::TailOpen { tail: tail.0, open }
             }
             ClientMessage::ToShard(ToShard::Open { tail, what: Follow::Changes(watch) }) => {
-                WireMessage::WatchOpen { tail: tail.0, watch }
+                let watch = match watch {
+                    Watch::Group(range) => WireWatch::Group(range.group),
+                    Watch::Context(kind, session) => WireWatch::Context(*kind, session),
+                    Watch::Activity(_) => unreachable!("requests of later protocols are left out"),
+                };
+                WireMessage::WatchOpen { tail: tail.0, watch: Box::new(watch) }
             }
             ClientMessage::ToShard(ToShard::Credit { tail, bytes }) => {
                 WireMessage::TailCredit { tail: tail.0, bytes: *bytes }
@@ -235,6 +225,7 @@ impl<'a> From<&'a Command> for WireRequest<'a> {
             | Command::Expire(_)
             | Command::ImportWith(_)
             | Command::Fork(_)
+            | Command::Divide(_)
             | Command::KeepShared(_) => unreachable!("requests of later protocols are left out"),
         }
     }
@@ -286,7 +277,10 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
         W::TailCredit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),
         W::TailClose { tail } => closed(tail.to_native()),
         W::WatchOpen { tail, watch } => {
-            let watch: Watch = owned(&**watch);
+            let watch = match &**watch {
+                ArchivedWireWatch::Group(group) => Watch::Group(owned::<GroupId>(group).into()),
+                ArchivedWireWatch::Context(kind, id) => Watch::Context(owned(kind), owned(id)),
+            };
             opened(tail.to_native(), watch.into())
         }
     })

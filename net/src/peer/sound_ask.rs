@@ -39,7 +39,7 @@ pub(super) fn is_sound(ask: &Ask) -> bool {
 pub(super) fn can_be_followed(what: &Follow) -> bool {
     match what {
         Follow::Events(open) => is_named(&open.session),
-        Follow::Changes(Watch::Group(group) | Watch::Activity(group)) => group.0 < GROUPS_MAX,
+        Follow::Changes(Watch::Group(range) | Watch::Activity(range)) => range.group.0 < GROUPS_MAX,
         Follow::Changes(Watch::Context(_, session)) => is_named(session),
     }
 }
@@ -83,7 +83,7 @@ fn is_command(command: &Command) -> bool {
             with.part.check().is_ok() && origin.is_none_or(|origin| is_named(&origin.session))
         }
         // These are sent only to the shards of a node itself.
-        Command::MarkArchived(_) | Command::MarkLives(_) => false,
+        Command::MarkArchived(_) | Command::MarkLives(_) | Command::Divide(_) => false,
         Command::MarkErased(_) | Command::Expire(_) | Command::KeepShared(_) => false,
         Command::Fork(fork) => is_object(&fork.create.metadata) && is_named(&fork.origin.session),
         Command::MoveTenant(to) => !to.tenant_id.is_empty(),

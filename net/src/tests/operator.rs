@@ -4,13 +4,14 @@ use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
 use model::error::Code;
-use model::ids::{GroupId, Seq};
+use model::ids::{GroupId, Placement, Seq};
 use model::intent::{Intent, OperatorCommand};
 use node::ShardStatus;
 use serde_json::{Value, json};
 use shard::effect::{Gauges, Lack};
 
 use crate::http::api::detail;
+use crate::operator::doubling::next_command;
 use crate::operator::{Operator, OperatorConfig, Startup, shares};
 use crate::tests::peer::cluster;
 
@@ -190,4 +191,28 @@ fn enough_nodes_stay() {
         let found = operator.leaver(&intent, name).map_err(|refusal| refusal.code);
         assert_eq!(found.map(|(_, word)| word.is_some()), expected, "{name:?}");
     }
+}
+
+#[test]
+fn a_doubling_is_recorded_once_and_within_the_limit() {
+    let placement = Placement::new(16_384, 1);
+    let mut intent = Intent::default();
+    let next = |intent: &Intent, from| next_command(placement, intent, from).map_err(|it| it.code);
+    let mut record = |command: &OperatorCommand| {
+        let seq = intent.seq().next();
+        let event = format!("{{{}}}", model::intent::append(command, None).fragment);
+        intent.take(seq, event.as_bytes());
+        intent.clone()
+    };
+    assert_eq!(next(&Intent::default(), 8_192), Err(Code::InvalidParameter));
+    assert_eq!(next(&Intent::default(), 16_384), Ok(Some(OperatorCommand::Double(16_384))));
+    let running = record(&OperatorCommand::Double(16_384));
+    assert_eq!(next(&running, 16_384), Ok(None), "a repetition");
+    assert_eq!(next(&running, 32_768), Err(Code::InvalidParameter), "there are not so many yet");
+    let complete = record(&OperatorCommand::Doubled(32_768));
+    assert_eq!(next(&complete, 16_384), Ok(None), "a late repetition");
+    assert_eq!(next(&complete, 32_768), Ok(Some(OperatorCommand::Double(32_768))));
+    record(&OperatorCommand::Double(32_768));
+    let most = record(&OperatorCommand::Doubled(65_536));
+    assert_eq!(next(&most, 65_536), Err(Code::TooManyGroups));
 }

@@ -98,6 +98,11 @@ enum Action {
         #[command(subcommand)]
         action: Option<MembersAction>,
     },
+    /// Print the number of groups, or double it online.
+    Groups {
+        #[command(subcommand)]
+        action: Option<GroupsAction>,
+    },
     /// Print the nodes that should hold a group, its preferred leader first.
     GroupReplicas {
         /// The group's number.
@@ -139,6 +144,19 @@ enum MembersAction {
     },
 }
 
+#[derive(Debug, Subcommand)]
+enum GroupsAction {
+    /// Divide each group into two; waits until all are divided. This cannot be undone.
+    Double {
+        /// The present number of groups. With it, a repeated command does not double them again.
+        #[arg(long, value_name = "GROUPS")]
+        from: Option<u64>,
+        /// The timeout in milliseconds.
+        #[arg(default_value_t = WAIT_MEMBERS_MS)]
+        milliseconds: u64,
+    },
+}
+
 impl Ops {
     /// Runs the action and prints its result.
     pub(crate) fn run(self) -> Result<(), Failure> {
@@ -163,6 +181,10 @@ impl Ops {
                 format!("{moved} sessions moved to {to}")
             }
             Action::Members { action } => members(&console, action.unwrap_or(MembersAction::List))?,
+            Action::Groups { action: None } => format!("groups={}", console.groups()?),
+            Action::Groups { action: Some(GroupsAction::Double { from, milliseconds }) } => {
+                double_groups(&console, from, milliseconds)?
+            }
             Action::GroupReplicas { id } => {
                 format!("group_replicas={}", console.replicas(&id)?.join(","))
             }
@@ -196,6 +218,22 @@ fn transfer(console: &Console, group: &str, node: Option<&str>) -> Result<String
         "timed out after {seconds} s: {node} does not lead group {group} yet; the transfer stays requested"
     );
     Err(Failure::failed(text))
+}
+
+fn double_groups(
+    console: &Console,
+    from: Option<u64>,
+    milliseconds: u64,
+) -> Result<String, Failure> {
+    let from = from.map_or_else(|| console.groups(), Ok)?;
+    console.double_groups(from)?;
+    let to = 2 * from;
+    if console.wait_until(milliseconds, || console.groups().is_ok_and(|groups| to <= groups)) {
+        return Ok(format!("groups={to}"));
+    }
+    Err(Failure::failed(format!(
+        "timed out after {milliseconds} ms: not all of the {from} groups have divided yet; the doubling goes on"
+    )))
 }
 
 fn members(console: &Console, action: MembersAction) -> Result<String, Failure> {

@@ -42,6 +42,8 @@ pub(crate) struct Archiver {
     known: Cell<Option<Identity>>,
     is_fresh: Cell<bool>,
     placement: Placement,
+    /// The most doublings of the run. Marks of sessions that are in one group even then are sent together.
+    doublings: u8,
     /// Sessions that are being written: one job at a time.
     busy: RefCell<BTreeSet<SessionId>>,
     /// Deleted sessions, of which nothing is written.
@@ -105,13 +107,14 @@ impl Archiver {
     pub(crate) fn new(
         desk: Desk,
         placement: Placement,
+        doublings: u8,
         randoms: crate::dice::Dice,
     ) -> Rc<Archiver> {
         let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
         let objects = Objects::new(way, 4);
         let (known, is_fresh) = (Cell::new(None), Cell::new(false));
         let (busy, deleted) = (RefCell::default(), RefCell::default());
-        Rc::new(Archiver { desk, objects, known, is_fresh, placement, busy, deleted })
+        Rc::new(Archiver { desk, objects, known, is_fresh, placement, doublings, busy, deleted })
     }
 
     /// Checks the archive's identity repeatedly.
@@ -136,7 +139,7 @@ impl Archiver {
                 let (session, life) = (row.row.id.clone(), row.life);
                 let ends = Ends { archiver: &self, shard };
                 if let Some(Seq(seq)) = copying::copy(&ends, id, row).await {
-                    let group = self.placement.group(session.as_str());
+                    let group = self.placement.group_after(session.as_str(), self.doublings);
                     marks.entry(group).or_default().push(LifeMark { session, life, seq });
                 }
             }

@@ -58,7 +58,8 @@ impl World {
         let randoms = Dice::new(self.archive_store.bits(), Concern::Archive);
         let Some(process) = &mut self.nodes[node].process else { return };
         let tasks = &mut process.tasks;
-        let archiver = Archiver::new(tasks.desk().clone(), placement, randoms);
+        let archiver =
+            Archiver::new(tasks.desk().clone(), placement, self.options.doublings, randoms);
         tasks.begin(Rc::clone(&archiver).watch());
         tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
         for shard in 0..placement.shards() {

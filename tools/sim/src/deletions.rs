@@ -75,8 +75,8 @@ impl World {
             self.run_until(self.now() + 100 * MILLI);
         }
         // Zones move groups although the configuration stays, and a node that left a group keeps its files.
-        let has_moved =
-            0 < self.options.zones && 0 < self.counters.reached(Reached::JointMembership);
+        let has_moved = (0 < self.options.zones || 0 < self.options.doublings)
+            && 0 < self.counters.reached(Reached::JointMembership);
         for (place, node) in self.nodes.iter().enumerate().filter(|_| !has_moved) {
             let files: Vec<_> = node.disks.iter().flat_map(|disk| disk.files_with(MARK)).collect();
             if !files.is_empty() {

@@ -88,6 +88,8 @@ pub(crate) enum Event {
     Operation(Operation),
     /// A fault ends, unless a later one of its kind has replaced it.
     Mend(Mend),
+    /// An operator doubles the groups, or a node checks whether all have divided.
+    Double,
     /// A node receives the operators' targets.
     Intent {
         node: usize,
@@ -158,6 +160,7 @@ impl Event {
             Event::Intent { node } => (21, *node),
             Event::Task { node, .. } => (22, *node),
             Event::Store { node, .. } => (23, *node),
+            Event::Double => (24, 0),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

@@ -40,8 +40,7 @@ impl World {
 
     /// Whether a node should host a session's group.
     pub(crate) fn hosts(&self, session: usize, node: usize) -> bool {
-        let group = self.placement(node).group(self.ground.names[session].as_str());
-        self.hosts_group(group, node)
+        self.hosts_group(self.group_of(self.ground.names[session].as_str()), node)
     }
 
     fn hosts_group(&self, group: GroupId, node: usize) -> bool {
@@ -91,9 +90,11 @@ impl World {
         })
     }
 
-    /// The commit index of each group.
+    /// The commit index of each group; 0 for one that has yet to be made.
     pub(crate) fn marks(&self) -> Vec<Index> {
-        (0..self.options.groups).map(|group| self.checker.committed(group)).collect()
+        (0..self.group_placement().groups_after(self.doubler.doublings.ordered))
+            .map(|group| self.checker.committed(group))
+            .collect()
     }
 
     /// Whether every replica holds the entries up to these indexes.

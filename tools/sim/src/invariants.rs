@@ -5,6 +5,7 @@
 //! Index and term of an entry determine the whole log before it (Log Matching). So one map of entries, each with the
 //! term of the one before, describes the log of every node.
 
+mod children;
 mod rules;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,8 @@ pub(crate) const UNKNOWN: u64 = 0;
 pub(crate) struct RaftChecker {
     /// The first members of each group.
     first: Vec<Arc<Membership>>,
+    /// For each group that a division has made, the entry of its parent that did so, and the members at that entry.
+    children: BTreeMap<u32, ((Term, Index), Arc<Membership>)>,
     groups: BTreeMap<u32, Group>,
     /// The process (by its count) in which a node used this number for a snapshot.
     snapshots: BTreeMap<(GroupId, NodeId, u64), u32>,
@@ -180,7 +183,7 @@ impl RaftChecker {
             all.iter().rposition(|(place, _)| known.is_some_and(|k| k.is_committed(place)));
         // The checker learns late what is committed, so the one before may have been in effect.
         let from = newest.unwrap_or(0).saturating_sub(1);
-        let first = newest.is_none_or(|newest| newest == 0).then(|| &self.first[group as usize]);
+        let first = newest.is_none_or(|newest| newest == 0).then(|| self.first_members(group));
         first.into_iter().chain(all.into_iter().skip(from).map(|(_, members)| members))
     }
 
@@ -197,7 +200,7 @@ impl RaftChecker {
             let mut all = known.memberships.iter().rev();
             all.find(|(place, _)| known.is_committed(place)).map(|(_, members)| members)
         });
-        newest.unwrap_or(&self.first[group as usize])
+        newest.unwrap_or(self.first_members(group))
     }
 
     /// The members before the change at this position of a group's log.

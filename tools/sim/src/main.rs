@@ -26,6 +26,7 @@ mod deletions;
 mod dice;
 mod disk;
 mod disk_damage;
+mod doubling;
 mod enumerate;
 mod eraser;
 mod event;

@@ -220,7 +220,7 @@ pub(crate) struct FoundLogs {
 /// # Errors
 /// What cannot be decoded.
 pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLogs), String> {
-    let mut found = FoundLogs::default();
+    let (mut found, founding) = (FoundLogs::default(), options.placement.groups());
     let (shard, read) = recovery::open(options, &mut disk.files, |seen| match seen {
         Seen::Checkpoint(head) => {
             for mark in &head.groups {
@@ -233,7 +233,7 @@ pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLog
     })?;
     disk.forget_late_writes(&read.removed);
     found.cut = read.cut.is_some();
-    found.groups.values_mut().for_each(FoundLog::cut);
+    found.groups.iter_mut().for_each(|(group, log)| log.cut(founding <= *group));
     Ok((shard, found))
 }
 
@@ -273,9 +273,10 @@ impl FoundLog {
     }
 
     /// Removes entries that do not continue the log from the floor: their term is older, or the entries before them are
-    /// missing.
-    fn cut(&mut self) {
-        let mut last = (self.floor, self.floor_term);
+    /// missing. A group that a division has made begins without a floor, after an entry of its parent.
+    fn cut(&mut self, is_child: bool) {
+        let first = self.log.keys().next().filter(|_| is_child && self.floor == Index(0));
+        let mut last = (first.map_or(self.floor, |first| Index(first.0 - 1)), self.floor_term);
         self.log.retain(|index, term| {
             let follows = index.0 == last.0.0 + 1 && last.1 <= *term;
             if follows {

@@ -272,11 +272,12 @@ impl World {
         for node in damaged {
             let this = &self.nodes[node];
             let owes = this.disks.iter().any(Disk::may_forget);
-            let holds = (0..self.options.groups).all(|group| {
+            let holds = self.groups().all(|group| {
                 let hosts = self.wanted(GroupId(group));
                 let committed = self.checker.committed(group);
                 let votes = self.checker.is_voter(group, this.id());
-                let votes = votes.unwrap_or_else(|| self.founders.contains(&this.id()));
+                let votes =
+                    votes.unwrap_or_else(|| self.checker.members(group).is_voter(this.id()));
                 let holds = self.checker.holds(group, this.id(), committed)
                     && self.checker.holds_what_it_acknowledged(group, this.id());
                 !hosts.contains(&this.tag) || (votes && holds)

@@ -47,6 +47,8 @@ pub(crate) struct Options {
     pub(crate) forks: bool,
     /// Clients that compete for the runs of sessions. If there are any, some sessions also expire.
     pub(crate) workers: usize,
+    /// How often an operator doubles the groups, at most.
+    pub(crate) doublings: u8,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -102,6 +104,10 @@ impl Options {
             options.zones = dice.pick(&[2, 3]);
         }
         options.forks = Dice::new(seed, Concern::Forks).permille(300);
+        let mut dice = Dice::new(seed, Concern::Doublings);
+        if dice.permille(300) {
+            options.doublings = dice.pick(&[1, 1, 2]);
+        }
         options
     }
 
@@ -113,6 +119,7 @@ impl Options {
             ("runs", |options| options.workers = 0),
             ("zones", |options| options.zones = 0),
             ("forks", |options| options.forks = false),
+            ("doublings", |options| options.doublings = 0),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -193,6 +200,7 @@ impl Options {
             forks: false,
             workers: 0,
             zones: 0,
+            doublings: 0,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -232,11 +240,14 @@ impl Options {
             "extras" if value == "old" => *self = Options::extended(self.seed),
             "archive" if value == "none" => *self = Options::without_archive(self.seed),
             "archive" if value == "on" => self.archive(),
-            "deletions" | "runs" | "zones" | "forks" if value == "none" => self.leave_out(name),
+            "deletions" | "runs" | "zones" | "forks" | "doublings" if value == "none" => {
+                self.leave_out(name)
+            }
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,
             "zones" if value == "on" => self.zones = 3,
+            "doublings" if value == "on" => self.doublings = 2,
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);
                 let theme = *found.ok_or(format!("{text}: no such theme"))?;

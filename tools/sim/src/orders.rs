@@ -31,7 +31,8 @@ impl World {
 
     /// The names of the nodes that should hold a group now.
     pub(crate) fn wanted(&self, group: GroupId) -> Vec<NameTag> {
-        replicas(group, &self.data_nodes(), self.options.factor)
+        let placed_as = self.group_placement().ancestor(group, self.doubler.doublings.complete);
+        replicas(placed_as, &self.data_nodes(), self.options.factor)
     }
 
     /// Changes which nodes should hold groups. Every node learns of it soon, and at its restart.
@@ -57,7 +58,7 @@ impl World {
     fn may_be_left(&self) -> bool {
         let damaged: Vec<NameTag> =
             self.damage.damaged().map(|node| self.nodes[node].tag).collect();
-        (0..self.options.groups).all(|group| {
+        self.groups().all(|group| {
             let wanted = self.wanted(GroupId(group));
             let lost = wanted.iter().filter(|tag| damaged.contains(tag)).count();
             2 * lost < wanted.len()
@@ -114,7 +115,7 @@ impl World {
         }
     }
 
-    fn spread_intent(&mut self) {
+    pub(crate) fn spread_intent(&mut self) {
         self.intent += 1;
         for node in 0..self.nodes.len() {
             let at = self.now() + 1 + self.turns.below(50 * MILLI);
@@ -131,6 +132,7 @@ impl World {
             write: self.data_nodes(),
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
+            doublings: self.doubler.doublings,
         };
         for shard in 0..self.nodes[node].shards {
             self.input(node, shard, Input::Targets(targets.clone()));
@@ -149,7 +151,7 @@ impl World {
             wanted.sort_unstable();
             members.voters == wanted && !members.is_joint() && members.learners.is_empty()
         };
-        (0..self.options.groups).filter(|group| !settled(group)).collect()
+        self.groups().filter(|group| !settled(group)).collect()
     }
 
     /// Whether each group survives the loss of a node's disk: in every set of voters that may be in effect, at most a
@@ -157,7 +159,7 @@ impl World {
     pub(crate) fn bears_loss_of(&self, node: usize) -> bool {
         let lost = |id: &NodeId| self.has_lost(*id) || *id == self.nodes[node].id();
         let loses = |place: usize| place == node || self.damage.is_damaged(place);
-        (0..self.options.groups).all(|group| {
+        self.groups().all(|group| {
             let voted = self.checker.electorates(group).all(|voters| {
                 let count = voters.iter().filter(|id| lost(id)).count();
                 2 * count < voters.len()
@@ -174,7 +176,7 @@ impl World {
     pub(crate) fn may_forget(&self, node: usize) -> bool {
         let (own, tag) = (self.nodes[node].id(), self.nodes[node].tag);
         let all_up = self.nodes.iter().all(|node| node.is_up()) && !self.network.has_cuts();
-        let reminded = (0..self.options.groups).all(|group| {
+        let reminded = self.groups().all(|group| {
             // Its leader may be about to propose the configured members.
             let wanted = self.wanted(GroupId(group));
             let enough = 3 <= wanted.len() || !wanted.contains(&tag);

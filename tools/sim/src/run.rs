@@ -102,6 +102,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
         world.queue.plan(Time(SECOND), Event::Wake { client: worker::FIRST + place });
     }
     let safety = world.plan_faults();
+    world.plan_doubling();
     if let Some(hush) = world.options.hush {
         world.run_until(Time(safety.saturating_sub(hush)));
         world.hush();
@@ -222,7 +223,8 @@ impl World {
         // A node with another disk has to fetch everything first.
         let disks =
             [Fault::EmptiedDisk, Fault::RestoredDisk].map(|fault| self.counters.faults(fault));
-        let changes = self.config + disks.iter().sum::<u64>();
+        let changes =
+            self.config + disks.iter().sum::<u64>() + self.counters.faults(Fault::Doubling);
         let members = if changes == 0 { 0 } else { MEMBERS };
         TIMEOUTS_MAX * self.options.election() + 5 * SECOND + members
     }
@@ -283,6 +285,9 @@ impl World {
             let kind = if client.is_tailer() { Kind::TailDead } else { Kind::Unanswered };
             self.findings.add(kind, client.describe());
         }
+        if self.doubler.doublings.is_running() {
+            self.findings.add(Kind::NotSettled, "not all groups have divided".to_owned());
+        }
         for group in self.unled() {
             let text = format!("group {group}{}", self.describe_group(group));
             self.findings.add(Kind::NoLeader, text);
@@ -301,6 +306,7 @@ impl World {
             && self.clients.iter().all(|client| client.works(since, heads))
             && self.groups_hold(marks)
             && self.unled().is_empty()
+            && !self.doubler.doublings.is_running()
     }
 
     /// Stops the clients: they start no new operations, and find out the outcome of earlier ones.
@@ -398,7 +404,7 @@ impl World {
                 place.is_some_and(|place| self.ground.is_created(place))
             };
             missing.retain(|name| created(name) && !shown.contains(name));
-            let all = (0..self.options.groups).all(|group| groups.contains(&GroupId(group)));
+            let all = self.groups().all(|group| groups.contains(&GroupId(group)));
             let once = shown.is_sorted_by(|one, other| one < other);
             if missing.is_empty() && all && once {
                 return;
@@ -424,7 +430,10 @@ impl World {
                 if let Some(Reply::Sessions { rows, groups: led, .. }) =
                     self.ask_one(node, Query::List(list))
                 {
-                    let place = |row: &SessionRow| self.placement(node).group(row.id.as_str());
+                    let doublings = self.doubler.doublings.ordered;
+                    let led = led.into_iter().filter(|range| range.doublings == doublings);
+                    let led: Vec<GroupId> = led.map(|range| range.group).collect();
+                    let place = |row: &SessionRow| self.group_of(row.id.as_str());
                     let of_led = rows.into_iter().filter(|row| led.contains(&place(row)));
                     shown.extend(of_led.map(|row| row.id));
                     groups.extend(led);
@@ -466,7 +475,7 @@ impl World {
                 }
             }
         }
-        let group = self.placement(node).group(self.ground.names[session].as_str());
+        let group = self.group_of(self.ground.names[session].as_str());
         let groups = self.describe_group(group.0);
         let text = format!("session {session} cannot be read from node {node}: {found}{groups}");
         self.findings.add(Kind::Unanswered, text);

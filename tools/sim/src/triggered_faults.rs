@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use model::command::{ArchivedCommand, decode};
 use raft::{Body, Content, Entry, Membership};
 use shard::peer::{PeerMessage, SnapshotStep};
 
@@ -34,6 +35,8 @@ pub(crate) enum Trigger {
     Vote,
     /// A leader sends commands to a follower.
     Commands,
+    /// A leader sends the entry that divides its group.
+    Divide,
 }
 
 impl Trigger {
@@ -324,6 +327,9 @@ fn is_said(trigger: Trigger, message: &PeerMessage) -> bool {
         }
         (Body::Append { entries, .. }, _) => entries.iter().any(|entry| match entry.content {
             Content::Membership(_) => false,
+            Content::Command(ref payload) if trigger == Trigger::Divide => {
+                matches!(decode(payload), Ok(ArchivedCommand::Divide(_)))
+            }
             Content::NoOp => trigger == Trigger::Lead && entry.term == message.term,
             Content::Command(_) | Content::Stored { .. } => trigger == Trigger::Commands,
         }),

@@ -21,6 +21,7 @@ use crate::count::{Counters, Fault, Reached};
 use crate::dice::{Dice, Digest};
 use crate::disk::{End, Finished, OpNumber};
 use crate::disk_damage::DiskDamage;
+use crate::doubling::Doubler;
 use crate::eraser::Eraser;
 use crate::event::Event;
 use crate::forker::Forker;
@@ -47,6 +48,7 @@ pub(crate) struct World {
     pub(crate) erasers: Vec<Eraser>,
     pub(crate) forker: Option<Forker>,
     pub(crate) workers: Vec<Worker>,
+    pub(crate) doubler: Doubler,
     pub(crate) ground: Ground,
     pub(crate) checker: RaftChecker,
     pub(crate) findings: Findings,
@@ -146,6 +148,7 @@ impl World {
                 .collect(),
             forker: options.forks.then(|| Forker::new(seed, count, options.groups)),
             workers: (0..options.workers).map(|place| Worker::new(place, seed, count)).collect(),
+            doubler: Doubler::new(&options),
             ground,
             checker: RaftChecker::new(first_members(&options, &founders)),
             findings: Findings::default(),
@@ -222,6 +225,7 @@ impl World {
                 }
             }
             Event::Nemesis => self.strike(),
+            Event::Double => self.double(),
             Event::Operation(operation) => self.operation(&operation),
             Event::Mend(mend) => self.mend(mend),
             Event::Intent { node } => self.tell_intent(node),
@@ -325,6 +329,7 @@ impl World {
         perform(&mut effects, &mut Ops(ops), &mut Answers(replies, tails), &mut Wires(messages));
         self.effects = effects;
         self.check_budget(node, shard);
+        self.note_divisions(node, shard);
         for op in sinks.ops.drain(..) {
             self.submit(node, shard, op);
         }

@@ -216,3 +216,15 @@ fn a_word_can_be_said_only_if_nothing_came_between() {
 fn no_name_that_can_be_typed_is_the_sessions() {
     assert!(session().as_str().starts_with('\0'));
 }
+
+#[test]
+fn a_doubling_runs_until_its_end_is_recorded_and_keeps_preferences_for_both_halves() {
+    let mut words = vec![prefer(3, "a"), OperatorCommand::Double(8)];
+    let intent = fold(&words);
+    assert!(intent.doublings().is_running());
+    let preferred: Vec<_> = intent.preferred().clone().into_iter().collect();
+    assert_eq!(preferred, [(GroupId(3), node("a")), (GroupId(11), node("a"))]);
+    words.push(OperatorCommand::Doubled(16));
+    let doublings = fold(&words).doublings();
+    assert_eq!((doublings.ordered, doublings.complete), (1, 1));
+}

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use model::api::{Follow, Reply, TailMessage};
 use model::ask::{Ask, Query, RetrySafety, What};
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS};
@@ -45,7 +46,7 @@ impl Gateway {
     /// The node that led a session's group when another node last carried out a command for it.
     #[cfg(test)]
     pub(crate) fn leader(&self, session: &str) -> Option<NameTag> {
-        self.0.leaders.of(self.0.placement.group(session))
+        self.0.leaders.of(self.0.group_of(self.0.placement.hash_slot(session)))
     }
 
     pub(crate) fn hub(&self) -> &Rc<Hub> {
@@ -93,7 +94,8 @@ impl Gateway {
     /// Tries the nodes that may lead the request's session, one after the other.
     pub(crate) async fn carry(&self, ask: &Ask) -> Reply {
         let session = ask.session().expect("what is about no session goes to every shard");
-        let (group, safety) = (self.0.placement.group(session.as_str()), ask.retry_safety());
+        let group = self.0.group_of(self.0.placement.hash_slot(session.as_str()));
+        let safety = ask.retry_safety();
         let (began, mut route) = self.route(group, safety);
         let mut step = route.first();
         let mut is_retry = false;
@@ -220,13 +222,17 @@ impl Gateway {
         answer.flatten().ok_or(StepOutcome::Unknown)
     }
 
-    /// The `nth` node that is not a replica of a group.
+    /// The `nth` node that is not a replica of a group. Those of its ancestors come first: it began there.
     fn nth_without_replica(&self, group: GroupId, nth: usize) -> Option<NameTag> {
         let mut nodes: Vec<NameTag> =
             self.0.clients.members().into_iter().map(MemberId::tag).collect();
         nodes.push(tag(self.0.cluster.own));
         let replicas = self.0.replicas(group);
         nodes.retain(|node| !replicas.contains(node));
+        let parent = |group: &GroupId| self.0.placement.parent(*group);
+        let ancestors = std::iter::successors(parent(&group), parent);
+        let former: Vec<NameTag> = ancestors.flat_map(|it| self.0.replicas(it)).collect();
+        nodes.sort_by_key(|node| former.iter().position(|it| it == node).unwrap_or(former.len()));
         nodes.get(nth % nodes.len().max(1)).copied()
     }
 
@@ -284,10 +290,7 @@ impl Gateway {
     }
 
     fn group_of(&self, what: &Follow) -> GroupId {
-        match what {
-            Follow::Events(open) => self.0.placement.group(open.session.as_str()),
-            Follow::Changes(watch) => watch.group(self.0.placement),
-        }
+        self.0.group_of(what.hash_slot(self.0.placement))
     }
 
     /// How sessions map to groups.
@@ -295,9 +298,16 @@ impl Gateway {
         self.0.placement
     }
 
-    /// All Raft groups, among which the sessions are divided.
-    pub fn all_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (0..self.0.placement.groups()).map(GroupId)
+    /// How often the groups were doubled, as far as this core knows.
+    pub fn doublings(&self) -> Doublings {
+        self.0.doublings()
+    }
+
+    /// The sessions of each Raft group, once all groups have divided.
+    pub fn all_ranges(&self) -> impl Iterator<Item = HashRange> + use<> {
+        let doublings = self.doublings().ordered;
+        let groups = (0..self.0.placement.groups_after(doublings)).map(GroupId);
+        groups.map(move |group| HashRange { group, doublings })
     }
 
     /// Opens a tail at this node only; see [`TailMessage`] for what it delivers.
@@ -353,17 +363,16 @@ impl Gateway {
     /// counted.
     ///
     /// # Errors
-    /// If the message names a group that does not exist.
+    /// If the message names a group that cannot exist.
     pub fn receive(&self, from: MemberId, message: PeerMessage) -> Result<(), &'static str> {
-        let groups = self.0.placement.groups();
         match &message {
-            PeerMessage::Raft { group: GroupId(group), .. }
-            | PeerMessage::Erased { group: GroupId(group), .. }
-            | PeerMessage::Snapshot { group: GroupId(group), .. } => {
-                if groups <= *group {
+            PeerMessage::Raft { group, .. }
+            | PeerMessage::Erased { group, .. }
+            | PeerMessage::Snapshot { group, .. } => {
+                if !self.0.placement.can_have(*group) {
                     return Err("it speaks of a group that does not exist");
                 }
-                self.0.receive(self.0.placement.shard(GroupId(*group)), from, message);
+                self.0.receive(self.0.placement.shard(*group), from, message);
             }
             PeerMessage::Pulse(_) | PeerMessage::Clock(_) => {
                 let shards = 0..self.0.placement.shards();
@@ -378,8 +387,10 @@ impl Gateway {
         match message {
             ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => self.serve(from, ticket, ask),
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
-                // Nodes of one cluster have the same groups.
-                if self.group_of(&what).0 < self.0.placement.groups() {
+                // Nodes of one cluster were founded with the same groups.
+                let is_possible = |range| self.0.placement.can_have_range(range);
+                if !matches!(&what, Follow::Changes(watch) if !watch.range().is_none_or(is_possible))
+                {
                     self.serve_tail(from, tail.0, what);
                 }
             }

@@ -1,7 +1,7 @@
 //! Requests that go to many shards at once: lists of sessions, the state of groups, what an archive lacks, and orders
 //! to free disk space.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use model::api::{GroupRow, GroupsPage, List, Reply, Unarchived, UnarchivedPage};
@@ -71,10 +71,10 @@ impl Gateway {
         self.parts_here(&list).await.map_or_else(|refusal| refusal, Parts::page)
     }
 
-    /// The state of all groups in the order of their numbers, as their leaders report it; `None` for a group without a
+    /// The state of all groups after some doublings, in the order of their numbers, as their leaders report it; `None` for a group without a
     /// known leader.
-    pub async fn groups(&self) -> Vec<Option<GroupRow>> {
-        let groups = self.hub().placement.groups();
+    pub async fn groups(&self, doublings: u8) -> Vec<Option<GroupRow>> {
+        let groups = self.hub().placement.groups_after(doublings);
         let mut rows = Vec::new();
         for first in (0..groups).step_by(GROUPS_PAGE_MAX as usize) {
             let count = GROUPS_PAGE_MAX.min(groups - first);
@@ -115,11 +115,10 @@ impl Gateway {
     /// The state of those groups of the page that this node leads.
     pub(crate) async fn groups_here(&self, page: GroupsPage) -> Reply {
         let placement = self.hub().placement;
-        // Groups with consecutive numbers belong to different shards.
-        let last = page.first.0.saturating_add(page.count.min(placement.shards()));
-        let groups = (page.first.0..last.min(placement.groups())).map(GroupId);
-        let ask = |group| self.hub().start(placement.shard(group), Query::Groups(page));
-        let calls: Vec<Call> = groups.map(ask).collect();
+        let groups = (page.first.0..page.first.0.saturating_add(page.count)).map(GroupId);
+        let shards: BTreeSet<ShardId> = groups.map(|group| placement.shard(group)).collect();
+        let ask = |shard| self.hub().start(shard, Query::Groups(page));
+        let calls: Vec<Call> = shards.into_iter().map(ask).collect();
         let mut all = Vec::new();
         for call in calls {
             match call.await {
@@ -152,7 +151,7 @@ impl Gateway {
     pub async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
         let mut by_group: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
         for mark in marks {
-            let group = self.hub().placement.group(mark.session.as_str());
+            let group = self.hub().group_of(self.hub().placement.hash_slot(mark.session.as_str()));
             by_group.entry(group).or_default().push(mark);
         }
         let mut all = true;

@@ -12,6 +12,7 @@ use std::time::SystemTime;
 use model::api::Reply;
 use model::ask::Ask;
 use model::cluster::{DataNode, MemberId, NameTag, replicas};
+use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, SessionId, ShardId};
 use shard::cluster::Cluster;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
@@ -55,6 +56,7 @@ pub(crate) struct Hub {
     next_tail: Cell<u64>,
     /// The nodes that should hold data.
     write: RefCell<Vec<DataNode>>,
+    doublings: Cell<Doublings>,
     pub(crate) leaders: Leaders,
     pub(crate) stopper: Stopper,
     stop_waiters: Waiters,
@@ -110,6 +112,7 @@ impl Hub {
             served: RefCell::default(),
             next_tail: Cell::new(first_number()),
             write: RefCell::new(homes.cluster.write.clone()),
+            doublings: Cell::default(),
             leaders: Leaders::default(),
             stopper,
             stop_waiters: Waiters::default(),
@@ -230,9 +233,22 @@ impl Hub {
         self.inboxes.iter().flatten().for_each(|inbox| inbox.link(member, protocol));
     }
 
-    /// The nodes that should hold a group, the preferred leader first.
+    /// How often the groups were doubled, as far as this core knows. Each shard finds a session's group by itself, so an
+    /// outdated number only costs a detour.
+    pub(crate) fn doublings(&self) -> Doublings {
+        self.doublings.get()
+    }
+
+    /// The group of a hash slot, once all groups have divided.
+    pub(crate) fn group_of(&self, hash_slot: u32) -> GroupId {
+        self.placement.group_of_slot(hash_slot, self.doublings().ordered)
+    }
+
+    /// The nodes that should hold a group, the preferred leader first. A new group stays on the nodes of its parent until
+    /// all groups have divided.
     pub(crate) fn replicas(&self, group: GroupId) -> Vec<NameTag> {
-        replicas(group, &self.write.borrow(), self.cluster.factor)
+        let placed_as = self.placement.ancestor(group, self.doublings().complete);
+        replicas(placed_as, &self.write.borrow(), self.cluster.factor)
     }
 
     /// Whether enough of a group's replicas are connected to elect its leader.
@@ -249,6 +265,7 @@ impl Hub {
     pub(crate) fn send_targets(&self) {
         let targets = self.stopper.status().targets();
         self.write.borrow_mut().clone_from(&targets.write);
+        self.doublings.set(targets.doublings);
         self.inboxes.iter().flatten().for_each(|inbox| inbox.targets(targets.clone()));
     }
 

@@ -438,6 +438,10 @@ impl NodeStatus {
         self.reporter.get_or_init(|| Reporter(Box::new(report)));
     }
 
+    pub fn own(&self) -> NameTag {
+        self.own
+    }
+
     /// Whether the cluster has no other node.
     pub fn is_alone(&self) -> bool {
         self.alone
@@ -468,6 +472,7 @@ impl NodeStatus {
                 .iter()
                 .map(|(group, node)| (*group, node.tag()))
                 .collect(),
+            doublings: intent.doublings(),
         }
     }
 }

@@ -10,8 +10,9 @@ use model::intent::is_reserved;
 use model::limits::{APPLIED_BYTES_PER_TURN, APPLIED_TEXT_WEIGHT};
 use model::run::{ArchivedAppends, ArchivedLines};
 use model::stream::ArchivedStreamAppend;
-use raft::{Content, Entry, Index, Message, Ready, Role, Snapshot};
+use raft::{Content, Entry, Message, Ready, Role, Snapshot};
 
+use crate::divisions::Divided;
 use crate::effect::BatchNumber;
 use crate::group::Group;
 use crate::machine::{Applied, Place};
@@ -46,7 +47,7 @@ impl Shard {
             && let Some(slot) = self.active_groups.behind.pop_front()
         {
             self.groups[slot].is_behind = false;
-            self.apply_some(slot, &mut room);
+            self.apply_some(slot, &mut room, now);
             self.wake(slot);
             self.drain_awake(&mut room, now);
         }
@@ -74,7 +75,11 @@ impl Shard {
                     self.answer_read(slot, read, now);
                 }
             }
-            let status = self.groups[slot].node.status();
+            let group = &mut self.groups[slot];
+            let status = group.node.status();
+            if group.rejoined_at.is_none() && !group.node.is_rejoining() {
+                group.rejoined_at = Some(status.last);
+            }
             if status.role == Role::Leader
                 && self.groups[slot].led.replace(status.term) != Some(status.term)
             {
@@ -132,7 +137,7 @@ impl Shard {
         }
         self.groups[slot].take_committed(committed);
         if !self.groups[slot].is_behind {
-            self.apply_some(slot, room);
+            self.apply_some(slot, room, now);
         }
         for read in reads {
             for failed in self.groups[slot].round_ended(read.context, read.index) {
@@ -218,12 +223,12 @@ impl Shard {
     }
 
     /// Applies a group's committed entries within the turn's share.
-    fn apply_some(&mut self, slot: usize, room: &mut usize) {
+    fn apply_some(&mut self, slot: usize, room: &mut usize, now: Now) {
         let mut last = None;
         while 0 < *room
             && let Some(entry) = self.groups[slot].next_committed()
         {
-            *room = room.saturating_sub(self.apply(slot, &entry));
+            *room = room.saturating_sub(self.apply(slot, &entry, now));
             last = Some(entry.index);
         }
         if let Some(last) = last {
@@ -234,7 +239,7 @@ impl Shard {
     }
 
     /// Applies an entry. Returns the work that took, in bytes of entries.
-    fn apply(&mut self, slot: usize, entry: &Entry) -> usize {
+    fn apply(&mut self, slot: usize, entry: &Entry, now: Now) -> usize {
         let was_serving = self.groups[slot].is_serving();
         let group = &mut self.groups[slot];
         group.note_applied(entry);
@@ -244,13 +249,15 @@ impl Shard {
         self.start.left = self.start.left.saturating_sub(1);
         let mut outcome = match &entry.content {
             Content::Command(payload) => {
-                Some(self.apply_command((slot, entry.index), payload, was_serving))
+                Some(self.apply_command(slot, entry, payload, was_serving, now))
             }
             Content::NoOp | Content::Membership(_) => None,
             Content::Stored { .. } => unreachable!("what is handed out is in memory"),
         };
         let texts = match &outcome {
             Some(Applied::Session(place)) => self.machine.searched_bytes(*place),
+            // It has hashed the id of each session.
+            Some(Applied::Divided(Divided::Made(child))) => self.machine.of_group(*child).len(),
             _ => 0,
         };
         while let Some(resolved) = self.groups[slot].resolve(entry) {
@@ -263,9 +270,9 @@ impl Shard {
                 _ => resolved,
             };
             let reply = match outcome.take_if(|_| resolved.is_applied) {
-                Some(outcome) => self.reply(entry, outcome),
+                Some(outcome) if !matches!(outcome, Applied::Moved) => self.reply(entry, outcome),
                 // The request was surely not carried out: it may be retried on the leader.
-                None => Reply::NotLeader { leader: self.groups[slot].leader() },
+                Some(_) | None => Reply::NotLeader { leader: self.groups[slot].leader() },
             };
             self.turn.replies.push((resolved.ticket, reply));
         }
@@ -308,9 +315,11 @@ impl Shard {
     /// in the metrics again.
     fn apply_command(
         &mut self,
-        (slot, index): (usize, Index),
+        slot: usize,
+        entry: &Entry,
         payload: &[u8],
         counts: bool,
+        now: Now,
     ) -> Applied {
         let command = decode(payload)
             .expect("encoded by this program, or decoded when it came from elsewhere");
@@ -318,7 +327,14 @@ impl Shard {
         self.groups[slot].numbers_lives |= command.format() == COMMAND_FORMAT_3;
         let Group { id: group, numbers_lives, .. } = self.groups[slot];
         let change = if self.tails.is_watched(group) { self.change_of(command) } else { None };
-        let outcome = self.machine.apply(Place { group, index, numbers_lives }, command);
+        if matches!(command, ArchivedCommand::Divide(_)) {
+            self.drop_exports(slot, now);
+        }
+        let at = Place { group, term: entry.term, index: entry.index, numbers_lives };
+        let outcome = self.machine.apply(at, command);
+        if let Applied::Divided(Divided::Made(child)) = outcome {
+            self.begin_child(slot, child, counts, now);
+        }
         if let (Applied::Session(place), Some(change)) = (&outcome, change) {
             let row = self.machine.sessions.get(*place).row(command.session());
             self.tails.announce(group, change(row));
@@ -407,6 +423,8 @@ impl Shard {
                 | Applied::Stream { .. }
                 | Applied::Expired(_)
                 | Applied::Noted
+                | Applied::Divided(_)
+                | Applied::Moved
                 | Applied::Refused(_) => {
                     self.facts.appends_conflicted += 1;
                 }
@@ -469,6 +487,7 @@ impl Shard {
             | ArchivedCommand::MarkErased(_)
             | ArchivedCommand::MarkLives(_)
             | ArchivedCommand::KeepShared(_)
+            | ArchivedCommand::Divide(_)
             | ArchivedCommand::ChangeRun(_) => None,
         }
     }
@@ -529,7 +548,10 @@ impl Shard {
             Applied::Context(_, answer) => Reply::Context(answer),
             Applied::Refused(refusal) => Reply::Refused(refusal),
             Applied::Deleted(_, deletion) => Reply::Deletion(deletion),
-            Applied::Expired(_) | Applied::Noted => unreachable!("no client waits for it"),
+            Applied::Expired(_) | Applied::Noted | Applied::Divided(_) => {
+                unreachable!("no client waits for it")
+            }
+            Applied::Moved => unreachable!("the caller answers that"),
             Applied::Session(slot) => {
                 let Content::Command(payload) = &entry.content else {
                     unreachable!("only a command has an outcome");

@@ -14,6 +14,7 @@ use crate::effect::Ticket;
 use crate::session::Session;
 use crate::sessions::Slot;
 use crate::shard::Shard;
+use crate::watches::Subject;
 
 /// Contexts and conversations may use memory beside their events: the limit for events, divided by this.
 const MEMORY_SHARE: u64 = 4;
@@ -69,7 +70,7 @@ impl Shard {
         };
         let kind = session.kind().expect("it is one");
         let id = SessionId::new(change.session.as_str()).expect("a stored id is not empty");
-        self.tails.notify(&Watch::Context(kind, id), &TailMessage::Notice(Box::new(notice)));
+        self.tails.notify(&Subject::Context(kind, id), &TailMessage::Notice(Box::new(notice)));
     }
 
     /// Whether contexts and conversations use too much memory for this command: one that adds a context or a message,

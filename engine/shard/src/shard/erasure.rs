@@ -110,6 +110,13 @@ impl Erasure {
         }
     }
 
+    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to another group. The
+    /// leaders ask again.
+    pub(super) fn forget_requests(&mut self, group: GroupId) {
+        self.in_archive.retain(|_, key| key.0 != group);
+        self.out_of_archive.retain(|key| key.0 != group);
+    }
+
     /// Takes the report of another member.
     pub(crate) fn reported(&mut self, from: NodeId, group: GroupId, index: Index) {
         let known = self.reports.entry((group, from)).or_insert(index);
@@ -258,6 +265,18 @@ impl Shard {
     /// Drops entries of a group from memory. Returns whether that is done: a follower that answers may still need them. One
     /// that is away gets a snapshot.
     fn forget_entries(&mut self, group: GroupId, up_to: Index) -> bool {
+        // The entries before a division are those of the parent.
+        let placement = self.options.placement;
+        if let Some(parent) =
+            placement.parent(group).filter(|it| self.machine.divisions.exists(*it))
+        {
+            let made_by =
+                self.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
+            let applied = self.groups[self.slot_of(parent)].applied().1;
+            if !self.forget_entries(parent, up_to.min(made_by.1).min(applied)) {
+                return false;
+            }
+        }
         let slot = self.slot_of(group);
         let is_passed = self.exports.passed(slot).is_none_or(|passed| up_to <= passed);
         let group = &mut self.groups[slot];

@@ -111,9 +111,9 @@ impl Shard {
         for want in wants {
             let found = self.machine.sessions.find(want.session.as_str());
             let session = found.map(|slot| self.machine.sessions.get(slot));
-            match session.filter(|session| session.group == group) {
+            match session {
                 Some(session) if session.life == want.life => plan.add(want, session),
-                _ if self.is_deleted(group, want) => plan.pieces.push(Piece::Here(Run {
+                _ if self.is_deleted(want) => plan.pieces.push(Piece::Here(Run {
                     session: want.session.clone(),
                     first: want.after.next(),
                     events: Vec::new(),
@@ -134,7 +134,9 @@ impl Shard {
     }
 
     /// Whether this node knows that a session was deleted.
-    fn is_deleted(&self, group: GroupId, want: &Want) -> bool {
+    fn is_deleted(&self, want: &Want) -> bool {
+        // The node that asks may be before or behind a division.
+        let group = self.machine.divisions.home(want.session.as_str());
         let key = (group, want.session.clone(), want.life);
         self.machine.deletions.get(&key).is_some()
     }

@@ -226,13 +226,15 @@ impl Shard {
     }
 
     /// Takes the first waiting receiver that is connected. A snapshot for one that is not would be out of date once it
-    /// is. A group whose sessions are being replaced has no consistent state to send.
+    /// is. A group whose sessions are being replaced, or that has a gap, has no consistent state to send.
     fn next_export(&mut self) -> Option<(usize, NodeId)> {
         let place = self.exports.waiting.iter().position(|(slot, to)| {
             let reached =
                 self.is_alive(*to, *slot) && !self.exports.backoff.contains_key(&(*slot, *to));
             let group = &self.groups[*slot];
-            !group.is_replaced && (reached || !group.node.status().role.leads())
+            !group.is_replaced
+                && self.machine.divisions.is_whole(group.id)
+                && (reached || !group.node.status().role.leads())
         })?;
         self.exports.waiting.remove(place)
     }
@@ -298,7 +300,7 @@ impl Shard {
 
     /// Bytes of applied entries that each group keeps for followers that are a little behind.
     pub(crate) fn kept_limit(&self) -> usize {
-        self.options.log_kept_bytes / self.options.placement.groups_per_shard()
+        self.options.log_kept_bytes / self.groups.len()
     }
 
     /// Bytes beyond that limit that are left for all groups whose snapshots are being sent.
@@ -372,7 +374,9 @@ impl Shard {
         now: Now,
     ) -> Part {
         let known = self.exports.running.get_mut(&number);
-        let Some(export) = known.filter(|export| export.to == from && export.slot == slot) else {
+        let is_whole = self.machine.divisions.is_whole(self.groups[slot].id);
+        let known = known.filter(|export| export.to == from && export.slot == slot);
+        let Some(export) = known.filter(|_| is_whole) else {
             return Part::Gone;
         };
         if !export.is_asked(offset) {
@@ -384,8 +388,8 @@ impl Shard {
             let membership = group.node.membership_applied();
             export.head = Some(Snapshot { last: group.applied(), membership });
             export.begun_at = now.monotonic;
-            let (index, numbers_lives) = (group.applied().1, group.numbers_lives);
-            let at = Place { group: export.group, index, numbers_lives };
+            let ((term, index), numbers_lives) = (group.applied(), group.numbers_lives);
+            let at = Place { group: export.group, term, index, numbers_lives };
             let frames = self.machine.begin_frames(number, at);
             #[cfg(feature = "sabotage")]
             {

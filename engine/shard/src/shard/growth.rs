@@ -64,6 +64,7 @@ impl Shard {
             | Command::MarkErased(_)
             | Command::MarkLives(_)
             | Command::KeepShared(_)
+            | Command::Divide(_)
             | Command::Expire(_) => 0,
         }
     }

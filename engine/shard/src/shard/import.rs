@@ -15,6 +15,7 @@ mod install;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use model::doubling::HashRange;
 use model::ids::{ArchiveId, GroupId, Now, Seq, SessionId};
 use model::limits::{
     OFFERS_PER_SHARD, SNAPSHOT_FRAMES_BYTES_MAX, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS,
@@ -25,6 +26,7 @@ use raft::{Index, NodeId, Snapshot, Term};
 use crate::checkpoint::{Contents, take_contents};
 use crate::chunk::{Entry, put_block, put_header};
 use crate::deletions::{Key, Record};
+use crate::divisions::{Lineage, doublings};
 use crate::effect::{DiskOp, FileName};
 use crate::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::session::{Extent, Session};
@@ -76,6 +78,7 @@ pub(crate) struct Import {
     /// The group's deletions, and whether it numbers the lives of ids.
     deletions: Vec<(Key, Record)>,
     numbers_lives: bool,
+    lineage: Lineage,
     /// Sessions that still have to replace their earlier state, once that has begun.
     left: VecDeque<(SessionId, Session)>,
     /// How many of the group's present sessions were compared with the snapshot, once all are replaced.
@@ -173,6 +176,7 @@ impl Import {
             sessions: Vec::new(),
             deletions: Vec::new(),
             numbers_lives: false,
+            lineage: Lineage::new(),
             looked_at: 0,
             left: VecDeque::new(),
             archived: Vec::new(),
@@ -197,8 +201,14 @@ impl Import {
         let mut contents = Contents::default();
         let taken = take_contents(&self.partial, &mut contents)?;
         self.partial.drain(..taken);
+        // It is the first frame, if there is one.
+        if let Some(lineage) = contents.lineage {
+            self.lineage = lineage;
+        }
+        let range = Some(self.range()).filter(|range| placement.can_have_range(*range))?;
         let own = |(id, session): &(SessionId, Session)| {
-            session.group == self.group && placement.group(id.as_str()) == self.group
+            session.group == self.group
+                && placement.contains(range, placement.hash_slot(id.as_str()))
         };
         let is_whole = self.offset <= SNAPSHOT_FRAMES_BYTES_MAX;
         let is_own = contents.sessions.iter().all(own)
@@ -255,6 +265,11 @@ impl Import {
             have = last.min(session.last_seq);
         }
         self.stage = Stage::Events { place, have };
+    }
+
+    /// The sessions that the snapshot stands for.
+    fn range(&self) -> HashRange {
+        HashRange { group: self.group, doublings: doublings(&self.lineage) }
     }
 
     fn head(&self) -> &Snapshot {
@@ -539,6 +554,7 @@ impl Shard {
         if import.stage == Stage::Install
             && !self.flush.is_running()
             && !self.groups[import.slot].is_behind
+            && !self.divides_first(import.slot, &import.lineage)
         {
             return self.install(import, now);
         }

@@ -1,6 +1,6 @@
 //! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being drained.
 
-use model::cluster::replicas;
+use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now};
 use model::limits::{DECLINED_MS, LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
 use raft::{NodeId, PeerState};
@@ -15,14 +15,27 @@ impl Shard {
     pub(crate) fn intent(&mut self, targets: OperatorTargets) {
         assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
         assert!(!targets.write.is_empty(), "some node holds data");
-        let factor = self.options.cluster.factor;
-        for group in &mut self.groups {
-            group.wanted = replicas(group.id, &targets.write, factor);
-        }
+        let (placement, own) = (self.options.placement, self.options.cluster.own);
+        self.grow(targets.doublings.ordered.min(placement.doublings_max()));
+        // A node that starts, or is new, is not ready before it has all its groups.
+        let was_running = self.targets.complete && self.targets.number != 0;
         self.targets = targets;
+        for slot in 0..self.groups.len() {
+            let wanted = self.wanted(self.groups[slot].id);
+            let group = &mut self.groups[slot];
+            group.wanted = wanted;
+            group.is_expected = self.targets.doublings.complete < placement.made_by(group.id)
+                || (was_running && group.is_expected && group.lacks_vote(own));
+        }
         self.neighbours.order_soon();
         // This node may now have to hold other groups.
         (0..self.groups.len()).for_each(|slot| self.note_activity(slot));
+    }
+
+    /// The nodes that should hold a group. A new group stays on the nodes of its parent until all groups have divided.
+    pub(super) fn wanted(&self, group: GroupId) -> Vec<NameTag> {
+        let placed_as = self.options.placement.ancestor(group, self.targets.doublings.complete);
+        replicas(placed_as, &self.targets.write, self.options.cluster.factor)
     }
 
     /// Whether this node should lead no group that another node can lead: operators drain it, it is about to stop, it

@@ -69,6 +69,13 @@ impl LogReads {
         LogReads { groups: (0..groups.len()).filter(has_stored).collect(), ..LogReads::default() }
     }
 
+    /// Adds a group that has got its entries after the start.
+    pub(crate) fn add(&mut self, slot: usize, group: &Group) {
+        if group.node.stored(false).next().is_some() {
+            self.groups.insert(slot);
+        }
+    }
+
     /// Whether no entry is left on disk, and no append message waits.
     pub(crate) fn is_over(&self) -> bool {
         self.groups.is_empty() && self.appends.is_empty()

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use model::command::decode;
-use model::ids::{Micros, Now, ShardId};
+use model::ids::{GroupId, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
 use raft::{Body, Content, Message, NodeId, Role};
 
@@ -23,6 +23,8 @@ const SETTLED_MICROS: u64 = 2_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Neighbours {
     nodes: BTreeMap<NodeId, Neighbour>,
+    /// The number of groups that the cluster was founded with.
+    founding_groups: u32,
     /// When the next tick, the next pulse, and the next check of leaders and members are due.
     pub(super) tick_at: u64,
     pub(super) pulse_at: u64,
@@ -81,12 +83,23 @@ impl Neighbour {
     }
 }
 
+/// The shard that has a group on a node with so many shards.
+fn shard_there(group: GroupId, founding_groups: u32, shards: usize) -> usize {
+    (group.0 % founding_groups) as usize % shards
+}
+
 impl Neighbours {
+    pub(super) fn new(placement: Placement) -> Neighbours {
+        Neighbours { founding_groups: placement.groups(), ..Neighbours::default() }
+    }
+
     /// Whether a node is connected and the pulses of its shard for a group arrive.
     fn is_alive(&self, node: NodeId, group: model::ids::GroupId) -> bool {
         self.nodes.get(&node).is_some_and(|neighbour| {
             let shards = neighbour.heard.len();
-            neighbour.linked && 0 < shards && neighbour.heard[group.0 as usize % shards].is_some()
+            neighbour.linked
+                && 0 < shards
+                && neighbour.heard[shard_there(group, self.founding_groups, shards)].is_some()
         })
     }
 
@@ -159,11 +172,14 @@ impl Shard {
     pub(crate) fn peer(&mut self, from: NodeId, message: PeerMessage, now: Now) {
         match message {
             PeerMessage::Raft { group, message } => {
-                let hosted = group.0 < self.options.placement.groups()
-                    && self.options.placement.shard(group) == self.options.shard;
-                let taken = hosted && message.from == from && self.has_room_for(&message);
-                if taken && is_readable(&message) {
-                    self.raft_message(self.slot_of(group), message);
+                let Some(slot) = self.slot_of_named(group) else { return };
+                if message.from != from || !self.has_room_for(&message) || !is_readable(&message) {
+                    return;
+                }
+                if self.machine.divisions.exists(group) {
+                    self.raft_message(slot, message);
+                } else {
+                    self.message_before_division(slot, message);
                 }
             }
             PeerMessage::Pulse(pulse) => self.pulse(from, pulse, now),
@@ -172,10 +188,10 @@ impl Shard {
             }
             PeerMessage::Erased { group, index } => self.erasure.reported(from, group, index),
             PeerMessage::Snapshot { group, step } => {
-                let hosted = group.0 < self.options.placement.groups()
-                    && self.options.placement.shard(group) == self.options.shard;
-                if hosted {
-                    self.snapshot_step(from, self.slot_of(group), step, now);
+                if let Some(slot) = self.slot_of_named(group)
+                    && !self.dividing.is_parked(slot)
+                {
+                    self.snapshot_step(from, slot, step, now);
                 }
             }
         }
@@ -189,7 +205,7 @@ impl Shard {
         entries.is_empty() || backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
     }
 
-    fn raft_message(&mut self, slot: usize, message: Message) {
+    pub(super) fn raft_message(&mut self, slot: usize, message: Message) {
         let leader_committed = match &message.body {
             Body::Append { committed, .. } => Some(*committed),
             _ => None,
@@ -269,7 +285,8 @@ impl Shard {
     fn returned(&mut self, node: NodeId, shard: ShardId, shards: usize) {
         for slot in 0..self.groups.len() {
             let group = &self.groups[slot];
-            let theirs = group.id.0 as usize % shards == shard.0 as usize;
+            let theirs =
+                shard_there(group.id, self.options.placement.groups(), shards) == shard.0 as usize;
             if !theirs || !group.node.membership().is_member(node) {
                 continue;
             }
@@ -301,7 +318,7 @@ impl Shard {
     fn fell_silent(&mut self, node: NodeId, shard: usize, shards: usize) {
         for slot in 0..self.groups.len() {
             let group = &mut self.groups[slot];
-            if group.id.0 as usize % shards != shard {
+            if shard_there(group.id, self.options.placement.groups(), shards) != shard {
                 continue;
             }
             let status = group.node.status();

@@ -19,7 +19,7 @@ use crate::shard::Shard;
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     requests: usize,
-    bytes: usize,
+    pub(super) bytes: usize,
     /// Bytes by which they may make sessions grow beside their events.
     pub(super) growth: u64,
     /// The command that is being proposed. Kept for its memory.
@@ -32,11 +32,11 @@ impl Proposals {
     }
 
     /// Whether there may be one more.
-    fn has_place(&self) -> bool {
+    pub(super) fn has_place(&self) -> bool {
         self.requests < REQUESTS_PER_SHARD
     }
 
-    fn add(&mut self, reserved: Reserved) {
+    pub(super) fn add(&mut self, reserved: Reserved) {
         self.requests += 1;
         self.bytes += reserved.bytes;
         self.growth += reserved.growth;

@@ -8,7 +8,6 @@ use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::flush::covered;
-use crate::group::Group;
 use crate::shard::Shard;
 use crate::wal::{LogFloor, Wal};
 
@@ -59,7 +58,10 @@ impl Shard {
         }
         let retry = self.flush.retry_at.is_none_or(|at| at <= now.monotonic);
         if !self.flush.is_running() && self.wants_flush() && retry && !self.replaces_sessions() {
-            let marks: Vec<_> = self.groups.iter().map(Group::mark).collect();
+            let divisions = &self.machine.divisions;
+            let groups = self.groups.iter().filter(|group| divisions.exists(group.id));
+            let marks: Vec<_> =
+                groups.map(|group| group.mark(divisions.lineage(group.id).to_vec())).collect();
             let floor = self.wal.floor_after(|group| covered(&marks, group));
             #[cfg(feature = "sabotage")]
             if self.options.sabotage == Some(crate::sabotage::Sabotage::ReleaseBeforeCheckpoint) {
@@ -67,6 +69,7 @@ impl Shard {
             }
             self.flush.begin(&mut self.machine, floor, marks);
             self.recycling.flush_due = false;
+            self.dividing.wants_checkpoint = false;
         }
         self.turn.more_work |= self.flush.work(&mut self.machine, &mut self.turn.ops);
     }
@@ -79,6 +82,7 @@ impl Shard {
         BatchNumber(0) < self.wal.durable_batch()
             && (self.recycling.flush_due
                 || failed
+                || self.dividing.wants_checkpoint
                 || self.eviction.has_emptied_chunks()
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))
@@ -135,7 +139,7 @@ impl Shard {
     fn rewrite(&mut self, group: GroupId) {
         let slot = self.slot_of(group);
         let Some(from) = self.wal.current_segment() else { return };
-        if self.reads_all_of(slot) {
+        if self.dividing.is_parked(slot) || self.reads_all_of(slot) {
             return;
         }
         let entries = self.groups[slot].node.unapplied();

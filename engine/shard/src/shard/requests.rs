@@ -7,7 +7,7 @@ use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, Watch};
 use model::ask::{Ask, Query, What};
 use model::cluster::MemberId;
 use model::command::{Command, Principal};
-use model::context::Progress;
+use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
@@ -36,7 +36,7 @@ pub(crate) struct Queries {
     /// Identifies the next heartbeat round for reads.
     next_round: u64,
     pub(super) pages: Pages,
-    lists: Lists,
+    pub(super) lists: Lists,
     /// Requests of archivers for events that are not archived.
     archivers: VecDeque<(Ticket, Unarchived)>,
 }
@@ -55,18 +55,28 @@ impl Queries {
 
     /// Whether some can go on without another input.
     pub(super) fn have_work(&self) -> bool {
-        !self.lists.is_empty() || !self.archivers.is_empty()
+        !self.lists.is_empty() || !self.archivers.is_empty() || !self.gathering.is_empty()
     }
 }
 
 impl Shard {
     /// Continues the list that has waited longest.
     pub(crate) fn work_on_lists(&mut self) {
-        let (groups, placement) = (&self.groups, self.options.placement);
-        let led = |group: GroupId| groups[(group.0 / placement.shards()) as usize].shows_all();
-        let has_writes = !self.proposals.is_empty();
-        let ended = self.queries.lists.work(&self.machine.sessions, has_writes, led);
+        if self.queries.lists.is_empty() {
+            return;
+        }
+        let mut lists = std::mem::take(&mut self.queries.lists);
+        let led = |group| self.is_listed(group).then(|| self.machine.divisions.range(group));
+        let ended = lists.work(&self.machine.sessions, !self.proposals.is_empty(), led);
+        self.queries.lists = lists;
         self.turn.replies.extend(ended);
+    }
+
+    /// Whether lists take a group's sessions from this node.
+    fn is_listed(&self, group: GroupId) -> bool {
+        let slot = self.slot_of(group);
+        (self.groups[slot].shows_all() || self.dividing.campaigns_in(slot))
+            && self.machine.divisions.is_whole(group)
     }
 
     /// Answers archivers once there are events to archive.
@@ -85,7 +95,7 @@ impl Shard {
     pub(crate) fn ask(&mut self, ticket: Ticket, ask: Ask, now: Now) {
         match ask.what {
             What::See(Query::List(list)) => {
-                let groups = self.groups_that(Group::shows_all);
+                let groups = self.groups_that(|group| self.is_listed(group.id));
                 let reply = self.queries.lists.open(ticket, list, groups);
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
@@ -106,7 +116,7 @@ impl Shard {
                     return self.answer_read(slot, Read::Ask(ticket, Box::new(ask)), now);
                 }
                 if ask.is_read() {
-                    self.read(slot, Read::Ask(ticket, Box::new(ask)));
+                    self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
                 } else {
                     self.command(slot, ticket, ask, now);
                 }
@@ -141,35 +151,60 @@ impl Shard {
         led.map(row).collect()
     }
 
-    pub(crate) fn follow(&mut self, tail: TailId, what: Follow) {
-        match what {
-            Follow::Events(open) => {
-                let slot = self.home(open.session.as_str());
-                self.tails.begin(tail);
-                self.read(slot, Read::Tail(tail, open));
-            }
-            Follow::Changes(watch) => self.watch_open(tail, watch),
-        }
-    }
-
-    fn watch_open(&mut self, tail: TailId, watch: Watch) {
-        let slot = self.slot_of(watch.group(self.options.placement));
+    pub(crate) fn follow(&mut self, tail: TailId, what: Follow, now: Now) {
         self.tails.begin(tail);
+        let read = match what {
+            Follow::Events(open) => Read::Tail(tail, open),
+            Follow::Changes(watch) => Read::Watch(tail, watch),
+        };
+        let slot = self.home_of(&read);
         let group = &self.groups[slot];
         // Without a leader no write is acknowledged. Later entries are applied here too, so the watch misses none. It
         // may first report changes that are older than itself.
         if group.leaderless_too_long
             && group.is_hosted(self.options.cluster.own)
-            && matches!(watch, Watch::Group(_) | Watch::Activity(_))
+            && matches!(read, Read::Watch(_, Watch::Group(_) | Watch::Activity(_)))
         {
-            return self.tails.open_watch(tail, watch, group.id, Progress::default());
+            return self.answer_read(slot, read, now);
         }
-        self.read(slot, Read::Watch(tail, watch));
+        self.read(slot, read, now);
+    }
+
+    /// Opens a watch of sessions that all lie in this group.
+    fn open_watch(&mut self, slot: usize, tail: TailId, watch: Watch) {
+        let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
+        let is_wider = |range: HashRange| {
+            range.doublings < divisions.range(group).doublings || divisions.has_gap(range)
+        };
+        if !watch.range().is_some_and(is_wider) {
+            let (progress, placement) = (self.progress_of(&watch), self.options.placement);
+            self.tails.open_watch(tail, watch, group, placement, progress);
+        } else if self.tails.opened(tail) {
+            // The node that asks has yet to learn of a doubling.
+            self.tails.refuse(tail, Code::RaftUnavailable);
+        }
+    }
+
+    /// The slot of the group that a request is for.
+    pub(super) fn home_of(&self, request: &Read) -> usize {
+        let hash_slot = request.hash_slot(self.options.placement);
+        self.slot_of(self.machine.divisions.home_of_slot(hash_slot))
+    }
+
+    /// Handles a request from its beginning, since its session has moved to this group.
+    pub(super) fn ask_again(&mut self, slot: usize, request: Read, now: Now) {
+        match request {
+            Read::Ask(ticket, ask) if !ask.is_read() => self.command(slot, ticket, *ask, now),
+            read => self.read(slot, read, now),
+        }
     }
 
     /// Proposes a command if its session is known and within the client's fence. If not, a newer leader may have
     /// changed the session, so the applied state must first be proven new enough.
     fn command(&mut self, slot: usize, ticket: Ticket, ask: Ask, now: Now) {
+        if ask.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
+            return self.hold(Read::Ask(ticket, Box::new(ask)), now);
+        }
         let group = &self.groups[slot];
         if !group.is_serving() {
             if group.node.knows_all() && !self.wal.has_room() {
@@ -194,7 +229,7 @@ impl Shard {
             }
             what => {
                 let ask = Ask { what, ..ask };
-                self.read(slot, Read::Ask(ticket, Box::new(ask)));
+                self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
             }
         }
     }
@@ -274,7 +309,10 @@ impl Shard {
     }
 
     /// Has a read wait for a heartbeat round.
-    fn read(&mut self, slot: usize, read: Read) {
+    fn read(&mut self, slot: usize, read: Read, now: Now) {
+        if self.dividing.campaigns_in(slot) {
+            return self.hold(read, now);
+        }
         let own = self.options.cluster.own;
         let group = &mut self.groups[slot];
         if !group.is_hosted(own) {
@@ -306,12 +344,13 @@ impl Shard {
 
     /// Answers a read once the applied state is new enough.
     pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
+        if 0 < self.machine.divisions.most() && self.home_of(&read) != slot {
+            // The group has divided since. The round says nothing about the writes of the other half.
+            return self.ask_again(self.home_of(&read), read, now);
+        }
         let (ticket, ask) = match read {
             Read::Tail(tail, open) => return self.tails.open(tail, open, &mut self.machine),
-            Read::Watch(tail, watch) => {
-                let progress = self.progress_of(&watch);
-                return self.tails.open_watch(tail, watch, self.groups[slot].id, progress);
-            }
+            Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),
             Read::Ask(ticket, ask) => (ticket, *ask),
         };
         if let Err(code) = self.is_admitted(&ask) {

@@ -21,7 +21,10 @@ struct Replica {
 
 impl Replica {
     fn new() -> Replica {
-        Replica { machine: Machine::new(true), scratch: AlignedVec::new() }
+        Replica {
+            machine: Machine::new(model::ids::Placement::new(1, 1), true),
+            scratch: AlignedVec::new(),
+        }
     }
 
     fn apply(&mut self, command: &Command, group: u32) {
@@ -56,7 +59,7 @@ impl Replica {
 }
 
 fn at(group: u32) -> Place {
-    Place { group: GroupId(group), index: Index(0), numbers_lives: false }
+    Place { group: GroupId(group), term: raft::Term(1), index: Index(0), numbers_lives: false }
 }
 
 fn name(number: u32) -> String {

@@ -21,7 +21,14 @@ const HOT_BYTES: u64 = 1 << 30;
 fn targets(seq: u64, write: &[u32], draining: &[u32]) -> OperatorTargets {
     let write = write.iter().map(|name| NameTag(*name).into()).collect();
     let draining = draining.iter().copied().map(NameTag).collect();
-    OperatorTargets { number: seq, seq, complete: true, write, draining, preferred: Vec::new() }
+    OperatorTargets {
+        number: seq,
+        seq,
+        complete: true,
+        write,
+        draining,
+        ..OperatorTargets::default()
+    }
 }
 
 impl Net {

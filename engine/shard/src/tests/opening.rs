@@ -49,6 +49,7 @@ fn opened(
         membership,
         has_later_commands: false,
         numbers_lives: false,
+        lineage: Vec::new(),
     };
     let head = Head {
         number: 1,

@@ -24,9 +24,14 @@ fn data(names: &[u32]) -> Vec<DataNode> {
 }
 
 /// What is wanted once so much was said.
-fn targets(seq: u64, write: &[u32]) -> OperatorTargets {
-    let (draining, preferred) = (Vec::new(), Vec::new());
-    OperatorTargets { number: seq, seq, complete: true, write: data(write), draining, preferred }
+pub(super) fn targets(seq: u64, write: &[u32]) -> OperatorTargets {
+    OperatorTargets {
+        number: seq,
+        seq,
+        complete: true,
+        write: data(write),
+        ..OperatorTargets::default()
+    }
 }
 
 impl Net {
@@ -34,13 +39,13 @@ impl Net {
         nodes.iter().for_each(|own| self.give(*own, Input::Targets(targets.clone())));
     }
 
-    fn tell_all(&mut self, targets: &OperatorTargets) {
+    pub(super) fn tell_all(&mut self, targets: &OperatorTargets) {
         let all: Vec<NodeId> = self.alive().collect();
         self.tell(&all, targets);
     }
 
     /// The nodes that vote in a group, as its leader says; none while it changes.
-    fn voters(&self, group: u32) -> Vec<NameTag> {
+    pub(super) fn voters(&self, group: u32) -> Vec<NameTag> {
         let leader = self.leaders()[&group];
         let shard = self.nodes[&leader].shard.as_ref().unwrap();
         let members = shard.memberships().nth(group as usize).unwrap();

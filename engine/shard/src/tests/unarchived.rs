@@ -129,7 +129,8 @@ fn a_page_of_large_rows_ends_early() {
         let create = Create { session: id(name), title: None, metadata, creator, at: 0 };
         let mut bytes = AlignedVec::new();
         Command::Create(create).encode(&mut bytes);
-        let at = Place { group: GroupId(0), index: Index(0), numbers_lives: false };
+        let at =
+            Place { group: GroupId(0), term: raft::Term(1), index: Index(0), numbers_lives: false };
         world.shard.machine.apply(at, decode(&bytes).unwrap());
     }
     assert_eq!(counted(&look(&mut world, 9)), (4, 0, vec!["a", "b"]));

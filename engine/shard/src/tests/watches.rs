@@ -34,8 +34,8 @@ fn received(messages: Vec<TailMessage>) -> Vec<String> {
 }
 
 impl World {
-    fn watch(&mut self, tail: u64) -> TailId {
-        self.watch_for(tail, Watch::Group(GroupId(0)))
+    pub(super) fn watch(&mut self, tail: u64) -> TailId {
+        self.watch_for(tail, Watch::Group(GroupId(0).into()))
     }
 
     fn watch_for(&mut self, tail: u64, watch: Watch) -> TailId {
@@ -46,7 +46,7 @@ impl World {
         tail
     }
 
-    fn received(&mut self, tail: TailId) -> Vec<String> {
+    pub(super) fn received(&mut self, tail: TailId) -> Vec<String> {
         received(self.clients.tails.remove(&tail).unwrap_or_default())
     }
 }
@@ -117,7 +117,7 @@ fn a_watch_that_falls_behind_ends() {
 
 impl Net {
     fn watch(&mut self, at: NodeId) {
-        let (tail, watch) = (TailId(1 << 40), Watch::Group(GroupId(0)));
+        let (tail, watch) = (TailId(1 << 40), Watch::Group(GroupId(0).into()));
         self.give(at, Input::Client(ToShard::Open { tail, what: watch.into() }));
         self.settle();
     }
@@ -176,7 +176,7 @@ fn a_group_without_a_leader_is_watched_and_nothing_is_missed() {
         first,
         Input::Client(ToShard::Open {
             tail: TailId(2 << 40),
-            what: Watch::Group(GroupId(0)).into(),
+            what: Watch::Group(GroupId(0).into()).into(),
         }),
     );
     net.settle();

@@ -91,7 +91,9 @@ async fn asked(
         }
         Operation::Drained => json!({"drained": status.is_drained()}),
         Operation::Group => {
-            operator.holders(&connection.shared.gateway, operator.group(route.group())?).await
+            operator
+                .holders(&connection.shared.gateway, operator.group(status, route.group())?)
+                .await
         }
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(connection, &request).await,
@@ -161,7 +163,7 @@ async fn change(
     let (params, gateway) = (input::query(request)?, &connection.shared.gateway);
     let param = |name: &str| params.get(name).and_then(Value::as_str);
     let node = param("node");
-    let group = || operator.group(param("group").unwrap_or_default());
+    let group = || operator.group(gateway.stopper().status(), param("group").unwrap_or_default());
     let changed = match operation {
         Operation::Drain => operator::drain(operator, gateway, node).await,
         Operation::Undrain => operator::undrain(operator, gateway, node).await,
@@ -172,6 +174,9 @@ async fn change(
         Operation::AddMember => operator::add(operator, gateway, node.unwrap_or_default()).await,
         Operation::RemoveMember => {
             operator::remove(operator, gateway, node.unwrap_or_default()).await
+        }
+        Operation::DoubleGroups => {
+            operator::doubling::double(operator, gateway, param("from")).await
         }
         Operation::MoveSessions => operator::move_sessions(gateway, &params).await,
         // Answered before, here or by the handlers for clients.

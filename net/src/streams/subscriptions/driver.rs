@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use metrics::gauge;
 use model::api::SessionChange;
-use model::ids::GroupId;
+use model::doubling::HashRange;
 use model::intent::is_private;
 use model::limits::SUBSCRIPTION_PATH_BYTES_MAX;
 use model::metric::Metric;
@@ -156,7 +156,7 @@ impl Driver {
     }
 
     /// Finds the subscriptions of the groups that this node leads, unless nothing can have changed.
-    async fn list(&self, led: &mut Vec<GroupId>) -> Result<(), Problem> {
+    async fn list(&self, led: &mut Vec<HashRange>) -> Result<(), Problem> {
         let has_some = !self.driven.borrow().is_empty();
         if has_some && !self.has_others.get() && self.store.led().await? == *led {
             return Ok(());

@@ -10,8 +10,9 @@ use futures_util::future::join_all;
 use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
 use model::ask::{Ask, Query};
 use model::command::{Patch, Principal, TitleChange};
+use model::doubling::HashRange;
 use model::error::Code;
-use model::ids::{GroupId, Micros, Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
 use model::intent::{SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
 use node::Gateway;
@@ -309,7 +310,7 @@ impl Store {
     }
 
     /// The subscriptions of the groups that this node leads, and these groups.
-    pub(super) async fn list(&self) -> Result<(Vec<Record>, Vec<GroupId>), Problem> {
+    pub(super) async fn list(&self) -> Result<(Vec<Record>, Vec<HashRange>), Problem> {
         let (mut list, mut records) = (all(), Vec::new());
         loop {
             let (rows, more, groups) = match self.gateway.list_here(list.clone()).await {
@@ -328,7 +329,7 @@ impl Store {
     }
 
     /// The groups that this node leads.
-    pub(super) async fn led(&self) -> Result<Vec<GroupId>, Problem> {
+    pub(super) async fn led(&self) -> Result<Vec<HashRange>, Problem> {
         let nothing = (MARK.0.into(), "nothing".into());
         let list = List { limit: 1, metadata: vec![nothing], ..List::default() };
         match self.gateway.list_here(list).await {

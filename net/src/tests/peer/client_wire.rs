@@ -132,7 +132,7 @@ fn replies() -> Vec<Reply> {
         Reply::Sessions {
             rows: vec![row("ses_1"), row("ses_2")],
             more: true,
-            groups: vec![GroupId(0), GroupId(3)],
+            groups: vec![GroupId(0).into(), GroupId(3).into()],
         },
         Reply::Sessions { rows: Vec::new(), more: false, groups: Vec::new() },
         Reply::Events { events: events(6, &["{\"seq\":6}", "{\"seq\":7}"]), last_seq: Seq(7) },
@@ -198,7 +198,7 @@ fn later_samples() -> Vec<ClientMessage> {
     let notice = |notice| said(TailMessage::Notice(Box::new(notice)));
     let watch = Watch::Context(Kind::Conversation, session("talk"));
     vec![
-        opened(6, Watch::Group(GroupId(3)).into()),
+        opened(6, Watch::Group(GroupId(3).into()).into()),
         change(SessionChange::Created),
         change(SessionChange::Updated),
         change(SessionChange::Hidden),
@@ -324,7 +324,11 @@ fn what_makes_no_sense_is_refused() {
         reply(Reply::Appended(Appended { seq, last_seq, deduped: false, archived_seq: Seq(0) }));
     }
     let rows = |rows: Vec<SessionRow>, groups: Vec<GroupId>| {
-        reply(Reply::Sessions { rows, more: false, groups });
+        reply(Reply::Sessions {
+            rows,
+            more: false,
+            groups: groups.into_iter().map(Into::into).collect(),
+        });
     };
     rows(vec![row("b"), row("a")], Vec::new());
     rows(vec![row("a"), row("a")], Vec::new());
@@ -426,7 +430,7 @@ fn the_largest_messages_fit_a_frame() {
     let rows = (0..LIST_LIMIT_MAX)
         .map(|n| SessionRow { metadata: metadata.clone(), ..row(&format!("{n:05}")) })
         .collect();
-    let groups = (0..GROUPS_MAX).map(GroupId).collect();
+    let groups = (0..GROUPS_MAX).map(|group| GroupId(group).into()).collect();
     fits(replied(0, Reply::Sessions { rows, more: true, groups }));
     let rows = (0..GROUPS_PAGE_MAX).map(|group| group_row(group, 9)).collect();
     fits(replied(0, Reply::Groups(rows)));
@@ -664,7 +668,11 @@ fn any_reply() -> impl Strategy<Value = Reply> {
             |(mut rows, more, groups)| {
                 rows.sort_by(|a, b| a.id.cmp(&b.id));
                 rows.dedup_by(|a, b| a.id == b.id);
-                Reply::Sessions { rows, more, groups: groups.into_iter().map(GroupId).collect() }
+                Reply::Sessions {
+                    rows,
+                    more,
+                    groups: groups.into_iter().map(|it| GroupId(it).into()).collect(),
+                }
             }
         ),
         (any_events(0), any::<u64>()).prop_map(|(events, more)| {

@@ -30,12 +30,12 @@ impl Session {
         let shard = files.shard(placement.shard(group));
         let (group_number, shard_number) = (group.0, shard.identity.shard.0);
         output::line(&format!("session {} group {group_number} shard {shard_number}", self.id))?;
-        let seen = self.checkpoint(&shard)? | self.log(&shard, group)?;
+        let seen = self.checkpoint(&shard, group)? | self.log(&shard)?;
         if seen { Ok(()) } else { Err(Failure::failed(format!("there is no session {}", self.id))) }
     }
 
     /// Shows the session in the newest checkpoint; returns whether it is there.
-    fn checkpoint(&self, shard: &ShardFiles) -> Result<bool, Failure> {
+    fn checkpoint(&self, shard: &ShardFiles, group: GroupId) -> Result<bool, Failure> {
         let Some((number, bytes)) = shard.checkpoints()?.pop_last() else { return Ok(false) };
         let damaged = |what: String| shard.damaged(number, &what);
         let (_, mut reader) = Reader::open(&bytes, shard.identity).map_err(damaged)?;
@@ -44,6 +44,9 @@ impl Session {
                 continue;
             }
             output::line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
+            if session.group != group {
+                output::line(&format!("  in group {} since groups were doubled", session.group.0))?;
+            }
             if let Some(base) = session.base() {
                 let (last, base) = (session.shared_seq(), base.as_str());
                 output::line(&format!("  events up to {last} shared with session {base:?}"))?;
@@ -64,12 +67,12 @@ impl Session {
 
     /// Shows the log records that name the session; returns whether there are any. Retries and
     /// conflicts have a record too: their outcome is decided when they are applied.
-    fn log(&self, shard: &ShardFiles, group: GroupId) -> Result<bool, Failure> {
+    fn log(&self, shard: &ShardFiles) -> Result<bool, Failure> {
         let mut lines = Vec::new();
         let images = shard.segments()?;
         shard.recover(&images, &mut |record: &Record<'_>| {
             let RecordKind::Entry { payload, .. } = record.kind else { return };
-            if record.group == group && decode(payload).is_ok_and(|c| c.session() == self.id) {
+            if decode(payload).is_ok_and(|c| c.session() == self.id) {
                 lines.push(describe(record));
             }
         })?;

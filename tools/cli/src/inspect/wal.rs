@@ -214,6 +214,7 @@ fn command(command: &ArchivedCommand) -> String {
         ArchivedCommand::KeepShared(c) => {
             format!("keep {} events of {:?} for forks", c.events.len(), c.session.as_str())
         }
+        ArchivedCommand::Divide(c) => format!("divide the group for doubling {}", c.doubling),
         ArchivedCommand::ImportWith(c) => {
             let origin = c.extras.forked_from.as_ref().map(|origin| origin.session.as_str());
             let origin = origin.map_or_else(String::new, |origin| format!(" from {origin}"));

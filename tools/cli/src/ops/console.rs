@@ -244,6 +244,16 @@ impl Console {
         }
     }
 
+    /// The number of groups. A doubling counts once all groups have divided.
+    pub(crate) fn groups(&self) -> Result<u64, Trouble> {
+        Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())
+    }
+
+    /// Has so many groups divide. A repetition does not double them again.
+    pub(crate) fn double_groups(&self, from: u64) -> Result<(), Trouble> {
+        self.ask("POST", &format!("/ops/groups/double?from={from}")).map(drop)
+    }
+
     /// The nodes, and the groups they hold.
     pub(crate) fn members(&self) -> Result<Value, Trouble> {
         self.ask("GET", "/ops/members")

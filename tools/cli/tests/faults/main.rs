@@ -14,6 +14,8 @@ mod balancer;
 #[cfg(test)]
 mod client;
 #[cfg(test)]
+mod doubling;
+#[cfg(test)]
 mod figures;
 #[cfg(test)]
 mod fleet;

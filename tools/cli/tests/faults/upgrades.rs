@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::doubling::double;
 use crate::ground::{rest, skipped, until};
-use crate::node::NAMES;
+use crate::node::{GROUPS, NAMES};
 use crate::stage::Stage;
 use crate::switch::NODES;
 
@@ -32,6 +33,8 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     stage.phase("all are old", |_| rest(TOGETHER_MS));
     let name = NAMES[0];
     stage.phase_and_ready(format!("{name} is upgraded"), |stage| replace(stage, 0, None));
+    let (is_doubled, text) = stage.fleet.run(0, &["ops", "groups", "double"]);
+    assert!(!is_doubled && text.contains("cluster_upgrading"), "{text}");
     stage.phase_and_ready(format!("{name} goes back"), |stage| replace(stage, 0, Some(&old)));
     for (node, name) in NAMES.iter().enumerate() {
         stage.phase_and_ready(format!("{name} is upgraded"), |stage| replace(stage, node, None));
@@ -44,5 +47,10 @@ fn an_older_cluster_is_upgraded_node_by_node() {
             stage.fleet.spawn(other);
         });
     }
+    double(&mut stage, GROUPS);
+    stage.phase_and_ready("all die".to_owned(), |stage| {
+        stage.kill("all died after the doubling", &[0, 1, 2]);
+        (0..NODES).for_each(|node| stage.fleet.spawn(node));
+    });
     stage.finish();
 }

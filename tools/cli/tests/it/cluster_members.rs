@@ -14,7 +14,7 @@ use crate::server::{Directory, Server, free_port};
 use crate::session::Api;
 
 /// The response of a node's operator API.
-fn ask(server: &Server, target: &str) -> Value {
+pub(crate) fn ask(server: &Server, target: &str) -> Value {
     let token = std::fs::read_to_string(server.data().join("ops-token")).expect("there is one");
     let request = Request::get(target).header("x-starcite-ops-token", token.trim());
     Api::new(server.address()).call(&request).expect(200)
@@ -26,7 +26,7 @@ fn leader(server: &Server, group: u32) -> Value {
 
 /// Repeats a command until it succeeds: groups may be without a leader for a moment.
 #[track_caller]
-fn insists(server: &Server, words: &[&str], expected: &str) {
+pub(crate) fn insists(server: &Server, words: &[&str], expected: &str) {
     let mut said = (0, String::new());
     until("it is taken", || {
         said = run(server, words);
@@ -36,13 +36,13 @@ fn insists(server: &Server, words: &[&str], expected: &str) {
 }
 
 #[track_caller]
-fn refuses(server: &Server, words: &[&str], code: &str) {
+pub(crate) fn refuses(server: &Server, words: &[&str], code: &str) {
     let (status, text) = run(server, words);
     assert!(status == 1 && text.contains(code), "{words:?}: {status} {text}");
 }
 
 /// Waits until this many events were appended to every session.
-fn await_events(n: &AtomicU64, more: u64) {
+pub(crate) fn await_events(n: &AtomicU64, more: u64) {
     let wanted = n.load(Ordering::Relaxed) + more;
     until("appends go on", || wanted <= n.load(Ordering::Relaxed));
 }

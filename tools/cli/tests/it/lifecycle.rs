@@ -41,7 +41,7 @@ impl Phoenix {
 
     /// Waits until the topic has reported each of these new sessions once. Those of different
     /// groups arrive in any order. Returns false if the topic ends first; clients then join again.
-    fn hears_of_all(&mut self, sessions: &[String]) -> bool {
+    pub(crate) fn hears_of_all(&mut self, sessions: &[String]) -> bool {
         let mut heard: BTreeMap<&str, Vec<Value>> =
             sessions.iter().map(|id| (id.as_str(), Vec::new())).collect();
         while heard.values().any(|kinds| kinds.len() < 2) {

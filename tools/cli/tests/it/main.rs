@@ -62,6 +62,8 @@ mod contexts;
 mod demo;
 mod disk;
 #[cfg(test)]
+mod doubling;
+#[cfg(test)]
 mod drill;
 #[cfg(test)]
 mod drill_ledger;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use crate::cluster_ops::says;
 use crate::server::{Directory, Server};
 use crate::session::Api;
 
@@ -94,6 +95,10 @@ fn a_data_directory_of_the_first_release_is_complete_and_usable() {
     drop(api);
     let more = [json!({"n": 66})];
     check(&server, &more);
+    server.kill();
+    server.run();
+    check(&server, &more);
+    says(&server, &["ops", "groups", "double"], "groups=16");
     server.kill();
     server.run();
     check(&server, &more);

@@ -131,6 +131,7 @@ impl Truth {
                     | ArchivedCommand::Expire(_)
                     | ArchivedCommand::ImportWith(_)
                     | ArchivedCommand::Fork(_)
+                    | ArchivedCommand::Divide(_)
                     | ArchivedCommand::KeepShared(_) => {
                         unreachable!("scripts have none of these")
                     }

@@ -124,9 +124,9 @@ regressions! {
     /// A slow disk brought an event to a segment that was begun after the pass that erased its session.
     a_slow_disk_keeps_no_deleted_event "40002 runs=on deletions=on zones=none",
     /// The events for a keeper made an entry that was larger than a small segment.
-    a_step_for_a_keeper_fits_a_segment "1200014 forks=on",
+    a_step_for_a_keeper_fits_a_segment "1200014 forks=on doublings=none",
     /// An entry that was never applied kept a segment of a short log, and no later erasure of its shard ended.
-    an_unapplied_entry_holds_up_no_erasure "1200037 forks=on",
+    an_unapplied_entry_holds_up_no_erasure "1200037 forks=on doublings=none",
     /// The audit blamed a node for the files of a group that zones had moved away from it. That is a known gap.
-    zones_move_groups_too "1300959",
+    zones_move_groups_too "1300959 doublings=none",
 }

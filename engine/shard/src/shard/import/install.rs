@@ -36,6 +36,7 @@ impl Import {
             membership: std::sync::Arc::clone(membership),
             has_later_commands: self.sessions.iter().any(|(_, session)| session.extras.is_some()),
             numbers_lives: self.numbers_lives,
+            lineage: self.lineage.clone(),
         };
         // Including chunks of earlier snapshots: no checkpoint may have named them yet.
         let extents = self.sessions.iter().flat_map(|(_, session)| &session.extents);
@@ -96,6 +97,11 @@ impl Shard {
 
     /// Restarts the group's Raft node after the snapshot, and begins to replace its sessions.
     pub(super) fn install(&mut self, mut import: Import, now: Now) {
+        if self.machine.divisions.has_gap(import.range()) {
+            // It is older than a division that this node has seen the result of. The next one is newer.
+            self.imports.running = Some(import);
+            return self.end_import(false);
+        }
         let head = import.head().clone();
         let (slot, group, file) = (import.slot, import.group, import.file);
         if !self.groups[slot].node.restore(head.clone()) {
@@ -107,11 +113,12 @@ impl Shard {
             self.turn.more_work = true;
             return;
         }
+        self.groups[slot].is_replaced = true;
         self.drop_exports(slot, now);
         self.tails.end_watches(group);
         self.files.snapshots.insert(file, (group, head.last.1.0));
         self.give_up_waiting(slot, true);
-        self.groups[slot].is_replaced = true;
+        self.take_lineage(slot, import.lineage.clone(), now);
         import.left = std::mem::take(&mut import.sessions).into();
         import.stage = Stage::Replace;
         self.wake(slot);
@@ -174,7 +181,7 @@ impl Shard {
         self.wake(slot);
     }
 
-    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away. Returns whether those
+    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away, or went to another group. Returns whether those
     /// were all. A session of the snapshot is marked with the number of its file.
     fn drop_missing(&mut self, import: &mut Import) -> bool {
         let slots = self.machine.of_group(import.group);
@@ -191,10 +198,12 @@ impl Shard {
         is_last
     }
 
-    /// Deletes a session that was deleted elsewhere.
+    /// Removes a session that was deleted elsewhere, or that belongs to a group which this node lacks.
     fn drop_session(&mut self, id: &str) {
         let slot = self.machine.remove(id);
-        self.tails.close_session(slot, TailEnd::SessionDeleted, &mut self.machine);
+        let has_moved = self.machine.divisions.home(id) != self.machine.sessions.get(slot).group;
+        let end = if has_moved { TailEnd::Lost } else { TailEnd::SessionDeleted };
+        self.tails.close_session(slot, end, &mut self.machine);
     }
 
     /// The file with the state that a group's Raft node restarted from.

@@ -1,0 +1,124 @@
+//! Doubles the groups of the cluster. An operator's command has each group divide. Once all have, a node records that,
+//! and the new groups move to their own nodes.
+
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::cluster::NodeName;
+use model::error::{Code, Refusal};
+use model::ids::Placement;
+use model::intent::{INTENT_SESSION, Intent, OperatorCommand};
+use model::limits::GROUPS_MAX;
+use node::{Gateway, NodeStatus};
+use runtime::rt;
+use serde_json::{Value, json};
+use shard::cluster::tag;
+
+use super::Operator;
+use super::commands::{decided, say};
+
+/// The pause between two checks whether all groups have divided.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Has each group divide. `from` is the number of groups that the operator has seen: a command that is repeated, or
+/// comes while groups are dividing, does not double them again.
+///
+/// # Errors
+/// If there would be too many groups, or a node is not known to be able to divide them.
+pub(crate) async fn double(
+    operator: &Operator,
+    gateway: &Gateway,
+    from: Option<&str>,
+) -> Result<Value, Refusal> {
+    let from = from.and_then(|text| text.parse().ok()).ok_or_else(|| {
+        Refusal::because(Code::InvalidParameter, "from must be the present number of groups")
+    })?;
+    let decide = |intent: &Intent| {
+        let command = next_command(gateway.placement(), intent, from)?;
+        if command.is_some() {
+            operator.check_versions(gateway)?;
+        }
+        Ok(((), command))
+    };
+    let ((), seq) = decided(gateway, decide).await?;
+    Ok(json!({"groups": 2 * from, "said": "double", "seq": seq.0}))
+}
+
+/// The command that doubles `from` groups; `None` if it is recorded already.
+pub(crate) fn next_command(
+    placement: Placement,
+    intent: &Intent,
+    from: u32,
+) -> Result<Option<OperatorCommand>, Refusal> {
+    let doublings = intent.doublings();
+    let groups = placement.groups_after(doublings.ordered);
+    if 0 < doublings.ordered && from == groups / 2 {
+        return Ok(None);
+    }
+    if from != groups || doublings.is_running() {
+        let present = placement.groups_after(doublings.complete);
+        let why = format!("from is {from}, but the cluster has {present} groups");
+        return Err(Refusal::because(Code::InvalidParameter, why));
+    }
+    if doublings.ordered == placement.doublings_max() {
+        let why = format!("there are {groups}, and a cluster has at most {GROUPS_MAX}");
+        return Err(Refusal::because(Code::TooManyGroups, why));
+    }
+    Ok(Some(OperatorCommand::Double(groups)))
+}
+
+impl Operator {
+    /// Refuses unless all nodes are connected and of this release, routers too: older ones would look for sessions in
+    /// the wrong groups.
+    fn check_versions(&self, gateway: &Gateway) -> Result<(), Refusal> {
+        let stopper = gateway.stopper();
+        let mut nodes = self.known(stopper.status());
+        nodes.retain(|node| {
+            !self.is_gone(stopper.status(), node)
+                && !gateway.are_current(std::slice::from_ref(node))
+        });
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
+        let why = format!("not connected, or not upgraded: {}", names.join(", "));
+        Err(Refusal::because(Code::ClusterUpgrading, why))
+    }
+}
+
+/// Records the end of each doubling, until the node stops. One node is enough for that: the one that leads the group of
+/// the operators' commands.
+pub(crate) async fn complete_doublings(gateway: Gateway) {
+    let without_end = async {
+        loop {
+            rt::sleep(PAUSE).await;
+            if gateway.doublings().is_running() {
+                complete(&gateway).await;
+            }
+        }
+    };
+    or(without_end, gateway.stopped()).await;
+}
+
+async fn complete(gateway: &Gateway) {
+    let stopper = gateway.stopper();
+    let intent = stopper.status().intent();
+    let (placement, doublings) = (gateway.placement(), intent.doublings());
+    if !doublings.is_running() || !leads_commands(stopper.status(), placement) {
+        return;
+    }
+    // A new group has a leader only if its parent's division is committed.
+    let rows = gateway.groups(doublings.ordered).await;
+    if rows[rows.len() / 2..].iter().all(Option::is_some) {
+        let doubled = OperatorCommand::Doubled(placement.groups_after(doublings.ordered));
+        if let Err(refusal) = say(gateway, doubled, Some(intent.seq())).await {
+            tracing::debug!(cause = refusal.code.name(), "end of doubling not recorded yet");
+        }
+    }
+}
+
+fn leads_commands(status: &NodeStatus, placement: Placement) -> bool {
+    let commands = placement.group(INTENT_SESSION);
+    let mut groups = status.shards().flatten().flat_map(|shard| shard.groups);
+    groups.any(|(group, leader, _)| group == commands && leader.map(tag) == Some(status.own()))
+}
