@@ -67,8 +67,8 @@ pub struct ServeConfig {
     pub tls: Option<ServerTlsFiles>,
     /// The directory of log and data.
     pub data_dir: PathBuf,
-    /// The number of Raft groups, in `[1, GROUPS_MAX]`. It must be the number that the data directory was created with.
-    pub groups: u32,
+    /// The number of Raft groups of a new cluster, in `[1, GROUPS_MAX]`. `None` for a number that suits its nodes.
+    pub groups: Option<u32>,
     /// The number of shards, in `[1, groups]`. `None` for the data directory's number, or the number of cores for a new
     /// one.
     pub shards: Option<u32>,
@@ -181,7 +181,7 @@ impl ServeConfig {
         let (auth, archive) = (reader.auth()?, reader.archive()?);
         let bind = reader.bind()?;
         let port = reader.bounded(&PORT, 1, u16::MAX)?.unwrap_or(PORT_DEFAULT);
-        let groups = reader.bounded(&NUM_GROUPS, 1, GROUPS_MAX)?.unwrap_or(GROUPS_DEFAULT);
+        let groups = reader.bounded(&NUM_GROUPS, 1, GROUPS_MAX)?;
         let ops_port = reader.ops_port(port)?;
         let ports: Vec<u16> = [port].into_iter().chain(ops_port).collect();
         let config = ServeConfig {
@@ -190,7 +190,7 @@ impl ServeConfig {
             tls: reader.server_tls()?,
             data_dir: reader.data_dir()?,
             groups,
-            shards: reader.shards(groups)?,
+            shards: reader.shards(groups.unwrap_or(GROUPS_DEFAULT))?,
             cores: reader.bounded(&CORES, 1, CORES_MAX)?,
             event_store_bytes: reader.event_store_bytes(memory)?,
             session_store_bytes: reader.session_store_bytes(memory)?,

@@ -18,7 +18,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{GroupId, Placement};
-use crate::limits::GROUPS_MAX;
+use crate::limits::{GROUPS_DEFAULT, GROUPS_DEFAULT_MAX, GROUPS_MAX, GROUPS_PER_FOUNDER};
 
 /// Divides the group in whose log it stands.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +119,20 @@ impl Placement {
         let step = self.groups_after(range.doublings) as usize;
         (range.group.0..self.groups_after(doublings)).step_by(step).map(GroupId)
     }
+}
+
+/// The groups that a cluster of so many data nodes begins with, if no number is configured.
+pub fn groups_default(nodes: usize) -> u32 {
+    let groups = u32::try_from(nodes).unwrap_or(u32::MAX).saturating_mul(GROUPS_PER_FOUNDER);
+    groups.clamp(GROUPS_DEFAULT, GROUPS_DEFAULT_MAX).next_power_of_two()
+}
+
+/// Whether a node may belong to a cluster that began with `founding` groups. Its configuration may name no number, that
+/// one, or one that doublings lead to.
+pub fn fits(configured: Option<u32>, founding: u32) -> bool {
+    configured.is_none_or(|groups| {
+        groups.is_multiple_of(founding) && (groups / founding).is_power_of_two()
+    })
 }
 
 /// How often `few` can be doubled without exceeding `many`.

@@ -142,6 +142,8 @@ pub const DELETIONS_KEPT_DAYS: u64 = 30;
 pub const ERASE_WITHIN_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 /// Passes that erase deleted sessions within that time.
 pub const ERASE_PASSES: u64 = 24;
+/// Seconds between checks for groups that have left a node. The second check that finds one drops its sessions.
+pub const CLEANUP_SECONDS: u64 = 60;
 /// Deleted sessions that one pass erases. The others wait for the next one.
 pub const ERASED_PER_PASS: usize = 100_000;
 /// Deleted sessions of one group that the archive deletes at the same time.
@@ -447,8 +449,11 @@ pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Pages and lists that one core compresses at once: each takes 400 KB for that, 26 MB together.
 pub const COMPRESSORS_PER_CORE: usize = 64;
 
-/// Raft groups if the configuration names no number.
+/// Raft groups of a new cluster if the configuration names no number: at least and at most.
 pub const GROUPS_DEFAULT: u32 = 256;
+pub const GROUPS_DEFAULT_MAX: u32 = 4096;
+/// Between those, groups for each data node. Ten times as many nodes lead eight groups each.
+pub const GROUPS_PER_FOUNDER: u32 = 80;
 /// Most Raft groups in one cluster.
 pub const GROUPS_MAX: u32 = 65_536;
 /// Groups that a shard divides at the same time. Requests for the sessions that move wait meanwhile.
@@ -551,4 +556,4 @@ const _: () = assert!(ARCHIVE_READ_SECONDS < FORWARD_SECONDS);
 const _: () = assert!(FORWARD_SECONDS < ANSWER_SECONDS);
 const _: () = assert!(LIST_LIMIT_DEFAULT <= LIST_LIMIT_MAX);
 const _: () = assert!(PAGE_LIMIT_DEFAULT <= PAGE_LIMIT_MAX);
-const _: () = assert!(GROUPS_DEFAULT <= GROUPS_MAX);
+const _: () = assert!(GROUPS_DEFAULT <= GROUPS_DEFAULT_MAX && GROUPS_DEFAULT_MAX <= GROUPS_MAX);

@@ -211,6 +211,10 @@ metrics! {
         "Leaderships handed to another node on purpose.";
     LeadershipsDropped "starcite_leaderships_dropped_total" Counter, Count, ["shard"],
         "Leaderships given up because the log's disk stood still.";
+    GroupsDropped "starcite_groups_dropped_total" Counter, Count, ["shard"],
+        "Groups whose sessions the node has dropped after they moved to other nodes.";
+    GroupsToErase "starcite_groups_to_erase" Gauge, Count, ["shard"],
+        "Groups that have left the node, and whose events are yet to be erased from its disk.";
     SnapshotsSent "starcite_snapshots_sent_total" Counter, Count, ["shard"],
         "Snapshots sent to other nodes, to their end.";
     SnapshotsInstalled "starcite_snapshots_installed_total" Counter, Count, ["shard"],

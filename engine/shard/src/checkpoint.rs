@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use model::command::Principal;
+use model::doubling::HashRange;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::SESSION_FRAME_BYTES_MAX;
 use raft::{Index, Membership, NodeId, Term};
@@ -34,7 +35,7 @@ const FORMAT: u16 = 2;
 const FORMAT_LATER: u16 = 3;
 /// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives of ids.
 const FORMAT_ENDING: u16 = 4;
-/// The same with the lineage of each group. Used as soon as a group has divided.
+/// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided or was dropped.
 const FORMAT_DIVIDED: u16 = 5;
 
 /// A frame that is no session's begins with an empty id and one of these numbers.
@@ -55,6 +56,8 @@ pub struct Head {
     pub newest_chunk: Option<u64>,
     /// Every chunk that holds events, the newest included, ascending.
     pub chunks: Vec<u64>,
+    /// Ranges whose sessions have left this node, and whose events may still be in its files.
+    pub leftovers: Vec<HashRange>,
 }
 
 /// One group at the moment of a checkpoint.
@@ -74,6 +77,8 @@ pub struct GroupMark {
     pub has_later_commands: bool,
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
+    /// Whether the group has left this node and its sessions were dropped. Entries after `index` do not count then.
+    pub is_dropped: bool,
     /// It decides which sessions the group has. Their frames may name a group that was divided from it later.
     pub lineage: Lineage,
 }
@@ -82,7 +87,9 @@ impl GroupMark {
     /// The oldest format that can hold the group.
     fn format(&self) -> u16 {
         match self {
-            GroupMark { lineage, .. } if !lineage.is_empty() => FORMAT_DIVIDED,
+            GroupMark { lineage, is_dropped, .. } if *is_dropped || !lineage.is_empty() => {
+                FORMAT_DIVIDED
+            }
             GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
             GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
             GroupMark { .. } => FORMAT,
@@ -92,7 +99,8 @@ impl GroupMark {
 
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
-        let format = head.groups.iter().map(GroupMark::format).max().unwrap_or(FORMAT);
+        let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
+        let format = head.groups.iter().map(GroupMark::format).fold(least, u16::max);
         out.put(HEAD_MAGIC);
         out.put_u16(format);
         out.put_u64(identity.log_id);
@@ -111,7 +119,9 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
             put_membership(out, &mark.membership);
             if FORMAT_LATER <= format {
                 out.put_u16(
-                    u16::from(mark.has_later_commands) | u16::from(mark.numbers_lives) << 1,
+                    u16::from(mark.has_later_commands)
+                        | u16::from(mark.numbers_lives) << 1
+                        | u16::from(mark.is_dropped) << 2,
                 );
             }
             if FORMAT_DIVIDED <= format {
@@ -122,6 +132,13 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
         out.put_u32(u32::try_from(head.chunks.len()).expect("chunks are numbered by flushes"));
         for chunk in &head.chunks {
             out.put_u64(*chunk);
+        }
+        if FORMAT_DIVIDED <= format {
+            out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
+            for range in &head.leftovers {
+                out.put_u32(range.group.0);
+                out.put_u16(range.doublings.into());
+            }
         }
     });
 }
@@ -327,12 +344,15 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
             membership: Arc::new(take_membership(take)?),
             has_later_commands: false,
             numbers_lives: false,
+            is_dropped: false,
             lineage: Lineage::new(),
         });
         let mark = groups.last_mut().expect("it was just added");
         let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
         (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
-        if 3 < flags {
+        mark.is_dropped = flags & 4 != 0;
+        let known = if FORMAT_DIVIDED <= format { 0b111 } else { 0b11 };
+        if known < flags {
             return None;
         }
         if FORMAT_DIVIDED <= format {
@@ -344,7 +364,13 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
     for _ in 0..take.u32()? {
         chunks.push(take.u64()?);
     }
-    Some(Head { number, floor, groups, newest_chunk, chunks })
+    let mut leftovers = Vec::new();
+    let count = if FORMAT_DIVIDED <= format { take.u32()? } else { 0 };
+    for _ in 0..count {
+        let group = GroupId(take.u32()?);
+        leftovers.push(HashRange { group, doublings: take.u16()?.try_into().ok()? });
+    }
+    Some(Head { number, floor, groups, newest_chunk, chunks, leftovers })
 }
 
 fn take_lineage(take: &mut Take<'_>) -> Option<Lineage> {

@@ -12,7 +12,6 @@
 //! larger. It names its shard, chunk, session and first seq, so a read notices a block that was written to the wrong
 //! place.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -228,14 +227,13 @@ pub fn read_directory(bytes: &[u8], trailer: Trailer, chunk: u64) -> Result<Vec<
     if entries.len() as u64 == trailer.entries { Ok(entries) } else { Err(damaged) }
 }
 
-/// The parts of a chunk with the blocks of some sessions, except the blocks at the offsets in `kept`.
+/// The parts of a chunk that are to be erased.
 ///
 /// # Errors
 /// What is wrong with the chunk's directory.
 pub fn blocks_of<E: From<Damage>>(
     length: u64,
-    sessions: &BTreeSet<SessionId>,
-    kept: &BTreeSet<u64>,
+    blocks: &EraseBlocks,
     read: impl Fn(Range<u64>) -> Result<Vec<u8>, E>,
 ) -> Result<Vec<Range<u64>>, E> {
     let trailer = read(length.saturating_sub(TRAILER_BYTES as u64)..length)?;
@@ -243,8 +241,8 @@ pub fn blocks_of<E: From<Damage>>(
     let directory = read(trailer.offset..trailer.offset.saturating_add(trailer.bytes))?;
     let entries = read_directory(&directory, trailer, 0)?;
     let is_wanted = |entry: &&Entry| {
-        SessionId::new(&*entry.session).is_some_and(|id| sessions.contains(&id))
-            && !kept.contains(&entry.extent.offset)
+        SessionId::new(&*entry.session).is_some_and(|id| blocks.covers(&id))
+            && !blocks.kept.contains(&entry.extent.offset)
     };
     let part = |entry: &Entry| {
         let Extent { offset, bytes, .. } = entry.extent;
@@ -264,7 +262,7 @@ pub fn erase_blocks(chunk: &mut [u8], blocks: &EraseBlocks) -> Result<u64, Damag
         let bytes = chunk.get(place(part.start)?..place(part.end)?);
         bytes.map(<[u8]>::to_vec).ok_or("the chunk is cut short")
     };
-    let parts = blocks_of(length, &blocks.sessions, &blocks.kept, read)?;
+    let parts = blocks_of(length, blocks, read)?;
     for part in &parts {
         chunk[place(part.start)?..place(part.end)?].fill(0);
     }

@@ -125,6 +125,10 @@ impl Deletions {
         all.take_while(move |((of, ..), _)| *of == group)
     }
 
+    pub(crate) fn has_group(&self, group: GroupId) -> bool {
+        self.of_group(group, None).next().is_some()
+    }
+
     /// Gives the deletions of some ids to another group.
     pub(crate) fn move_some(&mut self, from: GroupId, to: GroupId, moves: impl Fn(&str) -> bool) {
         let keys = self.of_group(from, None).map(|(key, _)| key);
@@ -137,8 +141,11 @@ impl Deletions {
 
     /// Forgets the deletions of a group.
     pub(crate) fn forget_group(&mut self, group: GroupId) {
-        self.records.retain(|(of, ..), _| *of != group);
-        self.pending.retain(|(of, _), _| *of != group);
+        let keys: Vec<Key> = self.of_group(group, None).map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            let record = self.records.remove(&key).expect("it was just found");
+            self.pending.remove(&(group, record.index));
+        }
     }
 
     /// Forgets some deletions that are remembered for long enough, after the last one that was looked at. Returns where

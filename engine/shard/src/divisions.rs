@@ -136,11 +136,25 @@ impl Machine {
     }
 
     /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it takes its sessions
-    /// and deletions from the ancestor that had them here, which is returned.
-    pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage) -> Option<GroupId> {
+    /// and deletions from the ancestor that had them here.
+    pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage) {
+        let placement = self.divisions.placement;
         let ancestor = (!self.divisions.exists(group)).then(|| self.divisions.nearest(group.0));
+        let before = self.divisions.range(group).doublings.max(placement.made_by(group));
         self.divisions.set(group, lineage);
-        let (ancestor, placement) = (ancestor?, self.divisions.placement);
+        if let Some(ancestor) = ancestor {
+            self.take_from(ancestor, group);
+        }
+        // The snapshot lacks the sessions that went to the children of these doublings.
+        let had_state = !self.of_group(group).is_empty() || self.deletions.has_group(group);
+        for doublings in (before + 1..=self.divisions.range(group).doublings).filter(|_| had_state)
+        {
+            self.leftovers.add(HashRange { group: placement.child(group, doublings), doublings });
+        }
+    }
+
+    fn take_from(&mut self, ancestor: GroupId, group: GroupId) {
+        let placement = self.divisions.placement;
         assert!(self.frames.values().all(|it| it.group() != ancestor), "no snapshot lists them");
         let range = HashRange { group, doublings: placement.made_by(group) };
         let moves = |id: &str| placement.contains(range, placement.hash_slot(id));
@@ -156,6 +170,5 @@ impl Machine {
         }
         self.by_group.extend([(ancestor, kept), (group, moved)]);
         self.deletions.move_some(ancestor, group, moves);
-        Some(ancestor)
     }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::Event;
+use model::doubling::HashRange;
 pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Micros, Placement, Seq, SessionId};
 use raft::NodeId;
 
 use crate::aligned::AlignedBuffer;
@@ -149,8 +150,25 @@ pub struct EraseBlocks {
     pub file: FileName,
     /// The deleted sessions.
     pub sessions: Arc<BTreeSet<SessionId>>,
-    /// Offsets of blocks that belong to later sessions with the same ids.
+    /// Ranges whose sessions have left this node.
+    pub ranges: BTreeSet<HashRange>,
+    pub placement: Placement,
+    /// Offsets of blocks that belong to later sessions with the same ids, or to sessions that have come back.
     pub kept: BTreeSet<u64>,
+}
+
+impl EraseBlocks {
+    /// Whether the blocks of a session are erased, except those that are kept.
+    pub(crate) fn covers(&self, session: &SessionId) -> bool {
+        let has_left = || {
+            let hash_slot = self.placement.hash_slot(session.as_str());
+            (0..=self.placement.doublings_max()).any(|doublings| {
+                let group = self.placement.group_of_slot(hash_slot, doublings);
+                self.ranges.contains(&HashRange { group, doublings })
+            })
+        };
+        self.sessions.contains(session) || (!self.ranges.is_empty() && has_left())
+    }
 }
 
 /// A deleted session that the archiver must forget.
@@ -369,6 +387,8 @@ pub struct Facts {
     pub leaderships_given: u64,
     /// Leaderships given up because the log's disk stalled.
     pub leaderships_dropped: u64,
+    /// Groups whose sessions were dropped after they had left this node.
+    pub groups_dropped: u64,
     /// Snapshots sent completely to other nodes.
     pub snapshots_sent: u64,
     /// Snapshots from other nodes that were installed.
@@ -397,6 +417,8 @@ pub struct Gauges {
     pub sessions: u64,
     /// Deleted sessions of which something may be left.
     pub deletions_pending: u64,
+    /// Groups that have left this node, and whose events are yet to be erased from its files.
+    pub leftovers: u64,
     pub tails: u64,
     /// Bytes of events in memory.
     pub hot_bytes: u64,

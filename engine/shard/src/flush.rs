@@ -161,7 +161,8 @@ impl Flush {
         let mut chunks: Vec<u64> = self.chunks.iter().copied().collect();
         chunks.extend(chunk.as_ref().map(|_| number));
         let newest_chunk = chunk.as_ref().map(|_| number);
-        let head = Head { number, floor, groups: marks.clone(), newest_chunk, chunks };
+        let leftovers = machine.leftovers.begin_checkpoint();
+        let head = Head { number, floor, groups: marks.clone(), newest_chunk, chunks, leftovers };
         let mut job = Job {
             number,
             floor,

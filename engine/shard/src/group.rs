@@ -81,6 +81,8 @@ pub(crate) struct Group {
     /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile, so the node stays
     /// ready without a vote in it.
     pub(crate) is_expected: bool,
+    /// Whether the group has left this node and its sessions were dropped. It needs a snapshot before any entry.
+    pub(crate) is_dropped: bool,
 }
 
 #[derive(Debug)]
@@ -178,6 +180,7 @@ impl Group {
             numbers_lives: false,
             rejoined_at: None,
             is_expected: false,
+            is_dropped: false,
         }
     }
 
@@ -387,6 +390,12 @@ impl Group {
         self.kept_bytes = 0;
     }
 
+    /// Records that the group's state and entries were dropped.
+    pub(crate) fn note_dropped(&mut self) {
+        (self.is_dropped, self.caught_up) = (true, false);
+        (self.kept, self.kept_bytes) = (VecDeque::new(), 0);
+    }
+
     /// Takes the next waiting request whose outcome the applied entry decides, if there is one.
     ///
     /// Terms never fall within a log. So a log with an entry of an older term at this index or behind it does not have
@@ -442,6 +451,7 @@ impl Group {
             membership: self.node.membership_applied(),
             has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
+            is_dropped: self.is_dropped,
             lineage,
         }
     }

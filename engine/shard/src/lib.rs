@@ -43,6 +43,7 @@ mod group;
 mod history;
 mod keepers;
 mod key_index;
+mod leftovers;
 mod lines;
 mod list_keys;
 mod machine;

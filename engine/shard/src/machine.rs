@@ -30,6 +30,7 @@ use crate::forks::Forks;
 use crate::frames::Frames;
 use crate::group::UNKNOWN;
 use crate::keepers::id_is_not_free;
+use crate::leftovers::Leftovers;
 use crate::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session, event_cost};
 use crate::session_budget::fixed_bytes;
 use crate::sessions::{Sessions, Slot};
@@ -58,6 +59,7 @@ pub(crate) struct Machine {
     /// Snapshots that must encode sessions before they change, by their numbers.
     pub(crate) frames: BTreeMap<u64, Frames>,
     pub(crate) deletions: Deletions,
+    pub(crate) leftovers: Leftovers,
     pub(crate) forks: Forks,
     /// Appends and changes whose replies may have been lost.
     pub(crate) recent: RecentAppends,

@@ -20,6 +20,7 @@ use crate::divisions::doublings;
 use crate::effect::FileName;
 use crate::flush::Flush;
 use crate::group::Group;
+use crate::leftovers::Leftovers;
 use crate::machine::Machine;
 use crate::membership::{read_membership, read_snapshot_record};
 #[cfg(feature = "sabotage")]
@@ -59,6 +60,8 @@ struct GroupLog {
     has_later_commands: bool,
     /// See [`GroupMark::numbers_lives`].
     numbers_lives: bool,
+    /// See [`GroupMark::is_dropped`].
+    is_dropped: bool,
 }
 
 impl Opening {
@@ -95,9 +98,16 @@ impl Opening {
             log.membership = Arc::clone(membership);
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
+            log.is_dropped = mark.is_dropped;
             self.machine.divisions.set(*group, mark.lineage.clone());
         }
         let placement = self.options.placement;
+        let is_own =
+            |range: &HashRange| placement.can_have_range(*range) && self.options.has(range.group);
+        if !head.leftovers.iter().all(is_own) {
+            return Err("checkpoint names a foreign group".to_owned());
+        }
+        self.machine.leftovers = Leftovers::of(&head.leftovers);
         while let Some((id, mut session)) = reader.next_session()? {
             let named = session.group;
             session.group = self.machine.divisions.home(id.as_str());
@@ -382,6 +392,7 @@ fn open_group(
     let mut group = Group::new(id, open_node(options, id, restored), log.floor, wanted);
     group.has_later_commands = log.has_later_commands;
     group.numbers_lives = log.numbers_lives;
+    group.is_dropped = log.is_dropped;
     group
 }
 
@@ -429,6 +440,7 @@ impl GroupLog {
             below: BTreeMap::new(),
             has_later_commands: false,
             numbers_lives: false,
+            is_dropped: false,
         }
     }
 
@@ -477,7 +489,7 @@ impl GroupLog {
         let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
         let mut history = Vec::new();
         for (index, (term, content)) in std::mem::take(&mut self.entries) {
-            if index != last.1.next() || term < last.0 {
+            if self.is_dropped || index != last.1.next() || term < last.0 {
                 break;
             }
             last = (term, index);
@@ -506,6 +518,6 @@ impl GroupLog {
         self.floor = place;
         self.below = BTreeMap::from([(place.1, place.0)]);
         self.membership = Arc::new(members);
-        self.snapshot = Some(file);
+        (self.snapshot, self.is_dropped) = (Some(file), false);
     }
 }

@@ -37,8 +37,6 @@ struct Page {
     born: u64,
     /// The same of the session whose block is being read.
     source_born: u64,
-    /// The session's group when the page began.
-    group: GroupId,
     cursor: Seq,
     limit: usize,
     bytes: usize,
@@ -63,7 +61,6 @@ impl Pages {
             slot,
             born: machine.sessions.get(slot).born,
             source_born: 0,
-            group: machine.sessions.get(slot).group,
             cursor: ask.cursor,
             limit: ask.limit as usize,
             bytes: 0,
@@ -82,8 +79,9 @@ impl Pages {
     ) -> Option<Reply> {
         let mut page = self.pages.remove(&ticket).expect("a page waits for the blocks it wants");
         if !machine.sessions.is_there(&page.session, page.slot, page.born) {
-            // It may live on in a group that this node lacks.
-            if machine.divisions.home(page.session.as_str()) != page.group {
+            // Without a deletion it may live on in a group that this node lacks.
+            let group = machine.divisions.home(page.session.as_str());
+            if machine.deletions.of(group, &page.session).next().is_none() {
                 return Some(Reply::NotLeader { leader: None });
             }
             return Some(Reply::from(Refusal::from(Code::SessionNotFound)));

@@ -49,6 +49,8 @@ pub struct Pulse {
 /// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for lost parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SnapshotStep {
+    /// A node that has dropped a group's sessions asks its leader for a snapshot.
+    Request,
     /// The sender offers a snapshot to the receiver.
     Offer {
         /// Identifies this snapshot among the sender's.
@@ -140,7 +142,8 @@ impl PeerMessage {
                         let run = |run: &Run| FIXED + run.events.iter().map(event).sum::<usize>();
                         runs.iter().map(run).sum()
                     }
-                    SnapshotStep::Offer { .. }
+                    SnapshotStep::Request
+                    | SnapshotStep::Offer { .. }
                     | SnapshotStep::PullFrames { .. }
                     | SnapshotStep::FramesEnd { .. }
                     | SnapshotStep::End { .. }

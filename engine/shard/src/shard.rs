@@ -5,7 +5,7 @@
 //!
 //! * Groups: `active_groups` (which groups have something to do), `commit` (entries to the log, committed entries to
 //!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for),
-//!   `dividing` (groups that divide) and `held` (requests that wait for that).
+//!   `dividing` (groups that divide), `held` (requests that wait for that), `cleanup` (groups that have left).
 //! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
 //!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
 //!   `keeper_copies` (events that deleted sessions shared with forks), `id_reuse` (new sessions that wait for an id).
@@ -17,6 +17,7 @@
 //! * `turn` (what a turn has produced).
 
 mod active_groups;
+mod cleanup;
 mod commit;
 mod contexts;
 pub(crate) mod dividing;
@@ -65,6 +66,7 @@ use crate::reads::{Purpose, Reads};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
 use crate::shard::active_groups::ActiveGroups;
+use crate::shard::cleanup::Cleanup;
 use crate::shard::dividing::Dividing;
 use crate::shard::erasure::Erasure;
 use crate::shard::event_server::EventServer;
@@ -193,6 +195,7 @@ pub struct Shard {
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
     dividing: Dividing,
+    cleanup: Cleanup,
     pub(crate) machine: Machine,
 
     // What clients ask for.
@@ -257,6 +260,7 @@ impl Shard {
         let mut shard = Shard {
             active_groups: ActiveGroups::new(groups.len()),
             dividing,
+            cleanup: Cleanup::default(),
             machine,
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
@@ -325,6 +329,7 @@ impl Shard {
         self.work_on_eviction(now);
         self.work_on_keepers(now);
         self.work_on_divisions(now);
+        self.work_on_cleanup();
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_flush(now);
@@ -386,6 +391,7 @@ impl Shard {
         Gauges {
             sessions: self.machine.sessions.len() as u64,
             deletions_pending: self.deletions_pending() as u64,
+            leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes,
             session_bytes: self.machine.session_bytes,
@@ -442,6 +448,11 @@ impl Shard {
     /// The groups that have divided on this node or were made by a division, with the entries that did so.
     pub fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
         self.machine.divisions.lineages()
+    }
+
+    /// The groups that have left this node, and whose sessions it has dropped.
+    pub fn dropped(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(|group| group.is_dropped).map(|group| group.id)
     }
 
     /// The Raft status of each of the shard's groups.
@@ -559,6 +570,7 @@ impl Shard {
             self.order_members();
         }
         self.check_erasures(now);
+        self.check_cleanup(now);
         self.look_at_times(now);
     }
 }

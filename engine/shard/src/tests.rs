@@ -1,5 +1,6 @@
 mod aligned;
 mod append_outcome;
+mod cleanup;
 mod cluster;
 mod contexts;
 mod doubling;

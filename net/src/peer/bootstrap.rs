@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use model::cluster::{MemberId, NodeName};
 use model::config::{ClusterConfig, Discovery, Host, NodeEntry};
-use model::limits::PEER_HANDSHAKE_BYTES_MAX;
+use model::doubling::fits;
+use model::limits::{GROUPS_MAX, PEER_HANDSHAKE_BYTES_MAX};
 use node::{Founding, StartProgress};
 use runtime::rt::listen_blocking;
 
@@ -49,7 +50,9 @@ const EXCHANGES_MAX: usize = 16;
 pub struct NewNode {
     /// The cluster it is configured for.
     pub cluster: ClusterConfig,
+    /// The number of groups that its directory was made with, and the one that is configured.
     pub groups: u32,
+    pub configured_groups: Option<u32>,
     /// The id of its data directory.
     pub member: MemberId,
     /// When the data directory was made, in wall-clock microseconds.
@@ -64,7 +67,8 @@ pub struct NewNode {
 
 /// Waits until it is decided to which cluster a new node belongs: one that other nodes belong to,
 /// or one that it founds itself once all nodes that are to hold data are reachable. The caller
-/// makes the result durable before it goes on. A single node waits for no other.
+/// makes the result durable before it goes on. A single node waits for no other. A cluster that
+/// exists decides the number of groups, unless the configuration contradicts it.
 ///
 /// # Errors
 /// If the peer port cannot be listened on, or the operating system has no random numbers.
@@ -78,22 +82,28 @@ pub fn meet(new_node: &NewNode) -> io::Result<Founding> {
         return found(vec![*member], Vec::new());
     }
     let plan = new_node.plan(plan(cluster, *groups));
-    let step = new_node.gather(&plan, |heard| {
+    let step = new_node.gather(&plan, |heard, founded_with| {
+        let is_possible = |groups: &u32| (1..=GROUPS_MAX).contains(groups);
+        let may_take = |groups: &u32| fits(new_node.configured_groups, *groups);
+        if let Some(groups) = founded_with.filter(is_possible).filter(may_take) {
+            return Ok(Err(groups));
+        }
         let step = match &plan {
             Plan::Configured(plan) => decide(cluster, *member, *plan, heard),
             Plan::Listed(_, listing) => {
                 listing.lock().expect("no thread panics with the lock").decide(*member, heard)
             }
         };
-        if let Step::Wait(why) = step { Err(why) } else { Ok(step) }
+        if let Step::Wait(why) = step { Err(why) } else { Ok(Ok(step)) }
     });
     match step? {
-        Step::Join(founding) => Ok(founding),
-        Step::Found(members) => {
+        Err(groups) => meet(&NewNode { groups, ..new_node.clone() }),
+        Ok(Step::Join(founding)) => Ok(founding),
+        Ok(Step::Found(members)) => {
             let names = plan.names(&members);
             found(members, names)
         }
-        Step::Wait(_) => unreachable!("a meeting ends with a decision"),
+        Ok(Step::Wait(_)) => unreachable!("a meeting ends with a decision"),
     }
 }
 
@@ -112,7 +122,7 @@ impl NewNode {
         // No other node has this number, so no node without a cluster founds one together with this
         // node.
         let plan = self.plan(!plan(cluster, *groups));
-        self.gather(&plan, |heard| {
+        self.gather(&plan, |heard, _| {
             let configured = cluster.nodes.iter().map(|node| node.name.clone());
             let mut others: BTreeSet<NodeName> =
                 configured.filter(|name| *name != cluster.own).collect();
@@ -150,11 +160,12 @@ impl NewNode {
     }
 
     /// Exchanges states with the other nodes until `decide` returns a decision. Until then,
-    /// `decide` returns what is missing.
+    /// `decide` returns what is missing. It also gets the number of groups of a cluster that has
+    /// refused this node for having another.
     fn gather<T>(
         &self,
         plan: &Plan<'_>,
-        decide: impl Fn(&BTreeMap<NodeName, Heard>) -> Result<T, String>,
+        decide: impl Fn(&BTreeMap<NodeName, Heard>, Option<u32>) -> Result<T, String>,
     ) -> io::Result<T> {
         let cluster = &self.cluster;
         let address = cluster.peer_listen.expect("a node that is not alone listens for others");
@@ -169,6 +180,7 @@ impl NewNode {
             plan,
             credentials: self.credentials.as_ref(),
             heard: Mutex::default(),
+            founded_with: OnceLock::new(),
             exchanges: AtomicUsize::new(0),
             over: AtomicBool::new(false),
             log_throttle: LogThrottle::default(),
@@ -182,7 +194,7 @@ impl NewNode {
             if let Plan::Listed(discovery, listing) = plan {
                 scope.spawn(|| meeting.look_until_over(scope, discovery, listing));
             }
-            let decided = meeting.wait(decide);
+            let decided = meeting.wait(|heard| decide(heard, meeting.founded_with.get().copied()));
             meeting.over.store(true, Ordering::Release);
             decided
         }))
@@ -227,6 +239,7 @@ struct Meeting<'a> {
     credentials: Option<&'a Credentials>,
     /// The last state that each node reported, and when.
     heard: Mutex<BTreeMap<NodeName, (Heard, Instant)>>,
+    founded_with: OnceLock<u32>,
     exchanges: AtomicUsize,
     over: AtomicBool,
     log_throttle: LogThrottle,
@@ -341,7 +354,11 @@ impl Meeting<'_> {
             let introduction = dialer.challenged(&challenge).map_err(text)?;
             wire.send(Kind::Introduction, &introduction)?;
             let welcome = wire.receive(Kind::Welcome)?;
-            let mut session = dialer.welcomed(&welcome).map_err(text)?;
+            let session = dialer.welcomed(&welcome);
+            if let Err(Failure::FoundedWith(groups)) = session {
+                self.founded_with.get_or_init(|| groups);
+            }
+            let mut session = session.map_err(text)?;
             self.judge(&session.other, Some(&node.name)).map_err(Failure::Refuses).map_err(text)?;
             wire.send_sealed(&mut session, &BootstrapState::Empty { plan: self.plan.number() })?;
             let state = wire.receive_sealed(&mut session)?;

@@ -62,7 +62,7 @@ impl Broken {
                 "malformed"
             }
             Broken::Handshake(Failure::Secret) => "secret",
-            Broken::Handshake(Failure::Refused(_)) => "refused",
+            Broken::Handshake(Failure::Refused(_) | Failure::FoundedWith(_)) => "refused",
             Broken::Handshake(Failure::Refuses(_)) => "refuses",
         }
     }

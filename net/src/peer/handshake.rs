@@ -18,6 +18,7 @@
 use std::fmt;
 
 use model::cluster::{MemberId, NodeName, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::config::NUM_GROUPS;
 
 use super::frame::Lane;
 use super::keys::{Key, Nonce, PROOF_BYTES, Seal, Side};
@@ -144,6 +145,8 @@ pub(crate) enum Failure {
     Secret,
     /// The other node does not accept this one.
     Refused(Refusal),
+    /// The same for a node without a cluster, since the other's cluster began with this other number of groups.
+    FoundedWith(u32),
     /// This node does not accept the other one, which knows the secret.
     Refuses(Refusal),
 }
@@ -155,6 +158,13 @@ impl fmt::Display for Failure {
             Failure::Secret => f.write_str("it does not know this cluster's secret"),
             Failure::Refused(refusal) => {
                 write!(f, "it refuses this node and says of it: {}", refusal.text())
+            }
+            Failure::FoundedWith(groups) => {
+                write!(
+                    f,
+                    "its cluster began with {groups} groups; set {}={groups}",
+                    NUM_GROUPS.name
+                )
             }
             Failure::Refuses(refusal) => f.write_str(refusal.text()),
         }
@@ -258,6 +268,9 @@ impl Dialer {
         let other = Identity::take(&mut rest).ok_or(Failure::Malformed)?;
         match (verdict, Refusal::from_number(*verdict)) {
             (0, _) if rest.0.is_empty() => {}
+            (_, Some(Refusal::Groups)) if self.local.own.cluster == 0 && other.cluster != 0 => {
+                return Err(Failure::FoundedWith(other.groups));
+            }
             (_, Some(refusal)) if rest.0.is_empty() => return Err(Failure::Refused(refusal)),
             _ => return Err(Failure::Malformed),
         }

@@ -135,6 +135,8 @@ enum WireStep<'a> {
         number: u64,
         wants: Vec<WireLifeWant<'a>>,
     },
+    /// Only in the newest peer protocol.
+    Request,
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -319,6 +321,7 @@ impl<'a> From<&'a SnapshotStep> for WireStep<'a> {
             SnapshotStep::End { number, installed } => {
                 WireStep::End { number: *number, installed: *installed }
             }
+            SnapshotStep::Request => WireStep::Request,
             SnapshotStep::Gone { number } => WireStep::Gone { number: *number },
         }
     }
@@ -485,6 +488,7 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
         W::End { number, installed } => {
             SnapshotStep::End { number: number.to_native(), installed: *installed }
         }
+        W::Request => SnapshotStep::Request,
         W::Gone { number } => SnapshotStep::Gone { number: number.to_native() },
     })
 }

@@ -54,7 +54,8 @@ pub(crate) fn join(
     }
     let new_node = |manifest: &Manifest| NewNode {
         cluster: config.cluster.clone(),
-        groups: config.groups,
+        groups: manifest.placement.groups(),
+        configured_groups: config.groups,
         member: manifest.member(),
         made_at: manifest.made_at,
         started_at,

@@ -14,6 +14,7 @@ use std::{env, thread};
 use archive::Archiver;
 use clap::Args;
 use model::config::{self, Adapter, AuthMode, Environment, LogSync, Secret, ServeConfig};
+use model::doubling::groups_default;
 use model::error::Fatal;
 use model::ids::{ArchiveId, ShardId};
 use model::intent::Intent;
@@ -138,7 +139,10 @@ fn serve_configured(
     let token = ops::write_token(data_dir.path())?;
     let tls = server_tls(&config, data_dir.path())?;
     let progress = StartProgress::default();
-    let startup_listener = startup_listener(&config, tls.clone(), token.clone(), progress.clone())?;
+    let intent = wanted_last(&data_dir);
+    let groups = groups_now(&data_dir, &intent);
+    let startup_listener =
+        startup_listener(&config, tls.clone(), token.clone(), progress.clone(), groups)?;
     let (address, is_tls) = match config.ops_listen {
         Some(address) => (address, false),
         None => (config.listen, tls.is_some()),
@@ -148,7 +152,13 @@ fn serve_configured(
     notifier.follow(progress.clone());
     let membership = cluster::join(&mut data_dir, &mut config, &progress)?;
     record_constants(&config, cores);
-    let intent = wanted_last(&data_dir);
+    let groups = groups_now(&data_dir, &intent);
+    if let Some(configured) = config.groups.filter(|configured| groups < *configured) {
+        tracing::warn!(
+            "{} is {configured}, but this node knows of {groups} groups; only `starcite ops groups double` adds groups to a cluster",
+            config::NUM_GROUPS.name
+        );
+    }
     let cluster = membership.for_shards(&config, &intent);
     let shards = open_shards(&data_dir, cores, &config, &cluster, &progress)?;
     let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
@@ -171,7 +181,7 @@ fn serve_configured(
     let links = membership.links(&config);
     let operator = Operator::new(OperatorConfig {
         cluster: config.cluster.clone(),
-        groups: config.groups,
+        groups: settings.placement.groups(),
         data_dir: config.data_dir.clone(),
         token: token.clone(),
         startup,
@@ -213,9 +223,19 @@ fn serve_configured(
     Ok(())
 }
 
+/// The number of groups, as far as the directory knows.
+fn groups_now(data_dir: &DataDir, intent: &Intent) -> u32 {
+    data_dir.manifest().placement.groups_after(intent.doublings().complete)
+}
+
 /// The expected layout of the data directory.
 pub(crate) fn wanted(config: &ServeConfig, cores: u32) -> Wanted {
-    Wanted { groups: config.groups, shards: config.shards, shards_default: cores }
+    Wanted {
+        groups: config.groups,
+        groups_default: groups_default(config.cluster.write.len()),
+        shards: config.shards,
+        shards_default: cores,
+    }
 }
 
 /// TLS for clients, if it is configured. The certificate is also written to the data directory for
@@ -238,12 +258,13 @@ fn startup_listener(
     tls: Option<ServerTls>,
     token: Secret,
     progress: StartProgress,
+    groups: u32,
 ) -> Result<StartupListener, Failure> {
     let addresses = [Some((config.listen, tls)), config.ops_listen.map(|address| (address, None))];
     let node = StartingNode {
         name: config.cluster.own.to_string(),
         is_router: config.cluster.is_router(),
-        groups: config.groups,
+        groups,
         token,
         progress,
     };
@@ -280,7 +301,7 @@ fn log_started(config: &ServeConfig, settings: &Settings, cores: u32) {
         ops_listen = config.ops_listen.map(tracing::field::display),
         peer_listen = config.cluster.peer_listen.map(tracing::field::display),
         data_dir = %config.data_dir.display(),
-        groups = config.groups,
+        groups = settings.placement.groups_after(settings.intent.doublings().complete),
         shards = settings.placement.shards(),
         cores,
         event_store_bytes = config.event_store_bytes,

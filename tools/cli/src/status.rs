@@ -80,6 +80,9 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(problems.iter().filter_map(Value::as_str).map(|problem| format!("- {problem}")));
     let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
     lines.extend(archives.iter().map(archive));
+    if overview["groups_doubling"] == true {
+        lines.push("the groups are being doubled".to_owned());
+    }
     if let Some(left) = overview["deletions_pending"].as_u64().filter(|left| 0 < *left) {
         lines.push(format!("deleted sessions that are not erased everywhere yet: {left}"));
     }

@@ -10,7 +10,8 @@ cargo sim --enumerate [--seeds FROM..TO] [--threads N]
 cargo sabotage NAME|all --seeds FROM..TO
   options: nodes=N seconds=N clients=N calm=MILLISECONDS weather=calm
            faults=all|none|NAME,NAME... without=NAME,NAME... scenario=NAME theme=NAME extras=none|old
-           archive=none|on deletions=none|on runs=none|on zones=none|on";
+           archive=none|on deletions=none|on runs=none|on zones=none|on forks=none|on
+           doublings=none|on";
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq, Eq)]

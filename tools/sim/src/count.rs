@@ -92,6 +92,7 @@ names! {
         SegmentRecycled "segment recycled",
         SnapshotOffered "snapshot offered",
         SnapshotPart "part of a snapshot sent",
+        DroppedGroupReturns "dropped group returns",
         SnapshotEnded "snapshot transfer ended",
         PreVote "pre-vote asked",
         VoteRefused "vote refused",

@@ -1,8 +1,12 @@
 //! Deletions in the world: the clients that make them, and the final check that nothing is left on any disk or in the
 //! archive.
 
+use std::fmt::Write;
+
+use raft::Index;
+
 use crate::archiving::Archiving;
-use crate::count::{Fault, Reached};
+use crate::count::Fault;
 use crate::eraser::{FIRST, MARK};
 use crate::event::Event;
 use crate::forker::CLIENT;
@@ -74,28 +78,64 @@ impl World {
             }
             self.run_until(self.now() + 100 * MILLI);
         }
-        // Zones move groups although the configuration stays, and a node that left a group keeps its files.
-        let has_moved = (0 < self.options.zones || 0 < self.options.doublings)
-            && 0 < self.counters.reached(Reached::JointMembership);
-        for (place, node) in self.nodes.iter().enumerate().filter(|_| !has_moved) {
-            let files: Vec<_> = node.disks.iter().flat_map(|disk| disk.files_with(MARK)).collect();
-            if !files.is_empty() {
-                self.findings.add(Kind::NotErased, format!("node {place}: {files:?}"));
+        // No deletion waits for a node that its group has left. Such a node erases what it had a little later.
+        while let Some(text) = self.deleted_text() {
+            if bound < self.now() {
+                return self.findings.add(Kind::NotErased, text);
             }
+            self.run_until(self.now() + SECOND);
         }
         if self.archive_store.has_text(MARK) {
             self.findings.add(Kind::NotErased, "the archive".to_owned());
         }
     }
 
-    /// Whether something may be left: nodes that left a group keep its files, damaged files cannot be overwritten, old
+    /// Tells the checker of groups that a shard has dropped in its last turn.
+    pub(crate) fn note_dropped_groups(&mut self, node: usize, shard: u32) {
+        let id = self.nodes[node].id();
+        let running = self.nodes[node].running(shard).expect("it has just run");
+        let count = running.shard.facts().groups_dropped;
+        if std::mem::replace(&mut running.groups_dropped, count) == count {
+            return;
+        }
+        let dropped: Vec<_> = running.shard.dropped().collect();
+        for (group, status) in running.shard.statuses().filter(|(id, _)| dropped.contains(id)) {
+            self.checker.dropped(group.0, id, status.applied);
+        }
+    }
+
+    /// The groups that a node is no member of, and has not dropped.
+    fn describe_undropped(&self, node: usize) -> String {
+        let shards = self.nodes[node].process.iter().flat_map(|process| &process.shards);
+        let mut text = String::new();
+        for shard in shards.map(|running| &running.shard) {
+            let groups = shard.statuses().zip(shard.memberships()).zip(shard.leaders());
+            for (((group, status), members), (_, _, is_hosted)) in groups {
+                if !is_hosted && Index(0) < status.last && shard.dropped().all(|it| it != group) {
+                    let _ = write!(text, "\n    group {}: {status:?} {members:?}", group.0);
+                }
+            }
+        }
+        text
+    }
+
+    /// The first running node whose files hold text of a deleted session, and those files.
+    fn deleted_text(&self) -> Option<String> {
+        let mut running = self.nodes.iter().enumerate().filter(|(_, node)| node.process.is_some());
+        running.find_map(|(place, node)| {
+            let files: Vec<_> = node.disks.iter().flat_map(|disk| disk.files_with(MARK)).collect();
+            (!files.is_empty())
+                .then(|| format!("node {place}: {files:?}{}", self.describe_undropped(place)))
+        })
+    }
+
+    /// Whether something may be left: damaged files cannot be overwritten, old
     /// copies of a disk bring back what it had, and another archive may have taken some. A store that heeds no conditions
     /// may have been founded twice, so that it counts as two archives.
     fn may_keep_deleted(&self) -> bool {
         let is_one = |archive: &Archiving| archive.keeps_conditions;
         let faults = [Fault::RestoredDisk, Fault::CopiedDisk, Fault::ArchiveExchanged];
-        self.config != 0
-            || !self.options.archive.as_ref().is_none_or(is_one)
+        !self.options.archive.as_ref().is_none_or(is_one)
             || self.nodes.iter().any(|node| node.scarred || node.rotten)
             || faults.into_iter().any(|fault| self.counters.faults(fault) != 0)
     }

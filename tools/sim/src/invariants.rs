@@ -341,6 +341,12 @@ impl RaftChecker {
         node.floor_ever = node.floor_ever.max(node.floor);
     }
 
+    /// A node has dropped a group that has left it, and with it the entries behind the last one that it applied.
+    pub(crate) fn dropped(&mut self, group: u32, id: NodeId, applied: Index) {
+        let (known, _) = self.group(group);
+        let _dropped = known.nodes.entry(id).or_default().log.split_off(&applied.next());
+    }
+
     /// Checks what a new process finds on its disk. A disk without faults keeps what it reported as durable.
     pub(crate) fn reopened(&mut self, group: u32, id: NodeId, found: FoundLog, honest: bool) {
         let (known, findings) = self.group(group);

@@ -29,6 +29,8 @@ pub(crate) struct Running {
     /// When its core is free again.
     pub(crate) free_at: Time,
     pub(crate) turns: u64,
+    /// How many groups it had dropped after its last turn.
+    pub(crate) groups_dropped: u64,
 }
 
 /// A client's call or tail at a node.
@@ -56,6 +58,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(shards: Vec<Shard>) -> Process {
         let running = |shard| Running {
+            groups_dropped: 0,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -234,6 +237,9 @@ pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLog
     disk.forget_late_writes(&read.removed);
     found.cut = read.cut.is_some();
     found.groups.iter_mut().for_each(|(group, log)| log.cut(founding <= *group));
+    for group in shard.dropped() {
+        found.groups.entry(group.0).or_default().log.clear();
+    }
     Ok((shard, found))
 }
 

@@ -166,6 +166,7 @@ fn written(kind: &RecordKind<'_>) -> Written {
 pub(crate) fn stepped(step: &shard::peer::SnapshotStep, counters: &mut Counters) {
     use shard::peer::SnapshotStep;
     match step {
+        SnapshotStep::Request => counters.reach(Reached::DroppedGroupReturns),
         SnapshotStep::Offer { .. } => counters.reach(Reached::SnapshotOffered),
         SnapshotStep::End { .. } => counters.reach(Reached::SnapshotEnded),
         SnapshotStep::Frames { .. } | SnapshotStep::Events { .. } => {

@@ -330,6 +330,7 @@ impl World {
         self.effects = effects;
         self.check_budget(node, shard);
         self.note_divisions(node, shard);
+        self.note_dropped_groups(node, shard);
         for op in sinks.ops.drain(..) {
             self.submit(node, shard, op);
         }

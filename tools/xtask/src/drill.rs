@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::cargo::cargo_with;
 
 /// The options, the variables that the drills read, and the defaults.
-const SIZES: [(&str, &str, u64); 9] = [
+const SIZES: [(&str, &str, u64); 10] = [
     ("--kills", "DRILL_KILLS", 200),
     ("--all", "DRILL_ALL", 50),
     ("--rounds", "DRILL_ROUNDS", 5),
@@ -15,6 +15,7 @@ const SIZES: [(&str, &str, u64); 9] = [
     ("--memory", "DRILL_MEMORY", 0),
     ("--rest", "DRILL_REST_MS", 70),
     ("--seed", "DRILL_SEED", 1),
+    ("--doublings", "DRILL_DOUBLINGS", 3),
     ("--per-zone", "DRILL_PER_ZONE", 3),
 ];
 

@@ -146,8 +146,8 @@ settings! {
         "File in PEM of that certificate's key.";
     DATA_DIR "STARCITE_DATA_DIR" "data-dir" Text, "`STARCITE_RAFT_DATA_DIR`, else `/var/lib/starcite`"
         "Directory of log and data; held by one process at a time.";
-    NUM_GROUPS "STARCITE_NUM_GROUPS" "groups" Integer, "`256`"
-        "Number of Raft groups. Fixed when a data directory is made.";
+    NUM_GROUPS "STARCITE_NUM_GROUPS" "groups" Integer, "what the cluster has; for a new one of up to three data nodes 256, for more up to 4096"
+        "Raft groups that a new cluster begins with. `starcite ops groups double` doubles them later.";
     SHARDS "STARCITE_SHARDS" "shards" Integer, "what the data directory has; for a new one, the number of cores"
         "Logs that the groups are divided over. Fixed when a data directory is made.";
     CORES "STARCITE_CORES" "cores" Integer, "all that the process may use but one, at least one"

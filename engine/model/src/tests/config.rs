@@ -6,7 +6,7 @@ use crate::config::{
     self, Adapter, AuthMode, Environment, LogFormat, LogLevel, LogSync, Notice, ServeConfig,
     WITHOUT_EFFECT, variables,
 };
-use crate::limits::{CONNECTIONS_DEFAULT, EVENT_STORE_BYTES_DEFAULT, GROUPS_DEFAULT};
+use crate::limits::{CONNECTIONS_DEFAULT, EVENT_STORE_BYTES_DEFAULT};
 
 mod archive;
 mod cluster;
@@ -126,7 +126,7 @@ fn defaults() {
     assert_eq!(config.listen.to_string(), "0.0.0.0:4000");
     assert_eq!(config.ops_listen, None);
     assert_eq!(config.data_dir, Path::new("/var/lib/starcite"));
-    assert_eq!((config.groups, config.shards, config.cores), (GROUPS_DEFAULT, None, None));
+    assert_eq!((config.groups, config.shards, config.cores), (None, None, None));
     assert_eq!(config.event_store_bytes, 2_147_483_648);
     assert_eq!(config.event_store_bytes, EVENT_STORE_BYTES_DEFAULT);
     assert_eq!(config.connections_max, CONNECTIONS_DEFAULT);
@@ -401,7 +401,7 @@ fn one_data_directory_under_two_names() {
 #[test]
 fn shards_and_groups() {
     let config = reads(&[("STARCITE_NUM_GROUPS", "8"), ("STARCITE_SHARDS", "8")]);
-    assert_eq!((config.groups, config.shards), (8, Some(8)));
+    assert_eq!((config.groups, config.shards), (Some(8), Some(8)));
     refuses_with(&[("STARCITE_NUM_GROUPS", "8"), ("STARCITE_SHARDS", "9")], &["9", "8 groups"]);
     assert_eq!(reads(&[("STARCITE_CORES", "4")]).cores, Some(4));
 }

@@ -1,6 +1,6 @@
 //! Where sessions and groups belong after doublings.
 
-use crate::doubling::HashRange;
+use crate::doubling::{HashRange, fits, groups_default};
 use crate::ids::{GroupId, Placement};
 use crate::intent::INTENT_SESSION;
 use crate::limits::GROUPS_MAX;
@@ -57,4 +57,18 @@ fn doublings_end_at_the_limit_of_groups() {
         let most = placement.groups_after(doublings);
         assert!(placement.can_have(GroupId(most - 1)) && !placement.can_have(GroupId(most)));
     }
+}
+
+#[test]
+fn larger_clusters_begin_with_more_groups() {
+    assert_eq!(
+        [0, 1, 3, 4, 9, 25, 26, 128].map(groups_default),
+        [256, 256, 256, 512, 1024, 2048, 4096, 4096]
+    );
+}
+
+#[test]
+fn a_configuration_fits_a_cluster_before_and_after_doublings() {
+    assert!([None, Some(6), Some(12), Some(48)].iter().all(|groups| fits(*groups, 6)));
+    assert!([3, 7, 18].iter().all(|groups| !fits(Some(*groups), 6)));
 }

@@ -46,6 +46,7 @@ const COUNTERS: [(Metric, Count); 27] = [
     (Metric::ArchiveReadFailures, |f| f.archive_read_failures),
     (Metric::ElectionsWon, |f| f.elections_won),
     (Metric::LeadershipsGiven, |f| f.leaderships_given),
+    (Metric::GroupsDropped, |f| f.groups_dropped),
     (Metric::LeadershipsDropped, |f| f.leaderships_dropped),
     (Metric::SnapshotsSent, |f| f.snapshots_sent),
     (Metric::SnapshotsInstalled, |f| f.snapshots_installed),
@@ -54,6 +55,7 @@ const COUNTERS: [(Metric, Count); 27] = [
 
 const GAUGES: [(Metric, Level); 16] = [
     (Metric::Sessions, |l| l.shard.sessions),
+    (Metric::GroupsToErase, |l| l.shard.leftovers),
     (Metric::DeletionsPending, |l| l.shard.deletions_pending),
     (Metric::Tails, |l| l.shard.tails),
     (Metric::EventStoreBytes, |l| l.shard.hot_bytes),

@@ -20,6 +20,7 @@ use std::time::SystemTime;
 
 use model::cluster::NodeName;
 use model::config::{NODE_NAME, NUM_GROUPS, SHARDS};
+use model::doubling::fits;
 use model::error::Fatal;
 use model::ids::{Placement, ShardId};
 use rustix::fs::{FlockOperation, flock};
@@ -58,7 +59,10 @@ pub struct DataDir {
 /// The counts that a data directory should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
-    pub groups: u32,
+    /// The configured number of groups; `None` accepts any.
+    pub groups: Option<u32>,
+    /// Number of groups for a new directory if `groups` is `None`.
+    pub groups_default: u32,
     /// Number of shards; `None` accepts any.
     pub shards: Option<u32>,
     /// Number of shards for a new directory if `shards` is `None`; limited to the number of groups.
@@ -106,12 +110,19 @@ impl DataDir {
         node: &NodeName,
         wanted: Wanted,
     ) -> Result<Option<Manifest>, DataDirError> {
-        let Some(manifest) = read_manifest(path)? else {
+        let Some(mut manifest) = read_manifest(path)? else {
             if path.exists() {
                 nothing_is_there(path)?;
             }
             return Ok(None);
         };
+        // Before it joins a cluster, a directory holds no sessions. Joining stores the number.
+        let shards = manifest.placement.shards();
+        if let Some(groups) =
+            wanted.groups.filter(|it| manifest.founding.is_none() && shards <= *it)
+        {
+            manifest.placement = Placement::new(groups, shards);
+        }
         compare(path, &manifest, wanted)?;
         belongs(path, &manifest, node)?;
         all_shards_exist(path, &manifest)?;
@@ -218,16 +229,29 @@ impl DataDir {
         self.make_original()
     }
 
-    /// Makes the directory part of a cluster, durably.
+    /// Makes the directory part of a cluster, durably. It holds no sessions yet, so it takes the cluster's number of
+    /// groups.
     ///
     /// # Errors
-    /// If the operating system refuses; the directory may then be part of the cluster or not.
+    /// If the cluster has fewer groups than the directory has shards. If the operating system refuses; the directory may
+    /// then be part of the cluster or not.
     ///
     /// # Panics
-    /// If it is part of a cluster already, or the cluster has another number of groups.
+    /// If it is part of a cluster already.
     pub fn join(&mut self, founding: Founding) -> Result<(), DataDirError> {
         assert!(self.manifest.founding.is_none(), "a directory joins once");
-        let joined = Manifest { founding: Some(founding), ..self.manifest.clone() };
+        let (groups, shards) = (founding.groups, self.manifest.placement.shards());
+        if groups < shards {
+            let message = format!(
+                "{} was made with {shards} shards, but the cluster began with {groups} groups; \
+                 empty the directory and set {}={groups}",
+                self.path.display(),
+                NUM_GROUPS.name
+            );
+            return Err(DataDirError { end: Fatal::Configuration, message });
+        }
+        let placement = Placement::new(groups, shards);
+        let joined = Manifest { founding: Some(founding), placement, ..self.manifest.clone() };
         write_manifest(&self.path, &joined)
             .map_err(|error| refused("write the manifest of", &self.path, &error))?;
         self.manifest = joined;
@@ -325,12 +349,13 @@ pub(crate) fn no_manifest(path: &Path) -> DataDirError {
 /// Compares the counts. They determine where every session is stored, so they cannot change.
 fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataDirError> {
     let have = manifest.placement;
+    let groups_fit = fits(wanted.groups, have.groups());
     let counts = [
-        (NUM_GROUPS.name, "groups", have.groups(), wanted.groups),
-        (SHARDS.name, "shards", have.shards(), wanted.shards.unwrap_or(have.shards())),
+        (NUM_GROUPS.name, "groups", have.groups(), wanted.groups.filter(|_| !groups_fit)),
+        (SHARDS.name, "shards", have.shards(), wanted.shards),
     ];
     for (name, what, have, wanted) in counts {
-        if have != wanted {
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != have) {
             let path = path.display();
             let message =
                 format!("{path} was made with {have} {what}, not {wanted}; set {name}={have}");
@@ -407,13 +432,14 @@ fn holds_no_file(dir: &Path) -> io::Result<bool> {
 }
 
 fn make(path: &Path, node: &NodeName, wanted: Wanted) -> io::Result<Manifest> {
-    let shards = wanted.shards.unwrap_or(wanted.shards_default.clamp(1, wanted.groups));
+    let groups = wanted.groups.unwrap_or(wanted.groups_default);
+    let shards = wanted.shards.unwrap_or(wanted.shards_default.clamp(1, groups));
     let logs: io::Result<Vec<u64>> = (0..shards).map(|_| random()).collect();
     let manifest = Manifest {
         node: node.clone(),
         incarnation: draw_incarnation()?,
         made_at: now(),
-        placement: Placement::new(wanted.groups, shards),
+        placement: Placement::new(groups, shards),
         logs: logs?,
         founding: None,
     };

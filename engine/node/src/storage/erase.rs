@@ -52,7 +52,7 @@ fn parts(file: &File, blocks: &EraseBlocks) -> Result<Vec<Range<u64>>, Flaw> {
         file.read_exact_at(&mut buffer, part.start)?;
         Ok(buffer)
     };
-    blocks_of(length, &blocks.sessions, &blocks.kept, read)
+    blocks_of(length, blocks, read)
 }
 
 fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {

@@ -26,7 +26,8 @@ fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
-const ANY: Wanted = Wanted { groups: 8, shards: None, shards_default: 3 };
+const ANY: Wanted =
+    Wanted { groups: Some(8), groups_default: 256, shards: None, shards_default: 3 };
 
 /// Expects that the directory is refused, with this exit status and a message that contains these words.
 #[track_caller]
@@ -60,7 +61,7 @@ fn makes_a_directory_once_and_finds_it_again() {
 #[test]
 fn no_shard_is_without_a_group() {
     let temporary = TempDir::new();
-    let wanted = Wanted { groups: 2, shards: None, shards_default: 64 };
+    let wanted = Wanted { groups: Some(2), shards_default: 64, ..ANY };
     let made = open(&data(&temporary), wanted).unwrap();
     assert_eq!(made.manifest().placement, Placement::new(2, 2));
 }
@@ -77,12 +78,27 @@ fn is_held_by_one_at_a_time() {
 }
 
 #[test]
-fn counts_cannot_change() {
+fn counts_cannot_change_once_a_cluster_is_joined() {
     let temporary = TempDir::new();
     let path = data(&temporary);
-    open(&path, ANY).unwrap();
-    let groups = Wanted { groups: 16, ..ANY };
-    refuses(&path, groups, Fatal::Configuration, "made with 8 groups, not 16");
+    open(&path, Wanted { groups: Some(5), ..ANY }).unwrap();
+    let mut dir = open(&path, Wanted { groups: Some(7), ..ANY }).unwrap();
+    assert_eq!(dir.manifest().placement.groups(), 7, "it has joined no cluster");
+    let members = vec![dir.manifest().member()];
+    let founding = Founding { cluster: 5, groups: 8, factor: 1, members, names: Vec::new() };
+    let small = dir.join(Founding { groups: 2, ..founding.clone() }).unwrap_err();
+    assert!(
+        small.to_string().contains("3 shards, but the cluster began with 2 groups"),
+        "{small:?}"
+    );
+    dir.join(founding).unwrap();
+    drop(dir);
+    for groups in [None, Some(16)] {
+        let dir = open(&path, Wanted { groups, ..ANY }).unwrap();
+        assert_eq!(dir.manifest().placement.groups(), 8, "{groups:?}");
+    }
+    let groups = Wanted { groups: Some(24), ..ANY };
+    refuses(&path, groups, Fatal::Configuration, "made with 8 groups, not 24");
     let shards = Wanted { shards: Some(2), ..ANY };
     refuses(&path, shards, Fatal::Configuration, "made with 3 shards, not 2");
 }

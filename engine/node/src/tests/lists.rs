@@ -54,7 +54,7 @@ fn each_session_is_listed_once_in_any_order_of_parts() {
         &[(3, 1), (1, 1), (1, 0), (0, 0)],
     ];
     for order in orders {
-        let mut parts = Parts::new(placement(), 100, ListOrder::Id);
+        let mut parts = Parts::new(placement(), 100, ListOrder::ById);
         for (group, doublings) in order {
             assert!(!parts.is_complete(), "{order:?} before {group}");
             add(&mut parts, *group, *doublings);
@@ -67,7 +67,7 @@ fn each_session_is_listed_once_in_any_order_of_parts() {
 
 #[test]
 fn a_group_that_has_divided_does_not_answer_for_its_child() {
-    let mut parts = Parts::new(placement(), 100, ListOrder::Id);
+    let mut parts = Parts::new(placement(), 100, ListOrder::ById);
     add(&mut parts, 0, 0);
     add(&mut parts, 1, 1);
     assert_eq!(parts.missing().collect::<Vec<_>>(), [GroupId(3)]);

@@ -1,6 +1,7 @@
 //! Erases what is left of deleted sessions.
 //!
-//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning:
+//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, and the
+//! [leftovers](crate::leftovers) of groups that have left the node:
 //!
 //! 1. It waits until the log has them durably, and until all files that were begun before are complete: a flush, an
 //!    eviction, a repair or a snapshot may still have brought events of those sessions to the disk.
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use model::cluster::{MemberId, PEER_PROTOCOL};
 use model::command::Command;
+use model::doubling::HashRange;
 use model::ending::{ErasedSession, Holder, MarkErased};
 use model::fork::is_keeper;
 use model::ids::{GroupId, Micros, Now, SessionId};
@@ -66,6 +68,8 @@ pub(crate) struct Erasure {
 struct Pass {
     /// The last deletion of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
+    /// The last entry of each group that was dropped.
+    dropped: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
     /// Sessions that the archiver has yet to forget, with the times of their creation.
     to_forget: Vec<(SessionId, Micros)>,
@@ -141,7 +145,8 @@ impl Shard {
                 }
             }
             Step::Memory => {
-                if pass.up_to.iter().all(|(group, index)| self.forget_entries(*group, *index)) {
+                let mut groups = pass.up_to.iter().chain(&pass.dropped);
+                if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
                     pass.step = Step::Archiver;
                 }
             }
@@ -150,6 +155,8 @@ impl Shard {
                     for (group, index) in pass.up_to {
                         self.erasure.erased.insert(group, index);
                     }
+                    self.machine.leftovers.end_pass();
+                    self.turn.more_work = true;
                     // Deletions that found no room in this pass have waited already.
                     if pass.sessions.len() < ERASED_PER_PASS {
                         self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
@@ -162,6 +169,11 @@ impl Shard {
         }
         self.turn.more_work |= pass.step != before;
         self.erasure.pass = Some(pass);
+    }
+
+    /// Whether a pass is erasing what groups have left on this node.
+    pub(super) fn erases_leftovers(&self) -> bool {
+        self.erasure.pass.is_some() && self.machine.leftovers.erasing().next().is_some()
     }
 
     /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former state.
@@ -181,7 +193,8 @@ impl Shard {
         let pause = self.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent =
             self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
-        if !self.machine.deletions.has_pending() || (rests && !is_urgent) || !self.wal.has_begun() {
+        let has_work = self.machine.deletions.has_pending() || self.machine.leftovers.are_due();
+        if !has_work || (rests && !is_urgent) || !self.wal.has_begun() {
             return;
         }
         let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
@@ -198,11 +211,16 @@ impl Shard {
                 sessions.insert(key.1.clone());
             }
         }
-        if sessions.is_empty() {
+        if sessions.is_empty() && !self.machine.leftovers.are_due() {
             return;
         }
+        self.machine.leftovers.begin_pass();
+        // The entries of a parent hold events of its children.
+        let dropped = self.groups.iter().filter(|group| group.is_dropped);
+        let dropped = dropped.map(|group| (group.id, group.applied().1)).collect();
         self.erasure.pass = Some(Pass {
             up_to,
+            dropped,
             sessions: Arc::new(sessions),
             to_forget,
             asked: BTreeSet::new(),
@@ -233,12 +251,22 @@ impl Shard {
             return;
         };
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
-        let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);
+        let (placement, most) = (self.options.placement, self.machine.divisions.most());
+        let ranges: BTreeSet<HashRange> = self.machine.leftovers.erasing().collect();
+        // A range may have come back since, in parts or with an ancestor that has not divided here.
+        let parts = ranges.iter().flat_map(|range| placement.parts(*range, most));
+        let groups: BTreeSet<GroupId> =
+            parts.map(|it| self.machine.divisions.nearest(it.0)).collect();
+        let back = groups.into_iter().flat_map(|group| self.machine.of_group(group));
+        let back = back.copied().filter(|slot| !self.machine.sessions.is_gone(*slot));
+        let extents = found.chain(back).flat_map(|slot| &self.machine.sessions.get(slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
         self.turn.ops.push(DiskOp::EraseBlocks(EraseBlocks {
             file: FileName::Chunk(chunk),
             sessions: Arc::clone(&pass.sessions),
             kept: kept.collect(),
+            ranges,
+            placement,
         }));
         pass.step = Step::Chunk(chunk);
     }

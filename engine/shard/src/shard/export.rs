@@ -138,6 +138,11 @@ impl Exports {
         heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
     }
 
+    /// Whether a follower has just installed a snapshot of a group.
+    pub(crate) fn has_installed(&self, slot: usize, follower: NodeId) -> bool {
+        self.catching_up.contains_key(&(slot, follower))
+    }
+
     /// The slots of groups whose log keeps more entries, for receivers of snapshots.
     fn kept_slots(&self) -> BTreeSet<usize> {
         let taken = self.running.values().filter(|export| export.head.is_some());

@@ -308,6 +308,7 @@ impl Shard {
         now: Now,
     ) {
         match step {
+            SnapshotStep::Request => self.snapshot_requested(slot, from, now),
             SnapshotStep::Offer { number, last } => {
                 self.offered(slot, Offer { from, number, last, at: now.monotonic });
             }
@@ -541,7 +542,7 @@ impl Shard {
     /// Does a slice of work on the running import.
     pub(crate) fn work_on_import(&mut self, now: Now) {
         self.turn.more_work = false;
-        if self.imports.running.is_none() {
+        if self.imports.running.is_none() && !self.cleanup.is_running() {
             self.next_import(now);
         }
         let Some(mut import) = self.imports.running.take() else { return };

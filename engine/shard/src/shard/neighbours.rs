@@ -212,6 +212,9 @@ impl Shard {
         };
         let (from, term) = (message.from, message.term);
         let group = &mut self.groups[slot];
+        if group.is_dropped && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. }) {
+            return self.request_snapshot(slot, from);
+        }
         group.node.step(message);
         let status = group.node.status();
         if let Some(committed) = leader_committed

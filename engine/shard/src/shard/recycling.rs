@@ -57,7 +57,8 @@ impl Shard {
             self.look_at_log(now);
         }
         let retry = self.flush.retry_at.is_none_or(|at| at <= now.monotonic);
-        if !self.flush.is_running() && self.wants_flush() && retry && !self.replaces_sessions() {
+        let is_consistent = !self.replaces_sessions() && !self.cleanup.is_running();
+        if !self.flush.is_running() && self.wants_flush() && retry && is_consistent {
             let divisions = &self.machine.divisions;
             let groups = self.groups.iter().filter(|group| divisions.exists(group.id));
             let marks: Vec<_> =
@@ -83,6 +84,7 @@ impl Shard {
             && (self.recycling.flush_due
                 || failed
                 || self.dividing.wants_checkpoint
+                || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))
@@ -162,6 +164,7 @@ impl Shard {
     /// Recycles the segments before `floor`, and removes files, once a checkpoint is durable.
     pub(super) fn flushed(&mut self, floor: LogFloor) {
         self.facts.checkpoints += 1;
+        self.machine.leftovers.checkpoint_is_durable();
         self.turn.more_work = true;
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(crate::sabotage::Sabotage::ReleaseBeforeCheckpoint) {

@@ -36,6 +36,10 @@ impl World {
         let alone = OperatorTargets::of(&self.options.cluster);
         let targets = OperatorTargets { doublings: running(ordered), ..alone };
         self.shard.step(Input::Targets(targets), self.now);
+        for _ in 0..2 {
+            self.now.monotonic += self.options.cluster.timing.tick_micros;
+            self.shard.step(Input::Tick, self.now);
+        }
     }
 
     fn count_events(&mut self, name: &str) -> usize {

@@ -49,12 +49,14 @@ fn opened(
         membership,
         has_later_commands: false,
         numbers_lives: false,
+        is_dropped: false,
         lineage: Vec::new(),
     };
     let head = Head {
         number: 1,
         floor: LogFloor::first(),
         groups: vec![mark],
+        leftovers: Vec::new(),
         newest_chunk: None,
         chunks: Vec::new(),
     };

@@ -23,7 +23,16 @@ fn ports(count: usize) -> Vec<u16> {
 fn new_node(cluster: ClusterConfig) -> NewNode {
     let member = MemberId::new(cluster.own.tag(), 7);
     let progress = StartProgress::default();
-    NewNode { cluster, groups: 8, member, made_at: 1, started_at: 2, credentials: None, progress }
+    NewNode {
+        cluster,
+        groups: 8,
+        configured_groups: None,
+        member,
+        made_at: 1,
+        started_at: 2,
+        credentials: None,
+        progress,
+    }
 }
 
 #[test]

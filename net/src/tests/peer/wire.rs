@@ -116,6 +116,7 @@ fn samples_before_lives() -> Vec<PeerMessage> {
             SnapshotStep::Events { number, runs: Vec::new() },
             SnapshotStep::End { number, installed: true },
             SnapshotStep::Gone { number },
+            SnapshotStep::Request,
         ]
         .map(snapshot),
     );

@@ -36,7 +36,7 @@ fn a_flag_wins_over_its_variable() {
     assert_eq!(environment["PORT"], "81");
     assert_eq!(environment["STARCITE_NUM_GROUPS"], "8");
     let (config, warnings) = ServeConfig::read(&environment, None).unwrap();
-    assert_eq!((config.listen.port(), config.groups), (81, 8));
+    assert_eq!((config.listen.port(), config.groups), (81, Some(8)));
     assert!(warnings.is_empty(), "{warnings:?}");
 }
 

@@ -23,7 +23,7 @@ fn await_groups(stage: &Stage, node: usize, groups: u32) {
 
 /// Doubles so many groups without a fault.
 pub(crate) fn double(stage: &mut Stage, groups: u32) {
-    stage.phase_and_ready(format!("{groups} groups are doubled"), |stage| {
+    stage.phase_and_ready("the groups are doubled".to_owned(), |stage| {
         order(stage, groups);
         await_groups(stage, 0, 2 * groups);
     });
@@ -32,11 +32,10 @@ pub(crate) fn double(stage: &mut Stage, groups: u32) {
 fn doublings(mut stage: Stage) {
     let mut dice = Dice::new(size("DRILL_SEED", 1), Salt(17));
     stage.phase("before", |_| rest(size("DRILL_SECONDS", 1) * 1_000));
-    let mut counts = (0..).map(|doublings| GROUPS << doublings);
-    for groups in counts.by_ref().take(usize::try_from(size("DRILL_CALM", 1)).expect("few")) {
+    let mut groups = GROUPS;
+    for _ in 0..size("DRILL_DOUBLINGS", 1) {
         double(&mut stage, groups);
-    }
-    for (_, groups) in (0..size("DRILL_KILLS", 2)).zip(counts.by_ref()) {
+        groups *= 2;
         let node = dice.index(NODES);
         stage.phase("a node dies in a doubling", |stage| {
             order(stage, groups);
@@ -46,23 +45,28 @@ fn doublings(mut stage: Stage) {
             await_groups(stage, (node + 1) % NODES, 2 * groups);
         });
         stage.phase_and_ready("it comes back".to_owned(), |stage| stage.fleet.spawn(node));
+        groups *= 2;
     }
-    for (_, groups) in (0..size("DRILL_ALL", 1)).zip(counts) {
-        stage.phase_and_ready("all die in a doubling".to_owned(), |stage| {
-            order(stage, groups);
-            stage.kill("all died in a doubling", &[0, 1, 2]);
-            (0..NODES).for_each(|node| stage.fleet.spawn(node));
-            await_groups(stage, 0, 2 * groups);
-        });
-    }
+    stage.phase_and_ready("all die in a doubling".to_owned(), |stage| {
+        order(stage, groups);
+        stage.kill("all died in a doubling", &[0, 1, 2]);
+        (0..NODES).for_each(|node| stage.fleet.spawn(node));
+        await_groups(stage, 0, 2 * groups);
+    });
     stage.finish();
 }
 
 #[test]
 fn doublings_with_kills_lose_and_repeat_nothing() {
-    let is_steady = 0 < size("DRILL_STEADY", 0);
-    let stage = if is_steady { Stage::steady("doubling", None) } else { Stage::up("doubling") };
-    if let Some(stage) = stage {
+    if let Some(stage) = Stage::up("doubling") {
+        doublings(stage);
+    }
+}
+
+/// Its clients write all the time, so their pauses are the cluster's.
+#[test]
+fn steady_producers_go_through_doublings() {
+    if let Some(stage) = Stage::steady("doubling", None) {
         doublings(stage);
     }
 }

@@ -120,7 +120,7 @@ fn a_cluster_doubles_under_load_and_a_router_follows() {
     sessions.sort();
     cluster.kill(3);
     until("the router is missed", || {
-        run(&cluster.nodes[0], &["status"]).1.contains("not connected")
+        cluster.nodes[0].log().contains("no connection to another node")
     });
     refuses(&cluster.nodes[0], &["ops", "groups", "double"], "not connected, or not upgraded: d");
     cluster.restart(3);
@@ -140,14 +140,32 @@ fn a_cluster_doubles_under_load_and_a_router_follows() {
         assert!(tail.seqs(usize::try_from(events).expect("few")).into_iter().eq(1..=events));
     }
     assert_eq!(listed(&router), sessions);
-    // A node with an empty disk and the first configuration finds all groups.
+    // A node with an empty disk finds all groups, though its configuration names no number.
     cluster.kill(2);
+    cluster.nodes[2].unset("STARCITE_NUM_GROUPS");
     std::fs::remove_dir_all(cluster.nodes[2].data()).expect("its data can be removed");
     cluster.restart(2);
     until("it holds every group", || cluster.sum(2, "starcite_groups_hosted") == 32);
     cluster.kill(0);
     cluster.append(&sessions, events + 1);
     cluster.check(&sessions, events + 1);
-    let status = ask(&cluster.nodes[2], "/ops/status");
-    assert_eq!(status["num_groups"], 32);
+    assert_eq!(ask(&cluster.nodes[2], "/ops/status")["num_groups"], 32);
+    // The configuration may also name the present number.
+    cluster.nodes[0].replace_environment("STARCITE_NUM_GROUPS", "32");
+    cluster.restart(0);
+    cluster.check(&sessions, events + 1);
+}
+
+#[test]
+fn a_new_node_whose_number_contradicts_the_cluster_says_which_it_needs() {
+    let mut cluster = Cluster::start();
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.nodes[2].data()).expect("its data can be removed");
+    cluster.nodes[2].replace_environment("STARCITE_NUM_GROUPS", "24");
+    cluster.spawn(2);
+    let advice = "its cluster began with 16 groups; set STARCITE_NUM_GROUPS=16";
+    until("it names the number", || run(&cluster.nodes[2], &["status"]).1.contains(advice));
+    cluster.kill(2);
+    cluster.nodes[2].replace_environment("STARCITE_NUM_GROUPS", "16");
+    cluster.restart(2);
 }

@@ -36,6 +36,7 @@ impl Import {
             membership: std::sync::Arc::clone(membership),
             has_later_commands: self.sessions.iter().any(|(_, session)| session.extras.is_some()),
             numbers_lives: self.numbers_lives,
+            is_dropped: false,
             lineage: self.lineage.clone(),
         };
         // Including chunks of earlier snapshots: no checkpoint may have named them yet.
@@ -50,6 +51,7 @@ impl Import {
             groups: vec![mark],
             newest_chunk: None,
             chunks: chunks.into_iter().collect(),
+            leftovers: Vec::new(),
         }
     }
 }
@@ -113,7 +115,7 @@ impl Shard {
             self.turn.more_work = true;
             return;
         }
-        self.groups[slot].is_replaced = true;
+        (self.groups[slot].is_replaced, self.groups[slot].is_dropped) = (true, false);
         self.drop_exports(slot, now);
         self.tails.end_watches(group);
         self.files.snapshots.insert(file, (group, head.last.1.0));
@@ -181,8 +183,8 @@ impl Shard {
         self.wake(slot);
     }
 
-    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away, or went to another group. Returns whether those
-    /// were all. A session of the snapshot is marked with the number of its file.
+    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away, or went to another
+    /// group. Returns whether those were all. A session of the snapshot is marked with the number of its file.
     fn drop_missing(&mut self, import: &mut Import) -> bool {
         let slots = self.machine.of_group(import.group);
         let end = slots.len().min(import.looked_at + SESSIONS_PER_TURN);

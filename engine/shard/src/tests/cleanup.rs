@@ -1,0 +1,126 @@
+//! Groups that leave a node, and come back.
+
+use model::cluster::{NameTag, PEER_PROTOCOL_BEFORE, replicas};
+use model::ids::GroupId;
+use raft::{Body, Index, Message, NodeId, Term};
+
+use super::cluster::{Net, founders, node, options};
+use super::operators::targets;
+use super::world::{FakeDisk, create};
+use crate::effect::Input;
+use crate::peer::PeerMessage;
+use crate::shard::Options;
+
+const SECRET: &str = "the words of a user";
+/// Some of the events are in chunks, and some in the log alone.
+const HOT_BYTES: u64 = 16 * 1024;
+const EVENTS: usize = 40;
+const PAUSE_MS: u64 = 3_000;
+
+/// A cluster of one group, and a fourth node that takes it over from the first. Returns the first.
+fn moved() -> (Net, NodeId) {
+    let mut net = Net::new(1, HOT_BYTES);
+    for own in founders().into_iter().chain([node(4, 1)]) {
+        let options =
+            Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, HOT_BYTES) };
+        net.add(options, FakeDisk::default());
+    }
+    net.pass(1_500);
+    net.call(&create("s"));
+    for _ in 0..EVENTS {
+        net.append("s", &SECRET.repeat(20));
+    }
+    net.tell_all(&targets(1, &[2, 3, 4]));
+    let left = founders()[0];
+    while net.gauges(left).groups_hosted == 1 {
+        net.pass(10);
+    }
+    assert_eq!(net.gauges(left).sessions, 1, "not at once");
+    (net, left)
+}
+
+fn holds_secret(net: &Net, at: NodeId) -> bool {
+    let disk = &net.nodes[&at].disk;
+    let mut files = disk.files.values().chain(disk.segments.values());
+    files.any(|bytes| bytes.windows(SECRET.len()).any(|text| text == SECRET.as_bytes()))
+}
+
+fn restart(net: &mut Net, at: NodeId, seq: u64, write: &[u32]) {
+    net.kill(at);
+    net.restart(at);
+    net.give(at, Input::Targets(targets(seq, write)));
+}
+
+#[test]
+fn a_node_drops_and_erases_the_sessions_of_a_group_that_has_left() {
+    let (mut net, left) = moved();
+    assert!(holds_secret(&net, left));
+    net.pass(4 * PAUSE_MS);
+    let gauges = net.gauges(left);
+    assert_eq!((gauges.sessions, gauges.hot_bytes, gauges.leftovers), (0, 0, 0));
+    assert!(!holds_secret(&net, left));
+    restart(&mut net, left, 1, &[2, 3, 4]);
+    assert_eq!((net.gauges(left).sessions, net.gauges(left).leftovers), (0, 0));
+    assert_eq!(net.events(node(4, 1), "s").len(), EVENTS);
+}
+
+#[test]
+fn an_erasure_that_failed_is_made_up_for_after_a_restart() {
+    let (mut net, left) = moved();
+    // The log cannot move on to another segment.
+    net.nodes.get_mut(&left).unwrap().disk.full = true;
+    net.pass(4 * PAUSE_MS);
+    assert!(net.gauges(left).leftovers == 1 && holds_secret(&net, left));
+    net.nodes.get_mut(&left).unwrap().disk.full = false;
+    restart(&mut net, left, 1, &[2, 3, 4]);
+    net.pass(5 * PAUSE_MS);
+    assert!(!holds_secret(&net, left));
+}
+
+#[test]
+fn a_dropped_group_comes_back_whole() {
+    for restarts in [false, true] {
+        let (mut net, left) = moved();
+        net.pass(4 * PAUSE_MS);
+        // The leader's log still continues that of the node.
+        net.append("s", "meanwhile");
+        if restarts {
+            restart(&mut net, left, 1, &[2, 3, 4]);
+        }
+        net.tell_all(&targets(2, &[1, 2, 3]));
+        net.pass(8_000);
+        let mut wanted = replicas(GroupId(0), &[1, 2, 3].map(NameTag), 3);
+        wanted.sort_unstable();
+        assert_eq!(net.voters(0), wanted);
+        restart(&mut net, left, 2, &[1, 2, 3]);
+        net.pass(4 * PAUSE_MS);
+        assert_eq!(net.events(left, "s").len(), EVENTS + 1);
+    }
+}
+
+#[test]
+fn a_node_that_has_dropped_a_group_refuses_candidates_from_before_it_left() {
+    let (mut net, left) = moved();
+    net.pass(4 * PAUSE_MS);
+    net.holds = |message| {
+        matches!(
+            message,
+            PeerMessage::Raft { message: Message { body: Body::VoteReply { .. }, .. }, .. }
+        )
+    };
+    let from = founders()[1];
+    let body = Body::VoteRequest { last: (Term(1), Index(2)), transferred: true };
+    let message = Message { from, to: left, term: Term(1_000), body };
+    net.give(left, Input::Peer { from, message: PeerMessage::Raft { group: GroupId(0), message } });
+    net.settle();
+    let [(_, _, PeerMessage::Raft { message, .. })] = &net.held[..] else { panic!("it answers") };
+    assert_eq!(message.body, Body::VoteReply { granted: false });
+}
+
+#[test]
+fn nothing_is_dropped_beside_a_node_of_the_release_before() {
+    let (mut net, left) = moved();
+    net.give(left, Input::Link { node: node(4, 1), protocol: Some(PEER_PROTOCOL_BEFORE) });
+    net.pass(4 * PAUSE_MS);
+    assert_eq!(net.gauges(left).sessions, 1);
+}
