@@ -246,6 +246,13 @@ impl Node {
         if !self.stays_quiet_after(&message) {
             self.wake();
         }
+        if let Body::Append { .. }
+        | Body::Quiesce { .. }
+        | Body::PreVoteRequest { .. }
+        | Body::VoteRequest { .. } = message.body
+        {
+            self.note_needed();
+        }
         match message.body {
             Body::PreVoteRequest { last } => {
                 self.on_pre_vote_request(&message, last);

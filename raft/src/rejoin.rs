@@ -18,6 +18,10 @@
 //! itself cannot be elected, so its log is ignored: committed entries are also in the log of one
 //! that can.
 //!
+//! A node that is no member by its own log asks only while a leader or a candidate contacts it. Until
+//! then the group does not need its vote, and no leader would send it the log that the answers tell of.
+//! If the lost entries made it a member, the leader or the next candidate contacts it.
+//!
 //! A log that may be an old copy can lack more than its end, and only one other node may hold what
 //! is missing. Then a timeout is not sufficient: [`Node::await_all_answers`].
 //!
@@ -27,7 +31,7 @@
 //! others have answered and no other node loses entries in the meantime. The node with the longest
 //! log can be elected. If that log was lost too, the node asks again after some election timeouts.
 
-use crate::limits::{REJOIN_RETRY_TIMEOUTS, VOTERS_NAMED_MAX};
+use crate::limits::{REJOIN_CONTACT_TIMEOUTS, REJOIN_RETRY_TIMEOUTS, VOTERS_NAMED_MAX};
 use crate::message::{Body, Index, Life, NodeId, Term};
 use crate::node::{Node, RoleState};
 
@@ -48,6 +52,8 @@ pub(crate) struct Rejoin {
     /// The end of the longest log reported.
     longest: (Term, Index),
     ticks: u32,
+    /// Ticks for which it still asks if it is no member.
+    contact_ticks: u32,
     /// When the log is durable up to here, it holds all committed entries.
     complete_at: Option<Index>,
 }
@@ -63,6 +69,7 @@ impl Rejoin {
             remembered: Index(0),
             longest: (Term(0), Index(0)),
             ticks: 0,
+            contact_ticks: 0,
             complete_at: None,
         }
     }
@@ -77,8 +84,25 @@ impl Rejoin {
 impl Node {
     pub(crate) fn begin_rejoin(&mut self, life: Life) {
         self.rejoin = Some(Box::new(Rejoin::new(life)));
-        self.send_rejoin_requests();
+        if self.asks_to_rejoin() {
+            self.send_rejoin_requests();
+        }
         self.end_rejoin_if_settled();
+    }
+
+    /// Whether this node is rejoining and needs ticks for that.
+    pub fn asks_to_rejoin(&self) -> bool {
+        self.rejoin.as_ref().is_some_and(|rejoin| 0 < rejoin.contact_ticks || !self.is_outside())
+    }
+
+    /// A leader or a candidate takes this node for a member.
+    pub(crate) fn note_needed(&mut self) {
+        let has_asked = self.asks_to_rejoin();
+        let Some(rejoin) = &mut self.rejoin else { return };
+        rejoin.contact_ticks = REJOIN_CONTACT_TIMEOUTS * self.election_ticks;
+        if !has_asked && !rejoin.settled {
+            self.send_rejoin_requests();
+        }
     }
 
     /// Reports that the log may be an old copy. It may then lack much that only one other node
@@ -116,10 +140,13 @@ impl Node {
     }
 
     pub(crate) fn tick_rejoin(&mut self) {
-        let Some(rejoin) = &mut self.rejoin else { return };
+        let asks = self.asks_to_rejoin();
+        let Some(rejoin) = self.rejoin.as_mut().filter(|_| asks) else { return };
         rejoin.ticks = rejoin.ticks.saturating_add(1);
+        rejoin.contact_ticks = rejoin.contact_ticks.saturating_sub(1);
         if rejoin.settled && REJOIN_RETRY_TIMEOUTS * self.election_ticks <= rejoin.ticks {
-            **rejoin = Rejoin { needs_all: rejoin.needs_all, ..Rejoin::new(rejoin.life) };
+            let Rejoin { needs_all, contact_ticks, life, .. } = **rejoin;
+            **rejoin = Rejoin { needs_all, contact_ticks, ..Rejoin::new(life) };
         }
         if !rejoin.settled && rejoin.ticks.is_multiple_of(self.heartbeat_ticks) {
             self.send_rejoin_requests();

@@ -4,7 +4,8 @@ use super::{
     ELECTION_TICKS, GRANTED, HEARTBEAT_TICKS, accepted, config, from, ids, leader, node, place,
     restored, said, settle, stand, vote_request, voters,
 };
-use crate::message::{Body, Index, Life, NodeId};
+use crate::limits::REJOIN_CONTACT_TIMEOUTS;
+use crate::message::{Body, Index, Life, Message, NodeId, Term};
 use crate::node::{Node, Restored};
 
 /// The answer of a node without data to a life of node 1.
@@ -179,4 +180,40 @@ fn the_log_of_a_node_that_cannot_be_elected_is_ignored() {
     let votes = Body::RejoinReply { life: Life(7), remembered: Index(0), last, voters };
     node.step(from(4, 4, votes));
     assert!(!node.is_rejoining());
+}
+
+/// How many requests a node sends in so many election timeouts, if each is answered with a longer log.
+fn requests_in(node: &mut Node, timeouts: u32) -> usize {
+    let mut requests = 0;
+    for _ in 0..timeouts * ELECTION_TICKS {
+        node.tick();
+        for message in settle(node).0 {
+            if let Body::Rejoin { life, .. } = message.body {
+                requests += 1;
+                let (last, voters) = (place(4, 9), ids(1..=3));
+                let body = Body::RejoinReply { life, remembered: Index(0), last, voters };
+                node.step(Message { from: message.to, to: message.from, term: Term(4), body });
+            }
+        }
+    }
+    requests
+}
+
+#[test]
+fn a_node_that_is_no_member_asks_only_while_it_is_needed() {
+    let doubtful = Restored { tail_uncertain: Some(Life(7)), ..restored(3, 4, &[]) };
+    let mut node = Node::new(config(4), doubtful);
+    assert_eq!(requests_in(&mut node, 20), 0);
+    // The entry that made it a voter may be lost.
+    let is_granted = |node: &mut Node| {
+        let body = Body::PreVoteRequest { last: place(4, 9) };
+        node.step(Message { from: NodeId(2), to: NodeId(4), term: Term(5), body });
+        said(node).contains(&Body::PreVoteReply { granted: true })
+    };
+    assert!(!is_granted(&mut node), "it has not asked yet");
+    assert!(0 < requests_in(&mut node, 1));
+    assert!(is_granted(&mut node));
+    requests_in(&mut node, REJOIN_CONTACT_TIMEOUTS);
+    assert!(node.is_rejoining() && !node.asks_to_rejoin());
+    assert_eq!(requests_in(&mut node, 20), 0);
 }
