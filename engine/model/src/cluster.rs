@@ -116,21 +116,24 @@ pub fn replicas<N: Copy + Into<DataNode>>(
     let scored = nodes.iter().map(|&node| node.into());
     let mut scored: Vec<(u64, DataNode)> =
         scored.map(|node| (score(group, node.name), node)).collect();
-    scored.sort_unstable();
-    scored.dedup_by_key(|(_, node)| node.name);
-    let mut chosen = Vec::new();
+    let mut chosen = Vec::with_capacity(factor.min(scored.len()));
+    // Each round takes one node of each zone. Few of many nodes are taken, so they are not sorted.
+    let mut zones = Vec::new();
     while chosen.len() < factor && !scored.is_empty() {
-        // Each round takes one node of each zone.
-        let mut zones = Vec::new();
-        scored.retain(|(_, node)| {
-            let is_taken =
-                chosen.len() < factor && node.zone.is_none_or(|zone| !zones.contains(&zone));
-            if is_taken {
-                chosen.push(node.name);
-                zones.extend(node.zone);
+        let mut best: Option<(u64, DataNode)> = None;
+        for &(score, node) in &scored {
+            let is_free = || node.zone.is_none_or(|zone| !zones.contains(&zone));
+            if best.is_none_or(|best| score <= best.0 && (score, node) < best) && is_free() {
+                best = Some((score, node));
             }
-            !is_taken
-        });
+        }
+        let Some((_, node)) = best else {
+            zones.clear();
+            continue;
+        };
+        chosen.push(node.name);
+        zones.extend(node.zone);
+        scored.retain(|(_, other)| other.name != node.name);
     }
     chosen
 }

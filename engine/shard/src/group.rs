@@ -176,6 +176,18 @@ impl Group {
         self.node.membership().is_member(own) && !self.presumed_removed
     }
 
+    /// Whether a leader is known. A single node needs none.
+    pub(crate) fn is_led(&self) -> bool {
+        self.node.status().leader.is_some() || self.node.knows_all()
+    }
+
+    /// Whether a check of the hosting would have no effect, now or later, unless the group is woken before.
+    pub(crate) fn is_steady(&self, own: NodeId) -> bool {
+        let is_member = self.node.membership().is_member(own);
+        let has_no_timer = if self.is_led() { self.leaderless_since.is_none() } else { !is_member };
+        has_no_timer && self.was_hosted == is_member
+    }
+
     /// Why this node cannot serve the group as it should. A node that should hold the group must vote in it. While
     /// members change, it must also be among the old voters as long as those count for the quorum. Until then the
     /// quorum consists of other nodes, and none of them can be stopped in exchange for this one.

@@ -44,6 +44,8 @@ pub struct Pulse {
     /// Whether the sender transfers its leaderships away and accepts none: operators drain it, it is about to stop, or
     /// it cannot lead well at the moment.
     pub draining: bool,
+    /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the cluster is small.
+    pub rounds: u8,
 }
 
 /// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for lost parts.

@@ -225,7 +225,7 @@ impl Shard {
             _ => newest,
         };
         Shard {
-            active_groups: ActiveGroups::new(groups.len()),
+            active_groups: ActiveGroups::new(&groups, options.cluster.own),
             machine,
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
@@ -341,11 +341,10 @@ impl Shard {
         self.neighbours.statuses()
     }
 
-    /// How full the shard is. Looks at every group.
+    /// How full the shard is. Looks at every group in which this node has a part.
     pub fn gauges(&self) -> Gauges {
         let own = self.options.cluster.own;
-        let count =
-            |is: &dyn Fn(&Group) -> bool| self.groups.iter().filter(|g| is(g)).count() as u64;
+        let count = |is: &dyn Fn(&Group) -> bool| self.involved().filter(|g| is(g)).count() as u64;
         let hosted = count(&|group| group.is_hosted(own));
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
         Gauges {
@@ -371,7 +370,7 @@ impl Shard {
             }),
             groups_to_give: count(&|group| self.could_be_given(group)),
             targets: self.targets.number,
-            groups_quiet: (self.groups.len() - self.active_groups.ticking()) as u64,
+            groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
             start_entries: self.start.entries,
             start_entries_left: self.start.left,
             no_space: self.no_space(),
@@ -407,6 +406,17 @@ impl Shard {
     /// The Raft status of each of the shard's groups.
     pub fn statuses(&self) -> impl Iterator<Item = (GroupId, raft::Status)> {
         self.groups.iter().map(|group| (group.id, group.node.status()))
+    }
+
+    /// The Raft status of one of them.
+    pub fn status(&self, group: GroupId) -> raft::Status {
+        self.groups[self.slot_of(group)].node.status()
+    }
+
+    /// Bytes that the groups take at least: the state of each, and the applied entries that stay in memory.
+    pub fn group_bytes(&self) -> usize {
+        let kept = self.groups.iter().map(|group| group.kept_bytes);
+        size_of_val(self.groups.as_slice()) + kept.sum::<usize>()
     }
 
     /// The members of each of the shard's groups.
@@ -513,6 +523,7 @@ impl Shard {
             self.neighbours.order_at = now.monotonic + ORDER_MICROS;
             self.neighbours.looks += 1;
             self.look_at_quiet();
+            self.hurry_pulses(self.active_groups.involved.to_vec());
             self.ask_where_unwanted(self.neighbours.looks);
             self.forget_neighbours(now);
             self.spread_leaders(now);

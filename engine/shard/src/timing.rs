@@ -14,6 +14,8 @@ pub struct Timing {
     pub quiet_ticks: u32,
     /// Monotonic microseconds between a shard's pulses.
     pub pulse_micros: u64,
+    /// How many of the nodes that share no group with a shard get its pulse in one such round, on average. At least 1.
+    pub spare_pulses: usize,
 }
 
 impl Default for Timing {
@@ -30,6 +32,7 @@ impl Timing {
         heartbeat_ticks: 2,
         quiet_ticks: 20,
         pulse_micros: 100_000,
+        spare_pulses: 8,
     };
 
     /// The shortest election timeout, in microseconds.

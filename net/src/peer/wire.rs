@@ -45,6 +45,15 @@ enum WireMessage<'a> {
         index: u64,
     },
     Clock(Micros),
+    /// A pulse whose successor comes later than in the next round.
+    SlowPulse {
+        shard: u32,
+        shards: u32,
+        intent: u64,
+        ready: bool,
+        draining: bool,
+        rounds: u8,
+    },
 }
 
 /// A position in a Raft log: index and term.
@@ -196,9 +205,11 @@ impl<'a> From<&'a PeerMessage> for WireMessage<'a> {
                 term: message.term.0,
                 body: WireBody::from(&message.body),
             },
-            PeerMessage::Pulse(Pulse { shard, shards, intent, ready, draining }) => {
-                let (intent, ready, draining) = (*intent, *ready, *draining);
-                WireMessage::Pulse { shard: shard.0, shards: *shards, intent, ready, draining }
+            &PeerMessage::Pulse(Pulse { shard, shards, intent, ready, draining, rounds: 1 }) => {
+                WireMessage::Pulse { shard: shard.0, shards, intent, ready, draining }
+            }
+            &PeerMessage::Pulse(Pulse { shard, shards, intent, ready, draining, rounds }) => {
+                WireMessage::SlowPulse { shard: shard.0, shards, intent, ready, draining, rounds }
             }
             PeerMessage::Snapshot { group, step } => {
                 WireMessage::Snapshot { group: group.0, step: WireStep::from(step) }
@@ -364,6 +375,17 @@ impl Ends {
                     intent: intent.to_native(),
                     ready: *ready,
                     draining: *draining,
+                    rounds: 1,
+                })
+            }
+            ArchivedWireMessage::SlowPulse { shard, shards, intent, ready, draining, rounds } => {
+                PeerMessage::Pulse(Pulse {
+                    shard: ShardId(shard.to_native()),
+                    shards: shards.to_native(),
+                    intent: intent.to_native(),
+                    ready: *ready,
+                    draining: *draining,
+                    rounds: *rounds,
                 })
             }
             ArchivedWireMessage::Clock(wall) => PeerMessage::Clock(Micros(wall.0.to_native())),

@@ -17,6 +17,7 @@ const CLIENT_MICROS: u64 = 200;
 impl World {
     /// Handles an event between a client and a node.
     pub(crate) fn client_event(&mut self, event: Event) {
+        let Some(event) = self.load_event(event) else { return };
         let Some(event) = self.eraser_event(event) else { return };
         let Some(event) = self.forker_event(event) else { return };
         let Some(event) = self.worker_event(event) else { return };
@@ -68,10 +69,12 @@ impl World {
                 Move::Timeout { after, number } => (now + after, Event::Timeout(caller(number))),
                 Move::Ask { after, node, number, request } => {
                     let at = now + after + CLIENT_MICROS + self.turns.below(CLIENT_MICROS);
+                    let node = request.session().map_or(node, |id| self.serving(node, id.as_str()));
                     (at, Event::Arrive { caller: caller(number), node, request })
                 }
                 Move::Follow { after, node, number, open } => {
-                    let caller = caller(number);
+                    let (caller, node) =
+                        (caller(number), self.serving(node, open.session.as_str()));
                     (now + after + CLIENT_MICROS, Event::Follow { caller, node, open })
                 }
                 Move::Credit { after, number, bytes } => {
@@ -92,6 +95,11 @@ impl World {
             // A list needs all shards; a retry goes to the next one.
             None => u32::try_from(caller.number % shards).expect("a shard of the node"),
         };
+        self.arrive_at(caller, (node, shard), request);
+    }
+
+    /// The same for a certain shard.
+    pub(crate) fn arrive_at(&mut self, caller: Caller, (node, shard): (usize, u32), request: Ask) {
         self.next_name += 1;
         let ticket = Ticket(self.next_name);
         let Some(process) = &mut self.nodes[node].process else {

@@ -42,6 +42,9 @@ pub enum Concern {
     /// Whether sessions are forked, and the client that does it.
     Forks,
     Forker,
+    /// The options of a scene, and its requests and faults.
+    Scene,
+    Load,
     /// Forged histories, for tests of the checkers.
     #[cfg(test)]
     Forgery,
@@ -70,6 +73,8 @@ impl From<Concern> for Salt {
             Concern::Zones => (19, 0),
             Concern::Forks => (20, 0),
             Concern::Forker => (21, 0),
+            Concern::Scene => (30, 0),
+            Concern::Load => (31, 0),
             #[cfg(test)]
             Concern::Forgery => (9, 0),
         };

@@ -53,6 +53,12 @@ impl Ground {
         self.tags.iter().position(|tag| *tag == member.tag())
     }
 
+    /// The session with this name.
+    pub(crate) fn place_of(&self, name: &SessionId) -> Option<usize> {
+        let place = name.as_str().strip_prefix("session-")?.parse().ok()?;
+        (self.names.get(place) == Some(name)).then_some(place)
+    }
+
     /// Whether a client knows that a session exists.
     pub(crate) fn is_created(&self, session: usize) -> bool {
         self.histories[session].created.is_some()

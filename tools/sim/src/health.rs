@@ -18,7 +18,8 @@ impl World {
         let waiting = self.clients.len() as u64;
         let lives = u64::from(self.nodes[node].life);
         let Some(running) = self.nodes[node].running(shard) else { return };
-        if !running.turns.is_multiple_of(16) {
+        // The gauges look at every group of the node.
+        if !running.turns.is_multiple_of(u64::from(self.options.groups / 4).max(16)) {
             return;
         }
         let gauges = running.shard.gauges();
@@ -41,10 +42,6 @@ impl World {
     /// Whether a node should host a session's group.
     pub(crate) fn hosts(&self, session: usize, node: usize) -> bool {
         let group = self.placement(node).group(self.ground.names[session].as_str());
-        self.hosts_group(group, node)
-    }
-
-    fn hosts_group(&self, group: GroupId, node: usize) -> bool {
         self.wanted(group).contains(&self.nodes[node].tag)
     }
 
@@ -120,7 +117,11 @@ impl World {
                 continue;
             };
             let shard = &process.shards[shard].shard;
-            let status = shard.statuses().find(|(id, _)| id.0 == group).map(|(_, status)| status);
+            let status = shard.status(GroupId(group));
+            // Most nodes of a scene have never heard of the group.
+            if self.stage.is_some() && status.term == Term(0) {
+                continue;
+            }
             let gauges = shard.gauges();
             let (segments, full) = (gauges.log_segments, gauges.no_space);
             let id = this.id();
@@ -133,9 +134,9 @@ impl World {
 
     fn lagging<'a>(&'a self, marks: &'a [Index]) -> impl Iterator<Item = (u32, usize, Index)> + 'a {
         (0..).zip(marks).flat_map(move |(group, mark)| {
-            (0..self.nodes.len()).filter_map(move |node| {
-                let hosts = self.hosts_group(GroupId(group), node);
-                let lacks = hosts && !self.checker.holds(group, self.nodes[node].id(), *mark);
+            self.wanted(GroupId(group)).into_iter().filter_map(move |name| {
+                let node = self.place_of(name).expect("a node of the cluster");
+                let lacks = !self.checker.holds(group, self.nodes[node].id(), *mark);
                 lacks.then_some((group, node, *mark))
             })
         })

@@ -341,8 +341,12 @@ impl RaftChecker {
     /// Checks what a new process finds on its disk. A disk without faults keeps what it reported as durable.
     pub(crate) fn reopened(&mut self, group: u32, id: NodeId, found: FoundLog, honest: bool) {
         let (known, findings) = self.group(group);
-        let node = known.nodes.entry(id).or_default();
         let FoundLog { floor, floor_term, log, hard } = found;
+        // A checkpoint also names the groups that its node has never heard of.
+        if hard == (Term(0), None) && floor == Index(0) && !known.nodes.contains_key(&id) {
+            return;
+        }
+        let node = known.nodes.entry(id).or_default();
         if honest && hard.0 < node.hard.0 {
             let text = format!("group {group}: {id} lost term {}", node.hard.0.0);
             findings.add(Kind::Forgotten, text);

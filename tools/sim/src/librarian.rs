@@ -149,7 +149,7 @@ impl Client {
             !name.starts_with(eraser::NAME) && !name.starts_with(worker::NAME)
         };
         for row in rows.iter().filter(is_own) {
-            let Some(place) = ground.names.iter().position(|name| *name == row.id) else {
+            let Some(place) = ground.place_of(&row.id) else {
                 // The session with the operators' commands must never be shown.
                 let text = format!("a list shows {:?}", row.id);
                 ground.histories[self.session].wrong.push(text);

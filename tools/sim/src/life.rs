@@ -28,6 +28,7 @@ impl World {
                 heartbeat_ticks: 2,
                 quiet_ticks: 20,
                 pulse_micros: 100 * MILLI,
+                spare_pulses: options.spare_pulses,
             },
             is_copy: self.nodes[node].is_copy,
         };

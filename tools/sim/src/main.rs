@@ -7,6 +7,7 @@
 //! nemesis   which fault happens when; `scenario`: planned sequences with a name
 //! world     nodes, network, disks, clocks, clients; one event at a time
 //! run       safety: faults happen. liveness: faults end and everything must work. audit
+//! scene     the same for a hundred nodes, with planned faults and measurements
 //! checkers  what clients were answered, what tails received, what nodes sent and wrote
 //! ```
 //!
@@ -51,6 +52,7 @@ mod runs;
 #[cfg(feature = "sabotage")]
 mod sabotage;
 mod scenario;
+mod scene;
 mod tailer;
 mod tasks;
 mod theme;
@@ -64,6 +66,10 @@ mod tests;
 use std::process::ExitCode;
 
 use histories::{checker, history, tail_checker, verdict};
+
+/// A scene makes and frees tens of millions of small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Prints a line for the user of the simulator.
 #[expect(clippy::print_stdout, reason = "the output of a command line program")]

@@ -1,6 +1,8 @@
 //! The options of a run. The seed determines all of them; single ones can be changed on the command line. Each seed
 //! enables only a part of the faults, so that those happen often and together.
 
+use shard::timing::Timing;
+
 use crate::archiving::Archiving;
 use crate::dice::{Concern, Dice};
 use crate::disk::Health;
@@ -8,6 +10,7 @@ use crate::nemesis::Act;
 use crate::network::Weather;
 use crate::queue::{MILLI, SECOND};
 use crate::scenario::Scenario;
+use crate::scene::Scene;
 use crate::theme::Theme;
 use crate::triggered_faults::{Strike, Trigger};
 
@@ -76,6 +79,10 @@ pub(crate) struct Options {
     pub(crate) archive: Option<Archiving>,
     /// A planned sequence of faults instead of random ones.
     pub(crate) scenario: Option<Scenario>,
+    /// The scene of a large cluster that is played instead.
+    pub(crate) scene: Option<Scene>,
+    /// See [`Timing::spare_pulses`].
+    pub(crate) spare_pulses: usize,
     /// The deliberate bug in every node, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -165,7 +172,7 @@ impl Options {
     }
 
     /// The options of a seed with only the plain faults and clients.
-    fn plain(seed: u64) -> Options {
+    pub(crate) fn plain(seed: u64) -> Options {
         let mut dice = Dice::new(seed, Concern::Swarm);
         let nodes = dice.pick(&[3, 3, 3, 5]);
         let shards = (0..nodes).map(|_| dice.pick(&[1, 1, 2, 3])).collect();
@@ -206,6 +213,8 @@ impl Options {
             theme: None,
             archive: None,
             scenario: None,
+            scene: None,
+            spare_pulses: Timing::DEFAULT.spare_pulses,
             #[cfg(feature = "sabotage")]
             sabotage: None,
         }
@@ -218,7 +227,17 @@ impl Options {
     pub(crate) fn set(&mut self, text: &str) -> Result<(), String> {
         let (name, value) = text.split_once('=').ok_or("an option is name=value")?;
         let number = || value.parse::<u64>().map_err(|error| format!("{text}: {error}"));
+        if let Some(scene) = self.scene
+            && scene.set(self, name, value)?
+        {
+            return Ok(());
+        }
         match name {
+            "scene" => {
+                let scene = Scene::named(value).ok_or(format!("{text}: no such scene"))?;
+                *self = scene.options(self.seed);
+            }
+            "pulses" if value == "few" => self.spare_pulses = 1,
             "nodes" => {
                 let nodes = usize::try_from(number()?).map_err(|error| error.to_string())?;
                 if !(1..=9).contains(&nodes) {

@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    fn spread_intent(&mut self) {
+    pub(crate) fn spread_intent(&mut self) {
         self.intent += 1;
         for node in 0..self.nodes.len() {
             let at = self.now() + 1 + self.turns.below(50 * MILLI);
@@ -143,8 +143,7 @@ impl World {
             let members = self.checker.members(*group);
             let mut wanted: Vec<NodeId> = Vec::new();
             for tag in self.wanted(GroupId(*group)) {
-                let node = self.nodes.iter().find(|node| node.tag == tag);
-                wanted.push(node.expect("a node of the cluster").id());
+                wanted.push(self.nodes[self.place_of(tag).expect("a node of the cluster")].id());
             }
             wanted.sort_unstable();
             members.voters == wanted && !members.is_joint() && members.learners.is_empty()

@@ -56,6 +56,8 @@ pub(crate) struct Report {
     pub(crate) appended: u64,
     /// Microseconds from the end of the faults until the cluster had recovered.
     pub(crate) recovery: u64,
+    /// The measurements of a scene, a line each.
+    pub(crate) figures: Vec<String>,
 }
 
 impl fmt::Display for Report {
@@ -74,6 +76,9 @@ impl fmt::Display for Report {
             self.recovery / MILLI,
             self.digest
         )?;
+        for line in &self.figures {
+            write!(f, "\n  {line}")?;
+        }
         for violation in self.findings.iter() {
             write!(f, "\n  {violation}")?;
         }
@@ -82,6 +87,9 @@ impl fmt::Display for Report {
 }
 
 pub(crate) fn run(options: Options, trace: bool) -> Report {
+    if let Some(scene) = options.scene {
+        return crate::scene::run(scene, options, trace);
+    }
     let mut world = found(options);
     world.trace = trace;
     for node in 0..world.nodes.len() {
@@ -122,7 +130,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
 }
 
 /// Creates a cluster on empty disks.
-fn found(options: Options) -> World {
+pub(crate) fn found(options: Options) -> World {
     let seed = options.seed;
     let mut dice = Dice::new(seed, Concern::Identity);
     let mut clocks = Dice::new(seed, Concern::Clocks);
@@ -179,9 +187,11 @@ fn client(options: &Options, id: usize) -> Client {
     };
     let role = if options.clients <= id { Role::Librarian } else { role };
     // The first clients create the sessions, which a tail cannot do.
-    let owns = id < options.sessions;
+    // In a scene they all share one session.
+    let sessions = if options.scene.is_some() { 1 } else { options.sessions };
+    let owns = id < sessions;
     let role = if owns && role == Role::Tailer { Role::Producer } else { role };
-    let session = id % options.sessions;
+    let session = id % sessions;
     let node = dice.index(options.nodes);
     let pace = (options.think_max, options.padding_max);
     Client::new(id, role, (session, node, options.nodes), pace, dice)
@@ -229,7 +239,7 @@ impl World {
 
     /// Checks that everything works within some election timeouts after the faults have ended. If clients write more
     /// than a learner's disk can take, membership changes may wait until the clients pause once.
-    fn check_liveness(&mut self, healed: Time) {
+    pub(crate) fn check_liveness(&mut self, healed: Time) {
         let since = healed + 3 * MILLI;
         let (marks, heads) = (self.marks(), self.ground.heads.clone());
         self.begin_to_weigh_logs();
@@ -304,7 +314,7 @@ impl World {
     }
 
     /// Stops the clients: they start no new operations, and find out the outcome of earlier ones.
-    fn quiesce(&mut self) {
+    pub(crate) fn quiesce(&mut self) {
         self.ground.stopped = true;
         let bound = self.now() + AUDIT;
         let are_done = |world: &World| {
@@ -436,7 +446,7 @@ impl World {
     }
 
     /// Reads a session from one node; `None` if the node does not host it.
-    fn read_all(&mut self, session: usize, node: usize) -> Option<Vec<Stored>> {
+    pub(crate) fn read_all(&mut self, session: usize, node: usize) -> Option<Vec<Stored>> {
         let bound = self.now() + AUDIT;
         let mut log: Vec<Stored> = Vec::new();
         let mut found = String::new();
@@ -483,7 +493,7 @@ impl World {
         self.heard.take()
     }
 
-    fn report(mut self, logs: &[Option<Vec<Stored>>], recovery: u64) -> Report {
+    pub(crate) fn report(mut self, logs: &[Option<Vec<Stored>>], recovery: u64) -> Report {
         for (place, log) in logs.iter().enumerate() {
             let Some(log) = log else { continue };
             let history = &self.ground.histories[place];
@@ -508,6 +518,7 @@ impl World {
             counters,
             options: self.options,
             recovery,
+            figures: Vec::new(),
         }
     }
 }

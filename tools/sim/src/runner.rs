@@ -114,7 +114,11 @@ impl Summary {
                 self.operations += report.operations;
                 self.appended += report.appended;
                 self.recoveries.push(report.recovery);
-                if alone || (!report.findings.is_empty() && self.failed < FAILURES_SHOWN) {
+                let is_scene = report.options.scene.is_some();
+                if alone
+                    || is_scene
+                    || (!report.findings.is_empty() && self.failed < FAILURES_SHOWN)
+                {
                     say(&report.to_string());
                 }
                 !report.findings.is_empty()

@@ -13,6 +13,7 @@ use shard::effect::{
     Ticket, perform,
 };
 use shard::peer::PeerMessage;
+use shard::shard::Shard;
 use shard::wal::LogIdentity;
 
 use crate::archive_store::ArchiveStore;
@@ -33,6 +34,7 @@ use crate::node::Node;
 use crate::observe::{self, Durable};
 use crate::options::{Options, TICK};
 use crate::queue::{MILLI, Queue, Time};
+use crate::scene::Stage;
 use crate::triggered_faults::TriggeredFault;
 use crate::verdict::Findings;
 use crate::worker::Worker;
@@ -80,6 +82,9 @@ pub(crate) struct World {
     pub(crate) heard: Option<Reply>,
     /// The object store of the archive, if there is one.
     pub(crate) archive_store: ArchiveStore,
+    pub(crate) stage: Option<Box<Stage>>,
+    /// The nodes by their names, ascending.
+    places: Vec<(NameTag, usize)>,
     effects: Vec<Effect>,
     sinks: Sinks,
 }
@@ -132,6 +137,8 @@ impl World {
         let seed = options.seed;
         let count = options.nodes;
         let dice = |concern| Dice::new(seed, concern);
+        let mut places: Vec<_> = nodes.iter().map(|node| node.tag).zip(0..).collect();
+        places.sort_unstable();
         World {
             queue: Queue::new(),
             network: Network::new(count, options.weather, dice(Concern::Network)),
@@ -169,6 +176,8 @@ impl World {
                 options.archive.as_ref().is_none_or(|archive| archive.keeps_conditions),
                 dice(Concern::Archive),
             ),
+            stage: None,
+            places,
             effects: Vec::new(),
             sinks: Sinks::default(),
             options,
@@ -240,6 +249,22 @@ impl World {
         Placement::new(self.options.groups, self.nodes[node].shards)
     }
 
+    pub(crate) fn place_of(&self, name: NameTag) -> Option<usize> {
+        let found = self.places.binary_search_by_key(&name, |(name, _)| *name).ok()?;
+        Some(self.places[found].1)
+    }
+
+    /// The shards of a node; none if it is down.
+    pub(crate) fn shards_of(&self, node: usize) -> impl Iterator<Item = &Shard> {
+        let process = self.nodes[node].process.iter();
+        process.flat_map(|process| &process.shards).map(|running| &running.shard)
+    }
+
+    /// The shard of a node that has a group, unless the node is down.
+    pub(crate) fn shard_of(&self, node: usize, group: GroupId) -> Option<&Shard> {
+        self.shards_of(node).nth(self.placement(node).shard(group).0 as usize)
+    }
+
     /// Queues an input for a shard, and plans its next turn.
     pub(crate) fn input(&mut self, node: usize, shard: u32, input: Input) {
         let Some(running) = self.nodes[node].running(shard) else { return };
@@ -259,7 +284,8 @@ impl World {
     }
 
     fn deliver(&mut self, sender: NodeId, to: NodeId, message: PeerMessage) {
-        let Some(node) = self.nodes.iter().position(|node| node.id() == to) else { return };
+        let node = self.place_of(shard::cluster::tag(to));
+        let Some(node) = node.filter(|node| self.nodes[*node].id() == to) else { return };
         let placement = self.placement(node);
         let input = |message| Input::Peer { from: sender, message };
         match &message {
@@ -405,13 +431,28 @@ impl World {
                 Lane::Bulk
             }
         };
-        let tag = |node: &Node| u64::from(node.tag.0) == to.0 >> 32;
-        let Some(place) = self.nodes.iter().position(tag) else { return };
+        let Some(place) = self.place_of(shard::cluster::tag(to)) else { return };
         self.spring(node, place, &message);
         let times = self.network.send((node, place), lane, now, &mut self.counters);
-        for at in times.into_iter().flatten() {
-            let message = message.clone();
-            self.queue.plan(at, Event::Deliver { from: node, life, sender, to, message });
+        if let Some(stage) = &mut self.stage {
+            stage.meter.count(&message, self.nodes[place].is_up());
+            // In a scene a pulse waits for the receiver's next turn, a tick at most, as if the network had delayed it.
+            // Events and turns of their own would take most of the time of a run.
+            if let (PeerMessage::Pulse(_), [Some(_), _]) = (&message, times) {
+                for running in self.nodes[place].process.iter_mut().flat_map(|it| &mut it.shards) {
+                    running.inbox.push_back(Input::Peer { from: sender, message: message.clone() });
+                }
+                return;
+            }
+        }
+        let deliver = |message| Event::Deliver { from: node, life, sender, to, message };
+        match times {
+            [Some(at), Some(again)] => {
+                self.queue.plan(at, deliver(message.clone()));
+                self.queue.plan(again, deliver(message));
+            }
+            [Some(at), None] => self.queue.plan(at, deliver(message)),
+            [None, _] => {}
         }
     }
 

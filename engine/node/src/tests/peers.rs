@@ -27,6 +27,7 @@ fn pulse(shard: u32) -> PeerMessage {
         intent: 0,
         ready: true,
         draining: false,
+        rounds: 1,
     })
 }
 

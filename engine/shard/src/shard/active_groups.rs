@@ -1,16 +1,19 @@
 //! Which groups have something to do. Most groups are quiet most of the time, so no work at a tick visits all of them.
+//! In a large cluster a node has no part in most groups, so work that is done each second visits only the others.
 //! Whatever changes a group wakes it, and the sets here are updated after each turn of a woken group.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use model::ids::Now;
 use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
-use raft::Role;
+use raft::{NodeId, Role};
 
+use crate::cluster::tag;
 use crate::effect::Lack;
 use crate::group::Group;
 use crate::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
 use crate::shard::Shard;
+use crate::slot_set::SlotSet;
 
 /// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then the leader is asked.
 const BEHIND_MICROS: u64 = 500_000;
@@ -22,10 +25,14 @@ pub(crate) struct ActiveGroups {
     pub(super) awake: Vec<usize>,
     /// Groups that have more committed entries than a turn applies, in the order of their turns.
     pub(super) behind: VecDeque<usize>,
+    /// Groups in which this node has a part, or should have one.
+    pub(super) involved: SlotSet,
     /// Groups that count ticks.
-    ticking: BTreeSet<usize>,
+    pub(super) ticking: SlotSet,
+    /// Groups without a leader, and those that have come to this node or left it since the last check of the hosting.
+    pub(super) unsteady: SlotSet,
     /// Groups with waiting requests or reads.
-    waiting: BTreeSet<usize>,
+    waiting: SlotSet,
     /// Groups that this node cannot serve as it should: it is not a full member, they cannot commit, or it is behind.
     /// The value is the time from which on the group counts as failing.
     failing: BTreeMap<usize, u64>,
@@ -34,10 +41,18 @@ pub(crate) struct ActiveGroups {
 }
 
 impl ActiveGroups {
-    /// For so many groups, whose state is not known yet.
-    pub(crate) fn new(groups: usize) -> ActiveGroups {
-        let failing = (0..groups).map(|slot| (slot, 0)).collect();
-        ActiveGroups { awake: (0..groups).collect(), failing, ..ActiveGroups::default() }
+    /// For groups whose state is not known yet.
+    pub(crate) fn new(groups: &[Group], own: NodeId) -> ActiveGroups {
+        let mut active_groups =
+            ActiveGroups { awake: (0..groups.len()).collect(), ..ActiveGroups::default() };
+        for (slot, group) in groups.iter().enumerate() {
+            if is_involved(group, own) {
+                active_groups.involved.put(slot, true);
+                active_groups.unsteady.put(slot, true);
+                active_groups.failing.insert(slot, 0);
+            }
+        }
+        active_groups
     }
 
     /// Slots of groups that this node cannot serve as it should.
@@ -60,18 +75,6 @@ impl ActiveGroups {
             }
         }
     }
-
-    pub(crate) fn ticking(&self) -> usize {
-        self.ticking.len()
-    }
-}
-
-fn put(slots: &mut BTreeSet<usize>, slot: usize, belongs: bool) {
-    if belongs {
-        slots.insert(slot);
-    } else {
-        slots.remove(&slot);
-    }
 }
 
 impl Shard {
@@ -86,13 +89,20 @@ impl Shard {
     pub(crate) fn note_activity(&mut self, slot: usize) {
         let (group, own) = (&self.groups[slot], self.options.cluster.own);
         let active_groups = &mut self.active_groups;
-        put(&mut active_groups.ticking, slot, !is_quiet(group));
-        put(&mut active_groups.waiting, slot, group.has_waiting() || group.has_reads());
+        active_groups.involved.put(slot, is_involved(group, own));
+        active_groups.ticking.put(slot, !is_quiet(group));
+        active_groups.unsteady.put(slot, !group.is_steady(own));
+        active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
         active_groups.note_lack(slot, group.lack(own));
     }
 
+    /// The groups in which this node has a part or should have one, as of the last turn.
+    pub(crate) fn involved(&self) -> impl Iterator<Item = &Group> {
+        self.active_groups.involved.iter().map(|slot| &self.groups[slot])
+    }
+
     pub(crate) fn tick_groups(&mut self) {
-        for slot in self.active_groups.ticking.clone() {
+        for slot in self.active_groups.ticking.to_vec() {
             self.groups[slot].node.tick();
             self.wake(slot);
         }
@@ -104,7 +114,7 @@ impl Shard {
     pub(crate) fn look_at_waiting(&mut self, now: Now) {
         self.active_groups.now = now.monotonic;
         let timeout = DEPOSED_WAIT_MS * 1_000;
-        for slot in self.active_groups.waiting.clone() {
+        for slot in self.active_groups.waiting.to_vec() {
             let group = &mut self.groups[slot];
             let status = group.node.status();
             let is_led = status.leader.is_some() && group.is_hosted(self.options.cluster.own);
@@ -130,9 +140,15 @@ impl Shard {
 
 /// Whether a group needs no ticks: its node is quiet, or is no member and hears no leader.
 fn is_quiet(group: &Group) -> bool {
-    let is_gone = || {
-        let status = group.node.status();
-        group.node.is_outside() && status.role == Role::Follower && status.leader.is_none()
-    };
-    group.node.is_quiet() || (!group.node.is_rejoining() && !group.has_reads() && is_gone())
+    group.node.is_quiet() || (!group.node.asks_to_rejoin() && !group.has_reads() && is_gone(group))
+}
+
+fn is_involved(group: &Group, own: NodeId) -> bool {
+    !is_gone(group) || group.wanted.contains(&tag(own))
+}
+
+/// Whether this node is no member of a group and hears no leader of it.
+fn is_gone(group: &Group) -> bool {
+    let status = group.node.status();
+    status.leader.is_none() && status.role == Role::Follower && group.node.is_outside()
 }

@@ -15,14 +15,16 @@ impl Shard {
     pub(crate) fn intent(&mut self, targets: OperatorTargets) {
         assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
         assert!(!targets.write.is_empty(), "some node holds data");
-        let factor = self.options.cluster.factor;
-        for group in &mut self.groups {
-            group.wanted = replicas(group.id, &targets.write, factor);
+        // Most targets only drain a node, and the placement takes a hash for each group and node.
+        if targets.write != self.targets.write {
+            for slot in 0..self.groups.len() {
+                let group = &mut self.groups[slot];
+                group.wanted = replicas(group.id, &targets.write, self.options.cluster.factor);
+                self.note_activity(slot);
+            }
         }
         self.targets = targets;
         self.neighbours.order_soon();
-        // This node may now have to hold other groups.
-        (0..self.groups.len()).for_each(|slot| self.note_activity(slot));
     }
 
     /// Whether this node should lead no group that another node can lead: operators drain it, it is about to stop, it
@@ -45,10 +47,10 @@ impl Shard {
         if self.stalls.is_slow() && !self.is_draining() {
             return;
         }
-        let led = self.groups.iter().filter(|group| group.is_serving()).count();
+        let led = self.involved().filter(|group| group.is_serving()).count();
         let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
         let mut left = share.max(TRANSFERS_PER_SECOND);
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             if left == 0 {
                 return;
             }

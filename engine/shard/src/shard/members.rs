@@ -30,7 +30,7 @@ impl Shard {
             return;
         }
         let mut left = CHANGES_PER_SECOND;
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             if left == 0 {
                 return;
             }
@@ -57,9 +57,9 @@ impl Shard {
         let own = self.options.cluster.own;
         let timeout = PRESUMED_REMOVED_TIMEOUTS * self.options.cluster.timing.election_micros();
         let (mut reads, mut without_tails, mut left) = (Vec::new(), BTreeSet::new(), Vec::new());
-        for group in &mut self.groups {
-            // A single node needs no leader.
-            let is_led = group.node.status().leader.is_some() || group.node.knows_all();
+        for slot in self.active_groups.unsteady.to_vec() {
+            let group = &mut self.groups[slot];
+            let is_led = group.is_led();
             let is_wanted = group.wanted.contains(&tag(own));
             let leaderless = lasts(&mut group.leaderless_since, !is_led, now);
             let lost = lasts(&mut group.leaderless_and_unwanted_since, !is_led && !is_wanted, now);
@@ -78,6 +78,7 @@ impl Shard {
                 left.push(group.id);
                 reads.append(&mut group.give_up_reads());
             }
+            self.active_groups.unsteady.put(slot, !group.is_steady(own));
         }
         if !without_tails.is_empty() {
             self.tails.close_groups(&without_tails, &mut self.machine);
@@ -96,7 +97,7 @@ impl Shard {
     pub(crate) fn ask_where_unwanted(&mut self, looks: u64) {
         let own = self.options.cluster.own;
         let may_be_wrong = self.knows_less();
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             let group = &mut self.groups[slot];
             let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             let doubted = may_be_wrong || !group.wanted.contains(&tag(own));
@@ -111,7 +112,7 @@ impl Shard {
     fn next_members(&self, slot: usize) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
         let group = &self.groups[slot];
         let members = group.node.membership();
-        if members.is_joint() {
+        if members.is_joint() || self.has_wanted_members(slot, members) {
             return None;
         }
         let wanted = self.wanted_members(slot, members)?;
@@ -139,6 +140,17 @@ impl Shard {
         }
         learners.retain(|id| !voters.contains(id));
         Some((voters, learners))
+    }
+
+    /// Whether a group has the wanted nodes as live voters, and no other member. Nearly all groups have, and each is
+    /// checked once a second, so this check allocates nothing.
+    fn has_wanted_members(&self, slot: usize, members: &Membership) -> bool {
+        let (wanted, own) = (&self.groups[slot].wanted, self.options.cluster.own);
+        let is_alive = |id: &NodeId| *id == own || self.is_alive(*id, slot);
+        members.learners.is_empty()
+            && members.voters.len() == wanted.len()
+            && wanted.iter().all(|name| members.voters.iter().any(|id| tag(*id) == *name))
+            && members.voters.iter().all(is_alive)
     }
 
     /// The next voters, ascending. If all wanted nodes have caught up, these are the wanted nodes. Otherwise those that

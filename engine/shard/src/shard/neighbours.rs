@@ -3,16 +3,19 @@
 //! A group with nothing to do goes quiet: its nodes count no ticks and send no heartbeats. Instead each shard sends a
 //! pulse, one message for all its groups. When the pulses of a shard stop, the groups that it leads are woken to elect
 //! another leader. When they return, the groups led here with a member there are woken to bring it up to date. Groups
-//! without a leader then hold an election at once, without the backoff of earlier failed ones.
+//! without a leader then hold an election at once, without the backoff of earlier failed ones. `pulse_pace` says which
+//! nodes get every pulse.
 
 use std::collections::BTreeMap;
 
+use model::cluster::PEER_PROTOCOL;
 use model::command::decode;
 use model::ids::{Micros, Now, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
 use raft::{Body, Content, Message, NodeId, Role};
 
 use crate::peer::{PeerMessage, Pulse};
+use crate::pulse_pace::PulsePace;
 use crate::shard::Shard;
 
 /// Records that may wait for the log's disk before append messages are dropped, in segments.
@@ -33,6 +36,10 @@ pub(crate) struct Neighbours {
     pub(super) looks: u64,
     /// Whether this shard gets too little CPU.
     pub(super) is_slow: bool,
+    /// No shard of another node counts as silent until then.
+    all_heard_until: u64,
+    /// What the last pulse of this shard said.
+    said: Option<Pulse>,
 }
 
 /// The state of another node, for status reports.
@@ -57,7 +64,7 @@ struct Neighbour {
     protocol: u16,
     /// When it was last connected, or last sent a pulse.
     seen: u64,
-    /// When the last pulse of each of its shards arrived; `None` if they have stopped.
+    /// Until when each of its shards counts as heard without another pulse; `None` if its pulses have stopped.
     heard: Vec<Option<u64>>,
     /// When the last of its shards came back.
     since: u64,
@@ -67,6 +74,8 @@ struct Neighbour {
     draining: bool,
     /// Its wall-clock time, and when that arrived here.
     clock: Option<(u64, Micros)>,
+    /// How often it gets this shard's pulse.
+    pace: PulsePace,
 }
 
 impl Neighbour {
@@ -142,6 +151,11 @@ impl Neighbours {
         linked.map(|neighbour| neighbour.intent).max().unwrap_or(0)
     }
 
+    /// In how many rounds a node that does not need every pulse gets one.
+    fn slow_rounds(&self, spare_pulses: usize) -> u8 {
+        u8::try_from(self.nodes.len().div_ceil(spare_pulses)).unwrap_or(u8::MAX)
+    }
+
     /// Has the next tick check leaders and members.
     pub(crate) fn order_soon(&mut self) {
         self.order_at = 0;
@@ -212,6 +226,10 @@ impl Shard {
         if pulse.shards <= pulse.shard.0 || self.options.placement.groups() < pulse.shards {
             return;
         }
+        let timeout =
+            self.options.cluster.timing.election_micros() * u64::from(pulse.rounds.max(1));
+        let until = now.monotonic + timeout;
+        self.neighbours.all_heard_until = self.neighbours.all_heard_until.min(until);
         let neighbour = self.nodes_entry(from, now);
         if neighbour.heard.len() != shards {
             neighbour.heard = vec![None; shards];
@@ -222,8 +240,10 @@ impl Shard {
         neighbour.ready[place] = pulse.ready;
         neighbour.intent = pulse.intent;
         neighbour.draining = pulse.draining;
-        let was_silent = neighbour.heard[place].replace(now.monotonic).is_none();
+        let was_silent = neighbour.heard[place].replace(until).is_none();
         if was_silent {
+            // It has probably missed the pulses of this shard too.
+            neighbour.pace.hurry();
             neighbour.since = now.monotonic;
             self.returned(from, pulse.shard, shards);
         }
@@ -240,6 +260,7 @@ impl Shard {
             intent: 0,
             draining: false,
             clock: None,
+            pace: PulsePace::default(),
         };
         self.neighbours.nodes.entry(node).or_insert_with(fresh)
     }
@@ -252,6 +273,8 @@ impl Shard {
         let neighbour = self.nodes_entry(node, now);
         (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
         neighbour.protocol = protocol.unwrap_or(neighbour.protocol);
+        // The connection to it may come later than the one from it, and pulses are dropped until then.
+        neighbour.pace.hurry();
         if protocol.is_none() {
             self.lose_sender(node);
             let neighbour = self.nodes_entry(node, now);
@@ -267,7 +290,7 @@ impl Shard {
     /// Handles the return of another node's shard. Leaders send it the entries that it may have missed. A group that
     /// had no leader for lack of live voters may now elect one.
     fn returned(&mut self, node: NodeId, shard: ShardId, shards: usize) {
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             let group = &self.groups[slot];
             let theirs = group.id.0 as usize % shards == shard.0 as usize;
             if !theirs || !group.node.membership().is_member(node) {
@@ -299,7 +322,7 @@ impl Shard {
 
     /// Handles the silence of another node's shard: the groups that it leads need another leader.
     fn fell_silent(&mut self, node: NodeId, shard: usize, shards: usize) {
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             let group = &mut self.groups[slot];
             if group.id.0 as usize % shards != shard {
                 continue;
@@ -320,7 +343,7 @@ impl Shard {
     /// are woken at that moment. But the permission to go quiet may arrive after its sender has fallen silent. And a
     /// leader may go quiet without a follower that it lost sight of, though that follower's pulses never stopped.
     pub(super) fn look_at_quiet(&mut self) {
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             let group = &self.groups[slot];
             if !group.node.is_quiet() {
                 continue;
@@ -350,30 +373,66 @@ impl Shard {
         });
     }
 
+    /// Sends every pulse for a while to the nodes that need it for these groups: a leader and its members need each
+    /// other's, and so do all members of a group without a leader.
+    pub(super) fn hurry_pulses(&mut self, slots: Vec<usize>) {
+        if self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses) <= 1 {
+            return;
+        }
+        let own = self.options.cluster.own;
+        let mut hurry = |node: NodeId| {
+            if let Some(neighbour) = self.neighbours.nodes.get_mut(&node) {
+                neighbour.pace.hurry();
+            }
+        };
+        for slot in slots {
+            let node = &self.groups[slot].node;
+            match node.status().leader {
+                Some(leader) if leader != own => hurry(leader),
+                None if node.is_outside() => {}
+                Some(_) | None => node.membership().members().for_each(&mut hurry),
+            }
+        }
+    }
+
     pub(super) fn send_pulses(&mut self) {
+        // A group ticks for several rounds after its leader or its members have changed. So the pace is right before
+        // the group goes quiet and depends on it.
+        self.hurry_pulses(self.active_groups.ticking.to_vec());
         let pulse = Pulse {
             shard: self.options.shard,
             shards: self.options.placement.shards(),
             intent: self.targets.seq,
             ready: self.is_ready(),
             draining: self.is_draining() || self.stalls.is_slow(),
+            rounds: 1,
         };
-        let linked = self.neighbours.linked();
-        self.turn.sends.extend(linked.map(|node| (node, PeerMessage::Pulse(pulse))));
+        let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
+        let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
+        for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
+            // The previous release expects every pulse.
+            let slow_rounds = if PEER_PROTOCOL <= neighbour.protocol { slow_rounds } else { 1 };
+            if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
+                self.turn.sends.push((*node, PeerMessage::Pulse(Pulse { rounds, ..pulse })));
+            }
+        }
     }
 
     pub(super) fn look_for_silence(&mut self, now: Now) {
-        let timeout = self.options.cluster.timing.election_micros();
-        let mut silenced = Vec::new();
+        if now.monotonic <= self.neighbours.all_heard_until {
+            return;
+        }
+        let (mut silenced, mut earliest) = (Vec::new(), u64::MAX);
         for (node, neighbour) in &mut self.neighbours.nodes {
             let shards = neighbour.heard.len();
             for (shard, heard) in neighbour.heard.iter_mut().enumerate() {
-                if heard.is_some_and(|at| timeout < now.monotonic.saturating_sub(at)) {
-                    *heard = None;
+                if heard.take_if(|until| *until < now.monotonic).is_some() {
                     silenced.push((*node, shard, shards));
                 }
+                earliest = earliest.min(heard.unwrap_or(u64::MAX));
             }
         }
+        self.neighbours.all_heard_until = earliest;
         for (node, shard, shards) in silenced {
             self.fell_silent(node, shard, shards);
         }
@@ -385,7 +444,7 @@ impl Shard {
         if self.wal.in_flight().is_none() || stands < LOG_STALL_MS * 1_000 {
             return false;
         }
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             let group = &mut self.groups[slot];
             let has_others = 1 < group.node.membership().voters.len();
             if has_others && group.node.status().role == Role::Leader {

@@ -418,6 +418,7 @@ fn a_node_that_breaks_the_protocol_is_disconnected() {
         intent: 0,
         ready: true,
         draining: false,
+        rounds: 1,
     });
     let mut archive = Vec::new();
     wire::encode(&[pulse], &mut archive);

@@ -86,6 +86,7 @@ fn samples_before_lives() -> Vec<PeerMessage> {
         intent: 99,
         ready: true,
         draining: true,
+        rounds: 1,
     }));
     let number = 12;
     samples.extend(

@@ -154,6 +154,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
                 heartbeat_ticks: 2,
                 quiet_ticks: 20,
                 pulse_micros: 5 * STEP,
+                ..Timing::DEFAULT
             },
             is_copy: false,
         },

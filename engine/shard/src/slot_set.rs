@@ -1,0 +1,47 @@
+//! A set of slots of groups. A shard updates several such sets after each turn of a group, so they are bitmaps.
+
+const WORD_BITS: usize = u64::BITS as usize;
+
+/// Grows with the highest slot in it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SlotSet {
+    words: Vec<u64>,
+    len: usize,
+}
+
+impl SlotSet {
+    /// Adds a slot if it belongs to the set, and removes it otherwise.
+    pub(crate) fn put(&mut self, slot: usize, belongs: bool) {
+        let (place, bit) = (slot / WORD_BITS, 1 << (slot % WORD_BITS));
+        if self.words.len() <= place {
+            self.words.resize(place + 1, 0);
+        }
+        if (self.words[place] & bit != 0) != belongs {
+            self.words[place] ^= bit;
+            self.len = if belongs { self.len + 1 } else { self.len - 1 };
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// The slots, ascending.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = usize> {
+        let (mut words, mut first, mut bits) = (self.words.iter(), 0, 0_u64);
+        (0..self.len).map(move |_| {
+            while bits == 0 {
+                bits = *words.next().expect("as many bits are set as were counted");
+                first += WORD_BITS;
+            }
+            let slot = first - WORD_BITS + bits.trailing_zeros() as usize;
+            bits &= bits - 1;
+            slot
+        })
+    }
+
+    /// The slots, ascending, for a caller that changes the set while it visits them.
+    pub(crate) fn to_vec(&self) -> Vec<usize> {
+        self.iter().collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Counts what shards send to other nodes.
+
+use raft::{Body, Index};
+use shard::peer::{PeerMessage, SnapshotStep};
+
+/// Sums since the run began.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sent {
+    pub(super) pulses: u64,
+    pub(super) others: u64,
+    /// Bytes that brought replicas up to date: snapshots, and entries that were committed before they were sent.
+    pub(super) moved_bytes: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Meter {
+    pub(super) sent: Sent,
+    /// The last entry that was sent of each group, and the bytes of its log up to there.
+    logs: Vec<(Index, u64)>,
+}
+
+impl Meter {
+    pub(super) fn new(groups: usize) -> Meter {
+        Meter { sent: Sent::default(), logs: vec![(Index(0), 0); groups] }
+    }
+
+    /// Bytes of all entries that a group ever had.
+    pub(super) fn log_bytes(&self, group: usize) -> u64 {
+        self.logs[group].1
+    }
+
+    pub(crate) fn count(&mut self, message: &PeerMessage, is_receiver_up: bool) {
+        let moved_bytes = match message {
+            PeerMessage::Pulse(_) => {
+                self.sent.pulses += 1;
+                return;
+            }
+            PeerMessage::Raft { group, message } => self.count_raft(group.0, &message.body),
+            PeerMessage::Snapshot {
+                step: SnapshotStep::Frames { .. } | SnapshotStep::Events { .. },
+                ..
+            } => message.bytes(),
+            PeerMessage::Snapshot { .. } | PeerMessage::Clock(_) | PeerMessage::Erased { .. } => 0,
+        };
+        self.sent.others += 1;
+        self.sent.moved_bytes += if is_receiver_up { moved_bytes as u64 } else { 0 };
+    }
+
+    /// Returns the bytes of committed entries in a message.
+    fn count_raft(&mut self, group: u32, body: &Body) -> usize {
+        let Body::Append { entries, committed, .. } = body else { return 0 };
+        for entry in entries {
+            let (last, bytes) = &mut self.logs[group as usize];
+            if *last < entry.index {
+                (*last, *bytes) = (entry.index, *bytes + entry.bytes() as u64);
+            }
+        }
+        entries.iter().filter(|entry| entry.index <= *committed).map(raft::Entry::bytes).sum()
+    }
+}

@@ -1,0 +1,102 @@
+//! The options of a scene.
+
+use crate::dice::{Concern, Dice};
+use crate::network::Weather;
+use crate::options::Options;
+use crate::queue::MILLI;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scene {
+    /// A node, then a whole zone is lost and comes back.
+    Outage,
+    /// A tenth more nodes are added, then as many are removed.
+    Resize,
+    /// All nodes restart, one after the other.
+    Restarts,
+}
+
+/// Zones, and replicas of each group.
+const ZONES: usize = 3;
+/// The simulator names the disks of a node in steps of this.
+const SHARDS_MAX: u64 = 8;
+
+impl Scene {
+    const ALL: [Scene; 3] = [Scene::Outage, Scene::Resize, Scene::Restarts];
+
+    pub(crate) fn named(name: &str) -> Option<Scene> {
+        Scene::ALL.into_iter().find(|scene| scene.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Scene::Outage => "outage",
+            Scene::Resize => "resize",
+            Scene::Restarts => "restarts",
+        }
+    }
+
+    /// The options of a seed at full size. Wires and disks are those of a good data center, so that the figures mean
+    /// something; the seed chooses among such.
+    pub(crate) fn options(self, seed: u64) -> Options {
+        let mut dice = Dice::new(seed, Concern::Scene);
+        let mut options = Options {
+            scene: Some(self),
+            factor: 3,
+            zones: ZONES,
+            groups: 4_096,
+            sessions: 100_000,
+            segment_bytes: 256 * 1024,
+            hot_bytes_max: dice.pick(&[1, 4]) * 1024 * 1024,
+            // A group's log has about 10 KiB. So new members get snapshots in some runs, and the log in others.
+            log_kept_bytes: dice.pick(&[1, 16]) * 1024 * 4_096,
+            election_ticks: 12,
+            weather: Weather { delay_max: dice.pick(&[1, 2]) * MILLI, ..Weather::calm() },
+            write_micros: dice.pick(&[(100, 1_000), (500, 3_000)]),
+            drift_max: dice.pick(&[0, 100, 10_000]),
+            clients: 8,
+            librarians: 1,
+            think_max: 400 * MILLI,
+            padding_max: 200,
+            acts: Vec::new(),
+            ..Options::plain(seed)
+        };
+        self.resize(&mut options, 100);
+        options
+    }
+
+    /// Changes an option of the scene's size. Returns whether the name is that of such an option.
+    ///
+    /// # Errors
+    /// The values that would be right.
+    pub(crate) fn set(
+        self,
+        options: &mut Options,
+        name: &str,
+        value: &str,
+    ) -> Result<bool, String> {
+        let within = |first: u64, last: u64| {
+            let number = value.parse().ok().filter(|number| (first..=last).contains(number));
+            let number = number.and_then(|number| u32::try_from(number).ok());
+            number.ok_or(format!("{name}={value}: from {first} to {last} in a scene"))
+        };
+        match name {
+            "nodes" => self.resize(options, within(6, 1_000)? as usize),
+            "shards" => options.shards.fill(within(1, SHARDS_MAX)?),
+            "sessions" => options.sessions = within(16, 10_000_000)? as usize,
+            "groups" => {
+                let kept = options.log_kept_bytes / options.groups as usize;
+                options.groups = within(SHARDS_MAX, 65_536)?;
+                options.log_kept_bytes = kept * options.groups as usize;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn resize(self, options: &mut Options, founders: usize) {
+        options.spare_nodes = if self == Scene::Resize { founders.div_ceil(10) } else { 0 };
+        options.nodes = founders + options.spare_nodes;
+        // Nodes may differ in their shards.
+        options.shards = (0..options.nodes).map(|node| 1 + u32::from(node % 20 == 4)).collect();
+    }
+}
