@@ -359,8 +359,11 @@ impl Node {
     pub(crate) fn quiesce(&mut self) {
         self.quiet = true;
         self.log.release_memory();
+        self.deferred.shrink_to_fit();
+        self.pending_reads.shrink_to_fit();
         if let RoleState::Leader(leadership) = &mut self.state {
             leadership.rounds.release_memory();
+            leadership.peers.shrink_to_fit();
             leadership.peers.iter_mut().for_each(crate::progress::Progress::release_memory);
         }
     }

@@ -112,28 +112,35 @@ pub fn replicas<N: Copy + Into<DataNode>>(
     nodes: &[N],
     factor: u32,
 ) -> Vec<NameTag> {
-    let factor = usize::try_from(factor).expect("a number of 32 bits");
-    let scored = nodes.iter().map(|&node| node.into());
-    let mut scored: Vec<(u64, DataNode)> =
-        scored.map(|node| (score(group, node.name), node)).collect();
-    let mut chosen = Vec::with_capacity(factor.min(scored.len()));
-    // Each round takes one node of each zone. Few of many nodes are taken, so they are not sorted.
+    let nodes: Vec<DataNode> = nodes.iter().map(|&node| node.into()).collect();
+    choose(group, &nodes, usize::try_from(factor).expect("a number of 32 bits"))
+}
+
+/// Few of many nodes are taken, for thousands of groups at a start. So the nodes are not sorted.
+fn choose(group: GroupId, nodes: &[DataNode], factor: usize) -> Vec<NameTag> {
+    let scores: Vec<u64> = nodes.iter().map(|node| score(group, node.name)).collect();
+    let mut chosen = Vec::with_capacity(factor.min(nodes.len()));
+    // Each round takes one node of each zone.
     let mut zones = Vec::new();
-    while chosen.len() < factor && !scored.is_empty() {
-        let mut best: Option<(u64, DataNode)> = None;
-        for &(score, node) in &scored {
-            let is_free = || node.zone.is_none_or(|zone| !zones.contains(&zone));
-            if best.is_none_or(|best| score <= best.0 && (score, node) < best) && is_free() {
-                best = Some((score, node));
+    while chosen.len() < factor {
+        let (mut best, mut least) = (None, u64::MAX);
+        for (&score, &node) in scores.iter().zip(nodes) {
+            if score <= least
+                && best.is_none_or(|best| (score, node) < (least, best))
+                && node.zone.is_none_or(|zone| !zones.contains(&zone))
+                && !chosen.contains(&node.name)
+            {
+                (best, least) = (Some(node), score);
             }
         }
-        let Some((_, node)) = best else {
-            zones.clear();
-            continue;
-        };
-        chosen.push(node.name);
-        zones.extend(node.zone);
-        scored.retain(|(_, other)| other.name != node.name);
+        match best {
+            Some(node) => {
+                chosen.push(node.name);
+                zones.extend(node.zone);
+            }
+            None if zones.is_empty() => break,
+            None => zones.clear(),
+        }
     }
     chosen
 }

@@ -29,7 +29,7 @@ pub(crate) const TICK_IDLE: Duration = Duration::from_millis(100);
 /// Tick interval of a shard without running timers, in a cluster, where other nodes wait for pulses. It is one tick of
 /// a group's Raft node.
 pub(crate) const TICK_CLUSTER: Duration = Duration::from_millis(25);
-/// Interval between updates of a ready shard's gauges. Each update visits every group.
+/// Interval between updates of a ready shard's gauges. Each update visits every group that the node holds.
 const SHOW: Duration = Duration::from_millis(500);
 /// The same before the shard is ready and when it is to stop, since callers then wait for the result.
 const SHOW_WATCHED: Duration = Duration::from_millis(25);

@@ -404,6 +404,12 @@ impl Group {
         given_up.into_iter().map(unknown).collect()
     }
 
+    /// Frees the queues of a group that has gone quiet.
+    pub(crate) fn release_memory(&mut self) {
+        self.waiting.shrink_to_fit();
+        self.rounds.shrink_to_fit();
+    }
+
     /// The group's part of a checkpoint.
     pub(crate) fn mark(&self) -> GroupMark {
         let hard_state = self.node.hard_state();

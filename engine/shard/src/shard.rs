@@ -344,8 +344,20 @@ impl Shard {
     /// How full the shard is. Looks at every group in which this node has a part.
     pub fn gauges(&self) -> Gauges {
         let own = self.options.cluster.own;
-        let count = |is: &dyn Fn(&Group) -> bool| self.involved().filter(|g| is(g)).count() as u64;
-        let hosted = count(&|group| group.is_hosted(own));
+        let (mut hosted, mut checked, mut led) = (0, 0, 0);
+        let (mut short, mut of_one_zone, mut to_give) = (0, 0, 0);
+        for group in self.involved() {
+            let is_hosted = group.is_hosted(own);
+            hosted += u64::from(is_hosted);
+            checked += u64::from(is_hosted || group.wanted.contains(&tag(own)));
+            if group.node.status().role == Role::Leader {
+                let voters = &group.node.membership().voters;
+                led += 1;
+                short += u64::from(voters.len() < group.wanted.len());
+                of_one_zone += u64::from(self.targets.needs_one_zone(voters));
+                to_give += u64::from(self.could_be_given(group));
+            }
+        }
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
         Gauges {
             sessions: self.machine.sessions.len() as u64,
@@ -356,19 +368,11 @@ impl Shard {
             log_segments: self.wal.segments_in_use() as u64,
             groups_not_ready: (self.active_groups.failing().count() as u64).max(unwritable),
             groups_hosted: hosted,
-            groups_checked: count(&|group| {
-                group.is_hosted(own) || group.wanted.contains(&tag(own))
-            }),
-            groups_led: count(&|group| group.node.status().role == Role::Leader),
-            groups_short: count(&|group| {
-                let voters = group.node.membership().voters.len();
-                group.node.status().role == Role::Leader && voters < group.wanted.len()
-            }),
-            groups_of_one_zone: count(&|group| {
-                let voters = &group.node.membership().voters;
-                group.node.status().role == Role::Leader && self.targets.needs_one_zone(voters)
-            }),
-            groups_to_give: count(&|group| self.could_be_given(group)),
+            groups_checked: checked,
+            groups_led: led,
+            groups_short: short,
+            groups_of_one_zone: of_one_zone,
+            groups_to_give: to_give,
             targets: self.targets.number,
             groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
             start_entries: self.start.entries,
@@ -378,12 +382,11 @@ impl Shard {
         }
     }
 
-    /// Whether this node leads the group and another node could lead it.
+    /// Whether another node could lead a group.
     fn could_be_given(&self, group: &Group) -> bool {
         let own = self.options.cluster.own;
         let could = |id: &&NodeId| **id != own && self.can_lead(**id, group.id);
-        group.node.status().role == Role::Leader
-            && group.node.membership().voters.iter().any(|id| could(&id))
+        group.node.membership().voters.iter().any(|id| could(&id))
     }
 
     /// A group that this node cannot serve as it should, and the reason.
@@ -395,11 +398,10 @@ impl Shard {
         found.or_else(|| Some((unwritable?.id, Lack::Room)))
     }
 
-    /// The known leader of each of the shard's groups, and whether this node is a member.
+    /// The known leader of each group in which this node has a part, and whether this node is a member.
     pub fn leaders(&self) -> impl Iterator<Item = (GroupId, Option<NodeId>, bool)> {
         let own = self.options.cluster.own;
-        self.groups
-            .iter()
+        self.involved()
             .map(move |group| (group.id, group.node.status().leader, group.is_hosted(own)))
     }
 

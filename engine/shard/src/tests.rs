@@ -12,6 +12,7 @@ mod later;
 mod log_reads;
 mod opening;
 mod operators;
+mod pulses;
 mod readers;
 mod restart;
 mod route;

@@ -164,8 +164,8 @@ fn a_cluster_has_so_many_nodes_and_more_than_one() {
         (0..count).map(|n| ("add", place(&format!("n{n}"), 9))).collect()
     };
     let three = operator(cluster("a", &[1, 2, 3], 2));
-    assert_eq!(refused(&three, &intent(&many(60))), None, "the sixty-fourth");
-    assert_eq!(refused(&three, &intent(&many(61))), Some(Code::InvalidMember));
+    assert_eq!(refused(&three, &intent(&many(124))), None, "the 128th");
+    assert_eq!(refused(&three, &intent(&many(125))), Some(Code::InvalidMember));
     let alone = operator(ClusterConfig::alone(NodeName::new("a").unwrap()));
     assert_eq!(refused(&alone, &intent(&[])), Some(Code::ClusterAlone));
 }

@@ -1,6 +1,7 @@
 //! Feeds the checker of Raft's guarantees: with each message as it is sent, and each batch of a log as it becomes
 //! durable.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use model::limits::BLOCK_BYTES;
@@ -95,13 +96,20 @@ pub(crate) fn for_each_record(
 ) {
     let offset = usize::try_from(write.offset).expect("an offset fits the memory");
     assert!(offset.is_multiple_of(BLOCK_BYTES), "a batch begins a block");
-    let mut image = vec![0; offset];
-    image.extend_from_slice(write.buffer.as_slice());
-    let batch = Batch::read(identity, write.segment, &image, offset);
-    let batch = batch.expect("a shard writes what it can read");
-    for record in batch.records() {
-        look(&record.expect("a shard writes what it can read"));
+    thread_local! {
+        /// A batch is decoded at its place in a segment. The bytes before it are not read, so they may be any.
+        static IMAGE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
+    IMAGE.with_borrow_mut(|image| {
+        let end = offset + write.buffer.len();
+        image.resize(image.len().max(end), 0);
+        image[offset..end].copy_from_slice(write.buffer.as_slice());
+        let batch = Batch::read(identity, write.segment, &image[..end], offset);
+        let batch = batch.expect("a shard writes what it can read");
+        for record in batch.records() {
+            look(&record.expect("a shard writes what it can read"));
+        }
+    });
 }
 
 fn seen(entry: &Entry) -> Seen {

@@ -9,41 +9,25 @@ pub(crate) use histories::time::{MILLI, SECOND, Time};
 /// Planned events, earliest first.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
-    heap: BinaryHeap<Reverse<Planned<E>>>,
+    heap: BinaryHeap<Reverse<Planned>>,
+    /// Events are large, so they stay here while the heap sorts their places.
+    events: Vec<Option<E>>,
+    free: Vec<usize>,
     planned: u64,
     now: Time,
 }
 
-#[derive(Debug)]
-struct Planned<E> {
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Planned {
     at: Time,
     number: u64,
-    event: E,
-}
-
-impl<E> PartialEq for Planned<E> {
-    fn eq(&self, other: &Planned<E>) -> bool {
-        (self.at, self.number) == (other.at, other.number)
-    }
-}
-
-impl<E> Eq for Planned<E> {}
-
-impl<E> PartialOrd for Planned<E> {
-    fn partial_cmp(&self, other: &Planned<E>) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<E> Ord for Planned<E> {
-    fn cmp(&self, other: &Planned<E>) -> std::cmp::Ordering {
-        (self.at, self.number).cmp(&(other.at, other.number))
-    }
+    place: usize,
 }
 
 impl<E> Queue<E> {
     pub(crate) fn new() -> Queue<E> {
-        Queue { heap: BinaryHeap::new(), planned: 0, now: Time(0) }
+        let (events, free) = (Vec::new(), Vec::new());
+        Queue { heap: BinaryHeap::new(), events, free, planned: 0, now: Time(0) }
     }
 
     /// The time of the last event.
@@ -55,7 +39,12 @@ impl<E> Queue<E> {
     pub(crate) fn plan(&mut self, at: Time, event: E) {
         assert!(self.now <= at, "nothing is planned for the past");
         self.planned += 1;
-        self.heap.push(Reverse(Planned { at, number: self.planned, event }));
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.events.push(None);
+            self.events.len() - 1
+        });
+        self.events[place] = Some(event);
+        self.heap.push(Reverse(Planned { at, number: self.planned, place }));
     }
 
     /// Removes the next event if it is due by `until`. Otherwise the time advances to `until`.
@@ -68,7 +57,8 @@ impl<E> Queue<E> {
         let Reverse(planned) = self.heap.pop()?;
         assert!(self.now <= planned.at, "time runs forward");
         self.now = planned.at;
-        Some(planned.event)
+        self.free.push(planned.place);
+        self.events[planned.place].take()
     }
 
     /// Number of planned events.

@@ -26,7 +26,7 @@ const SECRET_BYTES_MIN: usize = 16;
 /// Most bytes of a node's name, and of a host.
 const WORD_BYTES_MAX: usize = 255;
 /// Most nodes of one cluster.
-pub const NODES_MAX: usize = 64;
+pub const NODES_MAX: usize = 128;
 
 /// The cluster that a node belongs to. It has one node unless the configuration names others.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -93,7 +93,7 @@ pub struct ShardStatus {
     pub gauges: Gauges,
     /// A group that the node cannot serve as it should, and the reason.
     pub failing: Option<(GroupId, Lack)>,
-    /// Its groups, each with the leader as far as this node knows, and whether this node has a replica.
+    /// The groups in which this node has a part, each with the leader as far as this node knows, and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
 }
 
@@ -239,7 +239,7 @@ impl NodeStatus {
             Majority::Missing => true,
         };
         self.divided.store(divided && !self.alone, Ordering::Relaxed);
-        // There are 64 nodes at most.
+        // There are `NODES_MAX` nodes at most.
         gauge!(Metric::NodesElsewhere.name()).set(affiliations.elsewhere().count() as f64);
     }
 

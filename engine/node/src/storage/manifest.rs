@@ -35,7 +35,7 @@ const UNFOUNDED: &str = "cluster none";
 /// Version of the directory's layout and of this text.
 const VERSION: u32 = 2;
 /// Maximum number of members that found a cluster.
-pub const FOUNDERS_MAX: usize = 64;
+pub const FOUNDERS_MAX: usize = model::config::NODES_MAX;
 
 /// The founding of a cluster: the same on every node, and never changed. The placement of a group chooses its first
 /// members from `members`.

@@ -87,7 +87,10 @@ impl Shard {
 
     /// Updates the sets after a group's turn.
     pub(crate) fn note_activity(&mut self, slot: usize) {
-        let (group, own) = (&self.groups[slot], self.options.cluster.own);
+        let (group, own) = (&mut self.groups[slot], self.options.cluster.own);
+        if group.node.is_quiet() {
+            group.release_memory();
+        }
         let active_groups = &mut self.active_groups;
         active_groups.involved.put(slot, is_involved(group, own));
         active_groups.ticking.put(slot, !is_quiet(group));

@@ -115,7 +115,7 @@ impl Shard {
     }
 
     fn groups_that(&self, are: impl Fn(&Group) -> bool) -> Vec<GroupId> {
-        self.groups.iter().filter(|group| are(group)).map(|group| group.id).collect()
+        self.involved().filter(|group| are(group)).map(|group| group.id).collect()
     }
 
     /// The state of the groups that this node leads, for one page.
@@ -123,7 +123,7 @@ impl Shard {
         let end = page.first.0.saturating_add(page.count);
         let asked = |id: GroupId| (page.first.0..end).contains(&id.0);
         let ids = |nodes: &[NodeId]| nodes.iter().map(|id| MemberId(id.0)).collect();
-        let led = self.groups.iter().filter(|group| asked(group.id) && group.is_serving());
+        let led = self.involved().filter(|group| asked(group.id) && group.is_serving());
         let row = |group: &Group| {
             let (members, status) = (group.node.membership(), group.node.status());
             let others = group.node.progress().filter(|peer| members.is_member(peer.id));

@@ -46,6 +46,9 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     let mut samples = samples_before_lives();
     samples.push(snapshot(SnapshotStep::PullEvents { number: 12, wants: vec![want] }));
     samples.push(PeerMessage::Erased { group: GroupId(255), index: Index(17) });
+    let (shard, ready, draining) = (ShardId(1), true, false);
+    let slow = Pulse { shard, shards: 2, intent: 99, ready, draining, rounds: 13 };
+    samples.push(PeerMessage::Pulse(slow));
     samples
 }
 

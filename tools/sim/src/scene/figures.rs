@@ -57,7 +57,7 @@ impl World {
         }
         if let Some(least) = least_bytes {
             let moved = now.moved_bytes - sent.moved_bytes;
-            let _ = write!(line, "; {} KiB move, {} must", moved / 1024, least / 1024);
+            let _ = write!(line, "; {} KiB move ({} KiB of logs must)", moved / 1024, least / 1024);
         }
         stage.figures.push(line);
         if WAIT_TIMEOUTS_MAX * self.options.election() < longest {

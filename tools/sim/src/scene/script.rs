@@ -117,16 +117,16 @@ impl World {
 
     fn resize(&mut self) -> Result<(), Failed> {
         let (all, count) = (self.nodes.len(), self.options.spare_nodes);
-        let copies = self.held_bytes(&(0..all).collect::<Vec<_>>());
-        (all - count..all).for_each(|node| self.start(node));
-        self.write.extend(all - count..all);
-        self.move_groups(&format!("{count} nodes are added"), copies * count as u64 / all as u64)?;
+        let added: Vec<usize> = (all - count..all).collect();
+        added.iter().for_each(|node| self.start(*node));
+        self.write.extend(&added);
+        self.move_groups(&added, "added")?;
         let mut removed = Vec::new();
         while removed.len() < count {
             let node = self.stage().load.dice.index(all);
             removed.extend(self.write.take(&node));
         }
-        self.move_groups(&format!("{count} nodes are removed"), self.held_bytes(&removed))?;
+        self.move_groups(&removed, "removed")?;
         // No group may need them any more. They start again at the end, as nodes without data.
         let span = self.begin_span();
         self.stop_nodes(&removed, Loss::Killed);
@@ -134,14 +134,23 @@ impl World {
         self.end_span(span, "they are stopped", None)
     }
 
-    /// Tells all nodes which of them should hold data now, and waits until they do.
-    fn move_groups(&mut self, what: &str, least_bytes: u64) -> Result<(), Failed> {
-        let span = self.begin_span();
+    /// Tells all nodes that some were added to those with data, or removed, and waits until the groups have moved. The
+    /// least that can move is what those nodes hold, afterwards or before.
+    fn move_groups(&mut self, nodes: &[usize], how: &str) -> Result<(), Failed> {
+        let (span, before) = (self.begin_span(), self.staged().wanted.clone());
+        let bytes_before = self.held_bytes(nodes);
         self.counters.count(Fault::MembershipChange);
         self.spread_intent();
         self.place_groups();
+        let least_bytes = bytes_before + self.held_bytes(nodes);
         self.settle()?;
-        self.end_span(span, what, Some(least_bytes))?;
+        let (mut moved, mut least) = (0, 0);
+        for (old, new) in before.iter().zip(&self.staged().wanted) {
+            moved += new.iter().filter(|node| !old.contains(node)).count();
+            least += old.iter().chain(new).filter(|node| nodes.contains(node)).count();
+        }
+        let what = format!("{} nodes are {how}, {moved} replicas move ({least} must)", nodes.len());
+        self.end_span(span, &what, Some(least_bytes))?;
         self.note_leaders();
         Ok(())
     }

@@ -41,6 +41,18 @@ fn the_same_seeds_pass_always() {
 }
 
 #[test]
+fn small_scenes_pass() {
+    for (seed, scene) in ["outage", "resize", "restarts"].into_iter().enumerate() {
+        passes(&format!("{seed} scene={scene} nodes=11 groups=16 sessions=200"));
+    }
+}
+
+#[test]
+fn faults_meet_slow_pulses() {
+    passes("--seeds 0..2 theme=members pulses=few seconds=10");
+}
+
+#[test]
 fn seeds_of_this_commit_pass() {
     let mut git = Command::new("git");
     let output = git.args(["rev-parse", "HEAD"]).output().expect("git can be run");

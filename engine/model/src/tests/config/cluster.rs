@@ -172,10 +172,10 @@ fn entries() {
     }
     let long = format!("{}@h", "a".repeat(256));
     refuses_with(&[SECRET, ("CLUSTER_NODES", &long)], &["CLUSTER_NODES holds"]);
-    let many: Vec<String> = (0..65).map(|n| format!("n{n}@h")).collect();
+    let many: Vec<String> = (0..129).map(|n| format!("n{n}@h")).collect();
     cluster_refuses(
         &[("CLUSTER_NODES", &many.join(","))],
-        "CLUSTER_NODES names 65 nodes; at most 64 form a cluster",
+        "CLUSTER_NODES names 129 nodes; at most 128 form a cluster",
     );
 }
 
