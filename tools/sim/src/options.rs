@@ -81,6 +81,8 @@ pub(crate) struct Options {
     pub(crate) scenario: Option<Scenario>,
     /// The scene of a large cluster that is played instead.
     pub(crate) scene: Option<Scene>,
+    /// Appends a second to any of a scene's sessions.
+    pub(crate) rate: u64,
     /// See [`Timing::spare_pulses`].
     pub(crate) spare_pulses: usize,
     /// The deliberate bug in every node, if any.
@@ -214,6 +216,7 @@ impl Options {
             archive: None,
             scenario: None,
             scene: None,
+            rate: 0,
             spare_pulses: Timing::DEFAULT.spare_pulses,
             #[cfg(feature = "sabotage")]
             sabotage: None,

@@ -17,11 +17,14 @@ mod meter;
 mod script;
 mod setup;
 
+use model::api::Reply;
 use model::ids::GroupId;
 
+use crate::options::Options;
 use crate::run::{Report, found};
+use crate::scene::load::Load;
+use crate::scene::meter::Meter;
 use crate::world::World;
-use crate::{options::Options, scene::load::Load, scene::meter::Meter};
 
 pub(crate) use setup::Scene;
 
@@ -35,7 +38,7 @@ pub(crate) struct Stage {
     load: Load,
     pub(crate) meter: Meter,
     /// Answers to the audit's requests, by their numbers.
-    answers: Vec<Option<model::api::Reply>>,
+    answers: Vec<Option<Reply>>,
     figures: Vec<String>,
 }
 

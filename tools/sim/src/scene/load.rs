@@ -15,14 +15,14 @@ use crate::event::Event;
 use crate::history::AttemptOutcome;
 use crate::node::Caller;
 use crate::options::Options;
-use crate::queue::{MILLI, Time};
+use crate::queue::{MILLI, SECOND, Time};
 use crate::world::World;
 
 /// The client number of these requests, and of their clock.
 const CLIENT: usize = 1 << 35;
 /// No node has this name.
 const ROUTER: NameTag = NameTag(0);
-/// Microseconds between two appends of the steady load, and between two checks for silent nodes.
+/// Microseconds between two beats: each begins appends of the steady load, and checks for silent nodes.
 const BEAT: u64 = 10 * MILLI;
 /// Microseconds until a request that has failed is repeated.
 const RETRY: u64 = 20 * MILLI;
@@ -40,7 +40,7 @@ pub(super) struct Load {
     leaders: Vec<Option<NameTag>>,
     /// Nodes that neither answer nor refuse a connection.
     pub(super) silent: Vec<bool>,
-    /// Whether an append begins at each beat.
+    /// Whether appends begin at each beat.
     pub(super) is_steady: bool,
     /// Microseconds that each append took, of the steady load and of probes.
     pub(super) waits: Vec<u64>,
@@ -78,8 +78,9 @@ impl Load {
         }
     }
 
-    pub(super) fn pending(&self) -> usize {
-        self.requests.len()
+    /// Whether all requests that began by this time have succeeded.
+    pub(super) fn has_served(&self, until: Time) -> bool {
+        self.requests.values().all(|request| until < request.began)
     }
 }
 
@@ -90,18 +91,22 @@ impl World {
 
     /// Creates a session, and then appends its first event.
     pub(super) fn fill(&mut self, session: usize) {
-        self.request(session, None, false);
+        self.request(session, None, false, self.now());
     }
 
-    /// Appends an event. The waits of probes are kept apart from the others.
-    pub(super) fn append(&mut self, session: usize, is_probe: bool) {
+    /// Appends an event to a session whose leader has just been lost. Such waits are kept apart from the others.
+    pub(super) fn probe(&mut self, session: usize) {
+        self.append(session, true, self.now());
+    }
+
+    fn append(&mut self, session: usize, is_probe: bool, began: Time) {
         let padding_max = self.options.padding_max;
         let load = &mut self.stage().load;
         load.producers += 1;
         let producer = Some((load.producers, 1));
         let padding = usize::try_from(load.dice.below(padding_max)).expect("events are small");
         let place = self.ground.want(session, padding, producer, None);
-        self.request(session, Some(place), is_probe);
+        self.request(session, Some(place), is_probe, began);
     }
 
     /// Handles an event of this load, and returns any other.
@@ -126,16 +131,17 @@ impl World {
         {
             self.route_on(number, StepOutcome::Unknown);
         }
-        if self.stage().load.is_steady {
+        let rate = if self.stage().load.is_steady { self.options.rate } else { 0 };
+        for _ in 0..rate * BEAT / SECOND {
             let session = self.stage().load.dice.index(sessions);
-            self.append(session, false);
+            self.append(session, false, now);
         }
         self.queue.plan(now + BEAT, Event::Wake { client: CLIENT });
     }
 
-    fn request(&mut self, session: usize, place: Option<usize>, is_probe: bool) {
+    fn request(&mut self, session: usize, place: Option<usize>, is_probe: bool, began: Time) {
         let group = self.placement(0).group(self.ground.names[session].as_str()).0 as usize;
-        let (mut route, began) = (self.route(group), self.now());
+        let mut route = self.route(group);
         let step = route.first();
         let request = Request { session, group, place, is_probe, began, route, asked: None };
         self.take_step(Box::new(request), step);
@@ -225,7 +231,7 @@ impl World {
         match (request.place, reply, code) {
             (None, Reply::Session(_), _) | (None, _, Some(Code::SessionExists)) => {
                 self.ground.histories[session].created.get_or_insert(now);
-                self.append(session, false);
+                self.append(session, false, request.began);
             }
             (Some(_), Reply::Appended(Appended { seq, last_seq, deduped, .. }), _) => {
                 let (seq, last_seq) = (seq.0, last_seq.0);

@@ -80,9 +80,7 @@ impl World {
         self.stop_nodes(nodes, loss);
         self.pass(down);
         // Every group still has a quorum.
-        self.wait("answers without the lost nodes", Kind::Unanswered, READY, |world| {
-            world.staged().load.pending() <= 1
-        })?;
+        self.await_load()?;
         let how = if loss == Loss::Killed { "is killed" } else { "loses power" };
         self.end_span(span, &format!("{what} {how}"), None)?;
         let (span, missed) = (self.begin_span(), self.held_bytes(nodes) - held);
@@ -110,7 +108,7 @@ impl World {
         }
         for group in led {
             if let Some(session) = self.staged().sessions[group].last() {
-                self.append(*session, true);
+                self.probe(*session);
             }
         }
     }
@@ -261,8 +259,10 @@ impl World {
         held.sum()
     }
 
+    /// Waits for the requests that have begun. The first append of a new session counts as a part of its creation.
     fn await_load(&mut self) -> Result<(), Failed> {
-        self.wait("the load", Kind::Unanswered, READY, |world| world.staged().load.pending() == 0)
+        let now = self.now();
+        self.wait("the load", Kind::Unanswered, READY, |world| world.staged().load.has_served(now))
     }
 
     fn wait(

@@ -45,6 +45,8 @@ impl Scene {
             zones: ZONES,
             groups: 4_096,
             sessions: 100_000,
+            // Each wakes a quiet group for half a second, so more make a run much longer.
+            rate: 100,
             segment_bytes: 256 * 1024,
             hot_bytes_max: dice.pick(&[1, 4]) * 1024 * 1024,
             // A group's log has about 10 KiB. So new members get snapshots in some runs, and the log in others.
@@ -83,6 +85,7 @@ impl Scene {
             "nodes" => self.resize(options, within(6, 1_000)? as usize),
             "shards" => options.shards.fill(within(1, SHARDS_MAX)?),
             "sessions" => options.sessions = within(16, 10_000_000)? as usize,
+            "rate" => options.rate = within(100, 100_000)?.into(),
             "groups" => {
                 let kept = options.log_kept_bytes / options.groups as usize;
                 options.groups = within(SHARDS_MAX, 65_536)?;
