@@ -246,6 +246,13 @@ impl Node {
         if !self.stays_quiet_after(&message) {
             self.wake();
         }
+        if let Body::Append { .. }
+        | Body::Quiesce { .. }
+        | Body::PreVoteRequest { .. }
+        | Body::VoteRequest { .. } = message.body
+        {
+            self.note_needed();
+        }
         match message.body {
             Body::PreVoteRequest { last } => {
                 self.on_pre_vote_request(&message, last);
@@ -352,8 +359,11 @@ impl Node {
     pub(crate) fn quiesce(&mut self) {
         self.quiet = true;
         self.log.release_memory();
+        self.deferred.shrink_to_fit();
+        self.pending_reads.shrink_to_fit();
         if let RoleState::Leader(leadership) = &mut self.state {
             leadership.rounds.release_memory();
+            leadership.peers.shrink_to_fit();
             leadership.peers.iter_mut().for_each(crate::progress::Progress::release_memory);
         }
     }

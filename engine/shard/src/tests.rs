@@ -14,6 +14,7 @@ mod later;
 mod log_reads;
 mod opening;
 mod operators;
+mod pulses;
 mod readers;
 mod restart;
 mod route;

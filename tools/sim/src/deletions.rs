@@ -109,8 +109,8 @@ impl World {
         let shards = self.nodes[node].process.iter().flat_map(|process| &process.shards);
         let mut text = String::new();
         for shard in shards.map(|running| &running.shard) {
-            let groups = shard.statuses().zip(shard.memberships()).zip(shard.leaders());
-            for (((group, status), members), (_, _, is_hosted)) in groups {
+            for ((group, status), members) in shard.statuses().zip(shard.memberships()) {
+                let is_hosted = shard.leaders().any(|(id, _, is_hosted)| id == group && is_hosted);
                 if !is_hosted && Index(0) < status.last && shard.dropped().all(|it| it != group) {
                     let _ = write!(text, "\n    group {}: {status:?} {members:?}", group.0);
                 }

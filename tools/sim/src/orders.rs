@@ -145,8 +145,7 @@ impl World {
             let members = self.checker.members(*group);
             let mut wanted: Vec<NodeId> = Vec::new();
             for tag in self.wanted(GroupId(*group)) {
-                let node = self.nodes.iter().find(|node| node.tag == tag);
-                wanted.push(node.expect("a node of the cluster").id());
+                wanted.push(self.nodes[self.place_of(tag).expect("a node of the cluster")].id());
             }
             wanted.sort_unstable();
             members.voters == wanted && !members.is_joint() && members.learners.is_empty()

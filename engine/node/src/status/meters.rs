@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 27] = [
+const COUNTERS: [(Metric, Count); 28] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -53,7 +53,7 @@ const COUNTERS: [(Metric, Count); 27] = [
     (Metric::LearnerWaits, |f| f.learner_waits),
 ];
 
-const GAUGES: [(Metric, Level); 16] = [
+const GAUGES: [(Metric, Level); 17] = [
     (Metric::Sessions, |l| l.shard.sessions),
     (Metric::GroupsToErase, |l| l.shard.leftovers),
     (Metric::DeletionsPending, |l| l.shard.deletions_pending),

@@ -78,6 +78,7 @@ impl Shard {
             (group.wanted, group.is_expected) = (self.wanted(id), true);
             group.awake = false;
             self.groups.push(group);
+            self.note_activity(self.groups.len() - 1);
         }
     }
 
@@ -96,7 +97,7 @@ impl Shard {
         if !doublings.is_running() {
             return;
         }
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             if DIVISIONS_PER_SHARD <= self.dividing.running() {
                 return;
             }

@@ -19,17 +19,22 @@ impl Shard {
         self.grow(targets.doublings.ordered.min(placement.doublings_max()));
         // A node that starts, or is new, is not ready before it has all its groups.
         let was_running = self.targets.complete && self.targets.number != 0;
+        // Most targets only drain a node, and the placement takes a hash for each group and node.
+        let moves = targets.write != self.targets.write
+            || targets.doublings.complete != self.targets.doublings.complete;
         self.targets = targets;
         for slot in 0..self.groups.len() {
-            let wanted = self.wanted(self.groups[slot].id);
+            if moves {
+                self.groups[slot].wanted = self.wanted(self.groups[slot].id);
+            }
             let group = &mut self.groups[slot];
-            group.wanted = wanted;
-            group.is_expected = self.targets.doublings.complete < placement.made_by(group.id)
+            let is_expected = self.targets.doublings.complete < placement.made_by(group.id)
                 || (was_running && group.is_expected && group.lacks_vote(own));
+            if std::mem::replace(&mut group.is_expected, is_expected) != is_expected || moves {
+                self.note_activity(slot);
+            }
         }
         self.neighbours.order_soon();
-        // This node may now have to hold other groups.
-        (0..self.groups.len()).for_each(|slot| self.note_activity(slot));
     }
 
     /// The nodes that should hold a group. A new group stays on the nodes of its parent until all groups have divided.
@@ -58,10 +63,10 @@ impl Shard {
         if self.stalls.is_slow() && !self.is_draining() {
             return;
         }
-        let led = self.groups.iter().filter(|group| group.is_serving()).count();
+        let led = self.involved().filter(|group| group.is_serving()).count();
         let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
         let mut left = share.max(TRANSFERS_PER_SECOND);
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.involved.to_vec() {
             if left == 0 {
                 return;
             }
