@@ -64,6 +64,10 @@ impl RecentAppends {
         }
     }
 
+    pub(crate) fn forget(&mut self, group: GroupId) {
+        self.0.remove(&group);
+    }
+
     fn find(&self, group: GroupId, number: [u8; 16]) -> Option<Done> {
         let recent = self.0.get(&group)?;
         recent.iter().rev().find(|(known, _)| *known == number).map(|(_, done)| *done)

@@ -43,6 +43,9 @@ const NUMBERS_LIVES: u16 = 1;
 const DELETION: u16 = 2;
 const LINEAGE: u16 = 3;
 
+/// A range that has left this node, and the number of the first chunk that may hold events of its sessions if they have come back.
+pub type Leftover = (HashRange, u64);
+
 /// The state of the shard as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Head {
@@ -57,7 +60,7 @@ pub struct Head {
     /// Every chunk that holds events, the newest included, ascending.
     pub chunks: Vec<u64>,
     /// Ranges whose sessions have left this node, and whose events may still be in its files.
-    pub leftovers: Vec<HashRange>,
+    pub leftovers: Vec<Leftover>,
 }
 
 /// One group at the moment of a checkpoint.
@@ -135,9 +138,10 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
         }
         if FORMAT_DIVIDED <= format {
             out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
-            for range in &head.leftovers {
+            for (range, chunk) in &head.leftovers {
                 out.put_u32(range.group.0);
                 out.put_u16(range.doublings.into());
+                out.put_u64(*chunk);
             }
         }
     });
@@ -368,7 +372,8 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
     let count = if FORMAT_DIVIDED <= format { take.u32()? } else { 0 };
     for _ in 0..count {
         let group = GroupId(take.u32()?);
-        leftovers.push(HashRange { group, doublings: take.u16()?.try_into().ok()? });
+        let doublings = take.u16()?.try_into().ok()?;
+        leftovers.push((HashRange { group, doublings }, take.u64()?));
     }
     Some(Head { number, floor, groups, newest_chunk, chunks, leftovers })
 }

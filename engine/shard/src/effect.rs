@@ -153,7 +153,7 @@ pub struct EraseBlocks {
     /// Ranges whose sessions have left this node.
     pub ranges: BTreeSet<HashRange>,
     pub placement: Placement,
-    /// Offsets of blocks that belong to later sessions with the same ids, or to sessions that have come back.
+    /// Offsets of blocks that belong to later sessions with the same ids.
     pub kept: BTreeSet<u64>,
 }
 

@@ -16,7 +16,7 @@ use model::ids::{GroupId, Seq, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use crate::capture::{Capture, Run};
-use crate::checkpoint::{GroupMark, Head, put_deletion, put_end, put_head};
+use crate::checkpoint::{GroupMark, Head, Leftover, put_deletion, put_end, put_head};
 use crate::chunk::{ENTRIES_PER_FRAME, Entry, put_block, put_entries, put_header, put_trailer};
 use crate::deletions::Key;
 use crate::effect::{DiskOp, FileName};
@@ -151,7 +151,13 @@ impl Flush {
     }
 
     /// Begins a flush. `floor` is where the log begins once the checkpoint is durable.
-    pub(crate) fn begin(&mut self, machine: &mut Machine, floor: LogFloor, marks: Vec<GroupMark>) {
+    pub(crate) fn begin(
+        &mut self,
+        machine: &mut Machine,
+        floor: LogFloor,
+        marks: Vec<GroupMark>,
+        leftovers: Vec<Leftover>,
+    ) {
         assert!(self.job.is_none(), "one flush at a time");
         assert_eq!(machine.capture.number, 0, "no flush captures");
         assert!(marks.is_sorted_by_key(|mark| mark.group), "groups are looked up by search");
@@ -161,7 +167,6 @@ impl Flush {
         let mut chunks: Vec<u64> = self.chunks.iter().copied().collect();
         chunks.extend(chunk.as_ref().map(|_| number));
         let newest_chunk = chunk.as_ref().map(|_| number);
-        let leftovers = machine.leftovers.begin_checkpoint();
         let head = Head { number, floor, groups: marks.clone(), newest_chunk, chunks, leftovers };
         let mut job = Job {
             number,

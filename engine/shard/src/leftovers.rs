@@ -1,21 +1,25 @@
 //! Hash ranges whose sessions have left this node, and whose events may still be in its files. An erasure pass
 //! overwrites those, but only after a checkpoint without the sessions is durable: an older one would refer to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::doubling::HashRange;
 
+use crate::checkpoint::Leftover;
+
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
-    ranges: BTreeSet<HashRange>,
+    /// Ranges that were added since the last flush began.
+    added: BTreeSet<HashRange>,
+    ranges: BTreeMap<HashRange, u64>,
     stage: Stage,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
-    /// The ranges have changed since the last flush began.
+    /// The next checkpoint would differ from the last one.
     Changed,
-    /// A flush is writing them.
+    /// A flush is writing the ranges.
     Saving,
     #[default]
     Saved,
@@ -24,14 +28,14 @@ enum Stage {
 }
 
 impl Leftovers {
-    /// The ranges of a checkpoint.
-    pub(crate) fn of(ranges: &[HashRange]) -> Leftovers {
-        Leftovers { ranges: ranges.iter().copied().collect(), stage: Stage::Saved }
+    /// Those of a checkpoint.
+    pub(crate) fn of(leftovers: &[Leftover]) -> Leftovers {
+        Leftovers { ranges: leftovers.iter().copied().collect(), ..Leftovers::default() }
     }
 
     /// Adds a range whose sessions are about to be dropped. No flush may run until they are gone.
     pub(crate) fn add(&mut self, range: HashRange) {
-        self.ranges.insert(range);
+        self.added.insert(range);
         self.stage = Stage::Changed;
     }
 
@@ -39,12 +43,19 @@ impl Leftovers {
         self.stage == Stage::Changed
     }
 
-    /// The ranges for the checkpoint that begins.
-    pub(crate) fn begin_checkpoint(&mut self) -> Vec<HashRange> {
+    /// Returns the leftovers for a checkpoint that begins. `absent` gives the parts of a range of which this node has no
+    /// session. A session that comes back later gets no block in a chunk before `chunk`.
+    pub(crate) fn begin_checkpoint(
+        &mut self,
+        chunk: u64,
+        absent: impl Fn(HashRange) -> Vec<HashRange>,
+    ) -> Vec<Leftover> {
+        let parts = std::mem::take(&mut self.added).into_iter().flat_map(absent);
+        self.ranges.extend(parts.map(|part| (part, chunk)));
         if self.stage == Stage::Changed {
             self.stage = Stage::Saving;
         }
-        self.ranges.iter().copied().collect()
+        self.ranges.iter().map(|(range, chunk)| (*range, *chunk)).collect()
     }
 
     pub(crate) fn checkpoint_is_durable(&mut self) {
@@ -64,19 +75,25 @@ impl Leftovers {
         }
     }
 
-    /// The ranges that the running pass erases. If another one is added meanwhile, all wait for the next pass.
-    pub(crate) fn erasing(&self) -> impl Iterator<Item = HashRange> {
-        self.ranges.iter().copied().filter(|_| self.stage == Stage::Erasing)
+    /// Whether the running pass covers the ranges. If another one is added meanwhile, all wait for the next pass.
+    pub(crate) fn are_in_pass(&self) -> bool {
+        self.stage == Stage::Erasing
+    }
+
+    /// The ranges whose blocks the running pass erases in a chunk.
+    pub(crate) fn in_chunk(&self, chunk: u64) -> BTreeSet<HashRange> {
+        let ranges = self.ranges.iter().filter(|(_, first)| self.are_in_pass() && chunk < **first);
+        ranges.map(|(range, _)| *range).collect()
     }
 
     pub(crate) fn end_pass(&mut self) {
-        if self.stage == Stage::Erasing {
+        if self.are_in_pass() {
             // A checkpoint without them spares the next start another pass.
-            *self = Leftovers { ranges: BTreeSet::new(), stage: Stage::Changed };
+            *self = Leftovers { stage: Stage::Changed, ..Leftovers::default() };
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.ranges.len()
+        self.added.len() + self.ranges.len()
     }
 }

@@ -14,7 +14,7 @@ use raft::{
     Term,
 };
 
-use crate::checkpoint::{GroupMark, Head, Reader};
+use crate::checkpoint::{GroupMark, Head, Leftover, Reader};
 use crate::chunk;
 use crate::divisions::doublings;
 use crate::effect::FileName;
@@ -102,8 +102,9 @@ impl Opening {
             self.machine.divisions.set(*group, mark.lineage.clone());
         }
         let placement = self.options.placement;
-        let is_own =
-            |range: &HashRange| placement.can_have_range(*range) && self.options.has(range.group);
+        let is_own = |(range, _): &Leftover| {
+            placement.can_have_range(*range) && self.options.has(range.group)
+        };
         if !head.leftovers.iter().all(is_own) {
             return Err("checkpoint names a foreign group".to_owned());
         }

@@ -122,7 +122,7 @@ async fn meet(
     let unknown = |broken: Broken| (None, broken);
     let (lane, hello) = incoming.expect(None, Kind::Hello).await.map_err(unknown)?;
     let nonce = random_nonce().map_err(Broken::NoRandom).map_err(unknown)?;
-    let local = core.common.local.clone();
+    let local = core.local();
     let (mut acceptor, challenge) =
         Acceptor::hello(local, &hello, nonce).map_err(|failure| unknown(failure.into()))?;
     if acceptor.lane() != lane {

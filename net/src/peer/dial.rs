@@ -157,7 +157,7 @@ async fn meet(
     incoming: &mut Incoming<'_>,
     outgoing: &mut Outgoing<'_>,
 ) -> Result<PeerSession, Broken> {
-    let local = core.common.local.clone();
+    let local = core.local();
     let own_core = u32::try_from(core.gateway.core()).expect("cores are few");
     let nonce = random_nonce().map_err(Broken::NoRandom)?;
     let (mut dialer, hello) = Dialer::begin(local, lane, own_core, nonce);

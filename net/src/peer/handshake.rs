@@ -94,7 +94,7 @@ macro_rules! refusals {
 
 refusals! {
     /// The two nodes have no version of the peer protocol in common.
-    Version = 1, "its version is not next to this one: replace nodes one at a time from one version to the next, \
+    Version = 1, "its version is not next to this one, or cannot serve doubled groups: replace nodes one at a time from one version to the next, \
                   the oldest first; docs/operations.md, \"Upgrades\", says which come between";
     /// It belongs to another cluster.
     Cluster = 2, "it belongs to another cluster";

@@ -159,6 +159,18 @@ impl CoreLinks {
     }
 }
 
+impl Core {
+    /// This node for a handshake. After a doubling it refuses the release before, whose nodes would look for sessions
+    /// in the wrong groups.
+    pub(super) fn local(&self) -> LocalNode {
+        let mut local = self.common.local.clone();
+        if 0 < self.gateway.doublings().ordered {
+            local.versions.0 = local.versions.1;
+        }
+        local
+    }
+}
+
 /// Keeps one dialing task per node and lane.
 async fn dial_all(core: Rc<Core>) {
     let dialed: Rc<RefCell<BTreeSet<(NodeName, Lane)>>> = Rc::default();

@@ -1,10 +1,6 @@
 //! Deletions in the world: the clients that make them, and the final check that nothing is left on any disk or in the
 //! archive.
 
-use std::fmt::Write;
-
-use raft::Index;
-
 use crate::archiving::Archiving;
 use crate::count::Fault;
 use crate::eraser::{FIRST, MARK};
@@ -104,19 +100,16 @@ impl World {
         }
     }
 
-    /// The groups that a node is no member of, and has not dropped.
-    fn describe_undropped(&self, node: usize) -> String {
+    /// Whether a node is out of a group without knowing that its removal is committed. It keeps that group's sessions.
+    fn missed_removal(&self, node: usize) -> bool {
+        let own = self.nodes[node].id();
         let shards = self.nodes[node].process.iter().flat_map(|process| &process.shards);
-        let mut text = String::new();
-        for shard in shards.map(|running| &running.shard) {
-            for ((group, status), members) in shard.statuses().zip(shard.memberships()) {
-                let is_hosted = shard.leaders().any(|(id, _, is_hosted)| id == group && is_hosted);
-                if !is_hosted && Index(0) < status.last && shard.dropped().all(|it| it != group) {
-                    let _ = write!(text, "\n    group {}: {status:?} {members:?}", group.0);
-                }
-            }
-        }
-        text
+        shards.map(|running| &running.shard).any(|shard| {
+            let is_hosted = |group| shard.leaders().any(|(id, _, hosts)| id == group && hosts);
+            shard.statuses().zip(shard.memberships()).any(|((group, status), members)| {
+                (members.is_member(own) || status.committed < status.last) && !is_hosted(group)
+            })
+        })
     }
 
     /// The first running node whose files hold text of a deleted session, and those files.
@@ -124,8 +117,8 @@ impl World {
         let mut running = self.nodes.iter().enumerate().filter(|(_, node)| node.process.is_some());
         running.find_map(|(place, node)| {
             let files: Vec<_> = node.disks.iter().flat_map(|disk| disk.files_with(MARK)).collect();
-            (!files.is_empty())
-                .then(|| format!("node {place}: {files:?}{}", self.describe_undropped(place)))
+            (!files.is_empty() && !self.missed_removal(place))
+                .then(|| format!("node {place}: {files:?}"))
         })
     }
 

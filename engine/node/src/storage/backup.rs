@@ -1,8 +1,8 @@
 //! Copies a data directory while its server may be running. The copy holds what the directory would hold if the server
 //! had been killed at some moment during the copying, and a node can start from that.
 //!
-//! Checkpoints, chunks and snapshots never change once they have their final name: they are linked, or copied to
-//! another file system. The log is copied up to the last batch of the chain. The server may remove files after its next
+//! Checkpoints, chunks and snapshots are linked, or copied to another file system. The server changes no file that has
+//! a second link. The log is copied up to the last batch of the chain. The server may remove files after its next
 //! checkpoint; if one is missing, the shard is copied anew from that checkpoint.
 
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use model::error::Fatal;
 use model::ids::ShardId;
 use model::limits::SEGMENT_BYTES;
 use rustix::fs::{Advice, fadvise};
-use shard::checkpoint::Reader;
+use shard::checkpoint::{Head, Reader};
 use shard::effect::{BatchNumber, FileName};
 use shard::recovery::newest_checkpoint;
 use shard::wal::{LogFloor, LogIdentity, inspect};
@@ -81,23 +81,40 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<(
         link_or_copy(&path, &to.file(name)).map_err(|error| failed(&path, &error))
     };
     let (files, _) = list(from.path(), layout::parse_file)?;
-    let mut floor = None;
-    if let Some(name) = newest_checkpoint(&files) {
-        link(name)?;
-        let path = to.file(name);
-        let bytes = fs::read(&path).map_err(|error| failed(&path, &error))?;
-        let (head, _) = Reader::open(&bytes, identity).map_err(|what| corrupt(&path, &what))?;
-        floor = Some(head.floor);
-    }
+    let checkpoint = newest_checkpoint(&files);
+    checkpoint.map(link).transpose()?;
+    let head = checkpoint.map(|name| read_head(&to.file(name), identity)).transpose()?;
     let is_kept = |name: &FileName| !matches!(name, FileName::Checkpoint(_));
     files.iter().copied().filter(is_kept).try_for_each(link)?;
-    copy_log(from, to, identity, floor)?;
+    copy_log(from, to, identity, head.as_ref().map(|head| head.floor))?;
     // Snapshots that the log may refer to by now.
     let (later, _) = list(from.path(), layout::parse_file)?;
     let is_new = |name: &FileName| is_kept(name) && !files.contains(name);
-    later.into_iter().filter(is_new).try_for_each(link)?;
+    later.iter().copied().filter(is_new).try_for_each(link)?;
+    if let Some(name) = newest_checkpoint(&later).filter(|name| Some(*name) != checkpoint)
+        && may_have_lost_sessions(head.as_ref(), &read_head(&from.file(name), identity)?)
+    {
+        let text = format!("groups keep leaving {}; try again later", from.path().display());
+        return Err(OpenError { fatal: Fatal::Failed, text });
+    }
     layout::sync_dir(to.log()).map_err(|error| failed(to.log(), &error))?;
     layout::sync_dir(to.path()).map_err(|error| failed(to.path(), &error))
+}
+
+fn read_head(path: &Path, identity: LogIdentity) -> Result<Head, OpenError> {
+    let bytes = fs::read(path).map_err(|error| failed(path, &error))?;
+    Ok(Reader::open(&bytes, identity).map_err(|what| corrupt(path, &what))?.0)
+}
+
+/// Whether sessions may have left the node between two checkpoints. The server may then have erased their events
+/// before they were copied.
+fn may_have_lost_sessions(before: Option<&Head>, after: &Head) -> bool {
+    let marks = before.map_or(&[][..], |head| &head.groups);
+    after.groups.iter().any(|mark| {
+        let earlier = marks.binary_search_by_key(&mark.group, |it| it.group).map(|at| &marks[at]);
+        let was = earlier.map_or((false, 0), |it| (it.is_dropped, it.lineage.len()));
+        was != (mark.is_dropped, mark.lineage.len())
+    })
 }
 
 /// Copies the log from the checkpoint's floor to the last batch that exists when it is read.

@@ -118,9 +118,8 @@ impl DataDir {
         };
         // Before it joins a cluster, a directory holds no sessions. Joining stores the number.
         let shards = manifest.placement.shards();
-        if let Some(groups) =
-            wanted.groups.filter(|it| manifest.founding.is_none() && shards <= *it)
-        {
+        let groups = wanted.groups.unwrap_or(wanted.groups_default);
+        if manifest.founding.is_none() && shards <= groups {
             manifest.placement = Placement::new(groups, shards);
         }
         compare(path, &manifest, wanted)?;

@@ -1,15 +1,16 @@
-//! Overwrites blocks of deleted sessions within a chunk.
+//! Overwrites blocks within a chunk: those of deleted sessions, and of sessions that have left the node.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use shard::chunk::{Damage, blocks_of};
-use shard::effect::EraseBlocks;
+use shard::effect::{EraseBlocks, FileName};
+
+use crate::storage::layout::{ShardDir, sync_dir};
 
 /// Zeros that are written at once.
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -19,14 +20,21 @@ static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 ///
 /// A block shares sectors with its neighbours, whose bytes are written back as they are. So whichever of the sectors
 /// survive a power loss, no neighbour changes.
-pub(super) fn erase(path: &Path, blocks: &EraseBlocks) -> Result<u64, String> {
-    let file = match File::options().read(true).write(true).open(path) {
+pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, String> {
+    let file = match File::options().read(true).write(true).open(dir.file(blocks.file)) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
         Err(error) => return Err(error.to_string()),
     };
     let parts = parts(&file, blocks).map_err(|Flaw(flaw)| flaw)?;
-    overwrite(&file, &parts).map_err(|error| error.to_string())?;
+    if parts.is_empty() {
+        return Ok(0);
+    }
+    let erased = file.metadata().and_then(|metadata| match metadata.nlink() {
+        1 => overwrite(&file, &parts),
+        _ => overwrite_copy(&file, dir, blocks.file, &parts),
+    });
+    erased.map_err(|error| error.to_string())?;
     Ok(parts.iter().map(|part| part.end - part.start).sum())
 }
 
@@ -55,10 +63,28 @@ fn parts(file: &File, blocks: &EraseBlocks) -> Result<Vec<Range<u64>>, Flaw> {
     blocks_of(length, blocks, read)
 }
 
-fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
-    if parts.is_empty() {
-        return Ok(());
+/// Replaces a chunk that a backup has linked with a copy that lacks the blocks. The backup keeps them.
+fn overwrite_copy(
+    mut file: &File,
+    dir: &ShardDir,
+    name: FileName,
+    parts: &[Range<u64>],
+) -> io::Result<()> {
+    let temporary = dir.file_temporary(name);
+    let replaced = File::create(&temporary).and_then(|mut copy| {
+        io::copy(&mut file, &mut copy)?;
+        overwrite(&copy, parts)?;
+        fs::rename(&temporary, dir.file(name))?;
+        sync_dir(dir.path())
+    });
+    if replaced.is_err() {
+        // If this fails too, the next start removes the file.
+        let _ = fs::remove_file(&temporary);
     }
+    replaced
+}
+
+fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
     for part in parts {
         let mut at = part.start;
         while at < part.end {

@@ -278,7 +278,7 @@ impl FileWorker {
                 Ok(Completion::FileRead { read, result: result.map_err(|e| e.to_string()) })
             }
             Work::Erase(blocks) => {
-                let erased = erase(&dir.file(blocks.file), &blocks);
+                let erased = erase(&dir, &blocks);
                 if let Err(error) = &erased {
                     tracing::error!(file = %dir.file(blocks.file).display(), error, "cannot erase deleted events");
                 }

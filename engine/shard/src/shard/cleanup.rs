@@ -9,11 +9,14 @@ use std::collections::BTreeMap;
 
 use model::api::TailEnd;
 use model::cluster::{DataNode, PEER_PROTOCOL};
+use model::doubling::HashRange;
 use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
 use raft::{Index, Life, NodeId, Restored, Snapshot};
 
+use crate::checkpoint::Leftover;
 use crate::cluster::tag;
+use crate::machine::Machine;
 use crate::opening::open_node;
 use crate::peer::{PeerMessage, SnapshotStep};
 use crate::shard::Shard;
@@ -67,22 +70,25 @@ impl Shard {
 
     /// Whether this node has state of a group, has applied its own removal, and has nothing more to do in it.
     fn has_left(&self, slot: usize) -> bool {
-        let group = &self.groups[slot];
+        let (group, own) = (&self.groups[slot], self.options.cluster.own);
+        let (applied, status) = (group.applied().1, group.node.status());
         let has_state = || {
-            !self.machine.of_group(group.id).is_empty()
+            applied < status.last
+                || !self.machine.of_group(group.id).is_empty()
                 || self.machine.deletions.has_group(group.id)
         };
         let is_idle = || {
             !(group.awake || group.has_waiting() || group.has_reads())
-                && group.applied().1 == group.node.status().committed
+                && applied == status.committed
                 && self.log_writes.waiting.iter().all(|write| write.slot != slot)
         };
-        !group.wanted.contains(&tag(self.options.cluster.own))
+        let is_member_at = |index| group.node.membership_at(Index(index)).is_member(own);
+        !group.wanted.contains(&tag(own))
             && self.targets.complete
             && group.node.is_outside()
-            && group.node.membership_applied() == *group.node.membership()
             && has_state()
             && is_idle()
+            && !(applied.0..=status.last.0).any(is_member_at)
     }
 
     /// Whether each node that may come to lead a group answers a request for a snapshot.
@@ -112,6 +118,7 @@ impl Shard {
         group.note_dropped();
         self.machine.leftovers.add(self.machine.divisions.range(group.id));
         self.machine.deletions.forget_group(group.id);
+        self.machine.recent.forget(group.id);
         self.erasure.forget_requests(group.id);
         self.cleanup.dropping.push(slot);
         self.facts.groups_dropped += 1;
@@ -136,6 +143,23 @@ impl Shard {
         self.turn.more_work = true;
     }
 
+    /// The leftovers for the checkpoint that begins now.
+    pub(super) fn leftovers_for_checkpoint(&mut self) -> Vec<Leftover> {
+        // These files may get blocks of sessions that come back.
+        let begun = [self.imports.unplaced(), self.repairs.unplaced()].into_iter().flatten();
+        let chunk = begun.fold(self.flush.next_number(), u64::min);
+        let Machine { leftovers, divisions, .. } = &mut self.machine;
+        let is_absent = |part: &HashRange| {
+            let home = divisions.home_of_slot(part.group.0);
+            !divisions.exists(home) || self.groups[self.options.slot_of(home)].is_dropped
+        };
+        leftovers.begin_checkpoint(chunk, |range| {
+            let doublings = divisions.most();
+            let parts = divisions.placement.parts(range, doublings);
+            parts.map(|group| HashRange { group, doublings }).filter(is_absent).collect()
+        })
+    }
+
     /// Answers a leader that sends entries of a dropped group.
     pub(super) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
         if self.neighbours.speaks(leader, PEER_PROTOCOL) {
@@ -144,7 +168,7 @@ impl Shard {
         }
     }
 
-    /// Handles such a request. A snapshot that names the node as a member is newer than all entries that the node
+    /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than all entries that the node
     /// acknowledged before it dropped them.
     pub(super) fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
         let node = &self.groups[slot].node;

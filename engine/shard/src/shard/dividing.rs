@@ -12,7 +12,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::cluster::PEER_PROTOCOL;
 use model::command::Command;
 use model::doubling::{Divide, HashRange};
 use model::ids::{GroupId, Now};
@@ -91,7 +90,8 @@ impl Shard {
         })
     }
 
-    /// Proposes the divisions that are due in groups that this node leads, a few at a time.
+    /// Proposes the divisions that are due in groups that this node leads, a few at a time. A doubling is ordered only
+    /// once all nodes can read that command, so a member may be away.
     pub(crate) fn order_divisions(&mut self, now: Now) {
         let doublings = self.targets.doublings;
         if !doublings.is_running() {
@@ -107,8 +107,7 @@ impl Shard {
             }
             let is_due = self.machine.divisions.range(group.id).doublings + 1 == doublings.ordered
                 && !self.dividing.is_proposed(slot)
-                && !group.node.membership().is_joint()
-                && self.all_members_speak(slot, PEER_PROTOCOL);
+                && !group.node.membership().is_joint();
             if is_due {
                 let index = group.node.status().last.next();
                 let divide = Divide { doubling: doublings.ordered };
@@ -208,26 +207,29 @@ impl Shard {
         };
         group.node = open_node(&self.options, group.id, restored);
         self.log_reads.add(slot, group);
-        self.resume_divisions();
+        let (placement, id) = (self.options.placement, group.id);
+        for doubling in placement.made_by(id) + 1..=placement.doublings_max() {
+            self.resume_division(self.slot_of(placement.child(id, doubling)));
+        }
     }
 
     /// Commits the entries that made the groups whose entries are parked. A group's records prove that its parent's
     /// entry was committed, so no leader is needed for that.
     pub(super) fn resume_divisions(&mut self) {
-        let parked = self.dividing.parked.iter();
-        let made_by: Vec<(GroupId, Index)> = parked
-            .filter_map(|(slot, entries)| {
-                let parent = self.options.placement.parent(self.groups[*slot].id)?;
-                Some((parent, Index(entries.first()?.index.0 - 1)))
-            })
-            .collect();
-        for (parent, index) in made_by {
-            let slot = self.slot_of(parent);
-            let node = &mut self.groups[slot].node;
-            if let Some(term) = node.term_at(index) {
-                node.commit_known((term, index));
-                self.wake(slot);
-            }
+        let parked: Vec<usize> = self.dividing.parked.keys().copied().collect();
+        parked.into_iter().for_each(|slot| self.resume_division(slot));
+    }
+
+    fn resume_division(&mut self, child: usize) {
+        let Some(first) = self.dividing.parked.get(&child).and_then(|it| it.first()) else {
+            return;
+        };
+        let Some(parent) = self.options.placement.parent(self.groups[child].id) else { return };
+        let (index, slot) = (Index(first.index.0 - 1), self.slot_of(parent));
+        let node = &mut self.groups[slot].node;
+        if let Some(term) = node.term_at(index) {
+            node.commit_known((term, index));
+            self.wake(slot);
         }
     }
 

@@ -20,7 +20,6 @@ use std::sync::Arc;
 
 use model::cluster::{MemberId, PEER_PROTOCOL};
 use model::command::Command;
-use model::doubling::HashRange;
 use model::ending::{ErasedSession, Holder, MarkErased};
 use model::fork::is_keeper;
 use model::ids::{GroupId, Micros, Now, SessionId};
@@ -61,6 +60,8 @@ pub(crate) struct Erasure {
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
+    /// Whether the pass needs a checkpoint with the present places of blocks.
+    pub(super) waits_for_extents: bool,
 }
 
 /// A pass over the files of this shard.
@@ -173,7 +174,7 @@ impl Shard {
 
     /// Whether a pass is erasing what groups have left on this node.
     pub(super) fn erases_leftovers(&self) -> bool {
-        self.erasure.pass.is_some() && self.machine.leftovers.erasing().next().is_some()
+        self.erasure.pass.is_some() && self.machine.leftovers.are_in_pass()
     }
 
     /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former state.
@@ -251,22 +252,19 @@ impl Shard {
             return;
         };
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
-        let (placement, most) = (self.options.placement, self.machine.divisions.most());
-        let ranges: BTreeSet<HashRange> = self.machine.leftovers.erasing().collect();
-        // A range may have come back since, in parts or with an ancestor that has not divided here.
-        let parts = ranges.iter().flat_map(|range| placement.parts(*range, most));
-        let groups: BTreeSet<GroupId> =
-            parts.map(|it| self.machine.divisions.nearest(it.0)).collect();
-        let back = groups.into_iter().flat_map(|group| self.machine.of_group(group));
-        let back = back.copied().filter(|slot| !self.machine.sessions.is_gone(*slot));
-        let extents = found.chain(back).flat_map(|slot| &self.machine.sessions.get(slot).extents);
+        // The durable checkpoint may still refer to blocks that an eviction has moved since.
+        if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
+            self.erasure.waits_for_extents = !self.flush.is_running();
+            return;
+        }
+        let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
         self.turn.ops.push(DiskOp::EraseBlocks(EraseBlocks {
             file: FileName::Chunk(chunk),
             sessions: Arc::clone(&pass.sessions),
             kept: kept.collect(),
-            ranges,
-            placement,
+            ranges: self.machine.leftovers.in_chunk(chunk),
+            placement: self.options.placement,
         }));
         pass.step = Step::Chunk(chunk);
     }

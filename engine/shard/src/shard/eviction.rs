@@ -21,6 +21,7 @@ use model::limits::{EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS};
 use crate::chunk::Damage;
 use crate::chunk_writer::ChunkWriter;
 use crate::effect::{ArchiveCompare, Compared, DiskOp, EvictionOrder, FileName};
+use crate::flush::Flush;
 use crate::reads::{PendingRead, Purpose};
 use crate::session::{Extent, Session};
 use crate::sessions::{Sessions, Slot};
@@ -49,6 +50,8 @@ pub(crate) struct Eviction {
     mismatched: BTreeSet<Slot>,
     /// Chunks with a block that cannot be read.
     unreadable: BTreeSet<u64>,
+    /// The first checkpoint that has the new places of all blocks that were moved.
+    saved_by: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -179,6 +182,11 @@ impl Eviction {
     /// Whether a checkpoint is needed so that files can be removed.
     pub(crate) fn has_emptied_chunks(&self) -> bool {
         !self.emptied.is_empty()
+    }
+
+    /// Whether the durable checkpoint refers to no block at a place from which it was moved.
+    pub(crate) fn is_saved(&self, flush: &Flush) -> bool {
+        self.saved_by.is_none_or(|number| flush.has_published(number))
     }
 
     /// Looks for chunks to which no session refers, unless an eviction is in progress, which does so itself.
@@ -407,6 +415,7 @@ impl Shard {
         if sweep.step == Step::Placing && !waits {
             self.turn.more_work = true;
             self.place_blocks(&mut sweep);
+            self.eviction.saved_by = Some(self.flush.next_number());
             if sweep.moves.is_empty() {
                 return Stage::Check(Check { cursor: None, chunks: sweep.chunks });
             }

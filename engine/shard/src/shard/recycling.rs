@@ -68,7 +68,9 @@ impl Shard {
             if self.options.sabotage == Some(crate::sabotage::Sabotage::ReleaseBeforeCheckpoint) {
                 self.turn.ops.extend(self.wal.release(floor));
             }
-            self.flush.begin(&mut self.machine, floor, marks);
+            let leftovers = self.leftovers_for_checkpoint();
+            self.flush.begin(&mut self.machine, floor, marks, leftovers);
+            self.erasure.waits_for_extents = false;
             self.recycling.flush_due = false;
             self.dividing.wants_checkpoint = false;
         }
@@ -86,6 +88,7 @@ impl Shard {
                 || self.dividing.wants_checkpoint
                 || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
+                || self.erasure.waits_for_extents
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))
     }

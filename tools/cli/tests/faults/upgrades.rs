@@ -52,5 +52,15 @@ fn an_older_cluster_is_upgraded_node_by_node() {
         stage.kill("all died after the doubling", &[0, 1, 2]);
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
+    stage.phase_and_ready(format!("{name} cannot go back"), |stage| {
+        stage.fleet.nodes[0].kill();
+        std::fs::remove_dir_all(stage.fleet.nodes[0].data()).expect("its data can be removed");
+        stage.fleet.nodes[0].install(Some(&old));
+        stage.fleet.spawn(0);
+        until("it is refused", || stage.fleet.nodes[1].log().contains("its version is not next"));
+        stage.fleet.nodes[0].kill();
+        stage.fleet.nodes[0].install(None);
+        stage.fleet.spawn(0);
+    });
     stage.finish();
 }

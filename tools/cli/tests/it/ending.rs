@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::auth::{start, with};
 use crate::cluster::{Cluster, until};
+use crate::cluster_ops::run;
 use crate::event_stream::Stream;
 use crate::evicting::{borrowed, local, s3};
 use crate::http::Request;
@@ -14,6 +15,7 @@ use crate::issuer::Issuer;
 use crate::phoenix::Phoenix;
 use crate::server::{Directory, Server, starcite};
 use crate::session::{Api, loose, numbered, unique};
+use crate::transfer::export;
 
 /// Passes that erase deleted sessions follow each other at once.
 pub(crate) const AT_ONCE: (&str, &str) = ("STARCITE_ERASE_WITHIN", "1s");
@@ -154,6 +156,25 @@ fn nothing_is_left_of_a_deleted_session() {
     let api = server.api();
     api.get(&format!("/v1/sessions/{gone}")).refused(404, "session_not_found");
     assert_eq!(api.events(&stays).len(), 300);
+}
+
+#[test]
+fn an_erasure_leaves_a_backup_on_the_same_disk_whole() {
+    // So little memory that events are moved to chunks.
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_EVENT_STORE_MAX_SIZE", "1MB")]);
+    let api = server.api();
+    let gone = api.session("gone");
+    for n in 1..=300 {
+        let event = loose(&format!("the secret {n} {}", "x".repeat(4_000)));
+        until("there is room", || api.append(&gone, &event).status == 201);
+    }
+    let copy = server.directory().join("copy");
+    let (status, text) = run(&server, &["backup", copy.to_str().expect("it is text")]);
+    assert_eq!(status, 0, "{text}");
+    api.delete(&gone);
+    api.await_erased(&gone);
+    assert!(!has_text(server.data(), "the secret"), "a file of the node has it");
+    assert_eq!(export(&copy).concat().matches("the secret").count(), 300);
 }
 
 /// The sessions of an archive.
