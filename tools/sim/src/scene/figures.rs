@@ -10,7 +10,7 @@ use crate::world::World;
 
 /// Election timeouts that an append may wait in a scene: for a silent leader, for an election, and for some more after
 /// split votes.
-const WAIT_TIMEOUTS_MAX: u64 = 12;
+const WAIT_TIMEOUTS_MAX: u64 = 20;
 
 /// A part of a scene that is measured.
 #[derive(Debug)]
