@@ -1,6 +1,6 @@
 //! Groups that divide: on a node that is alone, in a cluster, and with members that miss the moment.
 
-use model::api::{List, Reply, SentAppend};
+use model::api::{List, Reply, SentAppend, TailMessage};
 use model::ask::Query;
 use model::cluster::{NameTag, replicas};
 use model::command::{Append, Command};
@@ -142,7 +142,8 @@ fn a_watch_from_before_a_division_sees_both_halves() {
     let expected =
         ["opened".to_owned(), format!("created {}", names[0]), format!("created {}", names[1])];
     assert_eq!(world.received(before), expected);
-    assert_eq!(world.received(after), expected, "it asked for the undivided range");
+    let refusal = &world.clients.tails[&after];
+    assert!(matches!(refusal[..], [TailMessage::Refused(_)]), "its node must ask for each half");
 }
 
 #[test]

@@ -45,6 +45,7 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     };
     let mut samples = samples_before_lives();
     samples.push(snapshot(SnapshotStep::PullEvents { number: 12, wants: vec![want] }));
+    samples.push(snapshot(SnapshotStep::Request));
     samples.push(PeerMessage::Erased { group: GroupId(255), index: Index(17) });
     let (shard, ready, draining) = (ShardId(1), true, false);
     let slow = Pulse { shard, shards: 2, intent: 99, ready, draining, rounds: 13 };
@@ -120,7 +121,6 @@ fn samples_before_lives() -> Vec<PeerMessage> {
             SnapshotStep::Events { number, runs: Vec::new() },
             SnapshotStep::End { number, installed: true },
             SnapshotStep::Gone { number },
-            SnapshotStep::Request,
         ]
         .map(snapshot),
     );
