@@ -173,7 +173,7 @@ impl Node {
             node.log.commit(node.log.last().1);
         }
         if let Some(life) = restored.tail_uncertain {
-            node.begin_rejoin(life);
+            node.begin_rejoin(life, None);
         }
         node.check();
         node
@@ -245,6 +245,13 @@ impl Node {
         }
         if !self.stays_quiet_after(&message) {
             self.wake();
+        }
+        if let Body::Append { .. }
+        | Body::Quiesce { .. }
+        | Body::PreVoteRequest { .. }
+        | Body::VoteRequest { .. } = message.body
+        {
+            self.note_needed();
         }
         match message.body {
             Body::PreVoteRequest { last } => {
@@ -352,8 +359,11 @@ impl Node {
     pub(crate) fn quiesce(&mut self) {
         self.quiet = true;
         self.log.release_memory();
+        self.deferred.shrink_to_fit();
+        self.pending_reads.shrink_to_fit();
         if let RoleState::Leader(leadership) = &mut self.state {
             leadership.rounds.release_memory();
+            leadership.peers.shrink_to_fit();
             leadership.peers.iter_mut().for_each(crate::progress::Progress::release_memory);
         }
     }

@@ -44,11 +44,15 @@ pub struct Pulse {
     /// Whether the sender transfers its leaderships away and accepts none: operators drain it, it is about to stop, or
     /// it cannot lead well at the moment.
     pub draining: bool,
+    /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the cluster is small.
+    pub rounds: u8,
 }
 
 /// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for lost parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SnapshotStep {
+    /// A node that has dropped a group's sessions asks its leader for a snapshot.
+    Request,
     /// The sender offers a snapshot to the receiver.
     Offer {
         /// Identifies this snapshot among the sender's.
@@ -140,7 +144,8 @@ impl PeerMessage {
                         let run = |run: &Run| FIXED + run.events.iter().map(event).sum::<usize>();
                         runs.iter().map(run).sum()
                     }
-                    SnapshotStep::Offer { .. }
+                    SnapshotStep::Request
+                    | SnapshotStep::Offer { .. }
                     | SnapshotStep::PullFrames { .. }
                     | SnapshotStep::FramesEnd { .. }
                     | SnapshotStep::End { .. }

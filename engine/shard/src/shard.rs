@@ -4,7 +4,8 @@
 //! The files below `shard/` hold the parts.
 //!
 //! * Groups: `active_groups` (which groups have something to do), `commit` (entries to the log, committed entries to
-//!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for).
+//!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for),
+//!   `dividing` (groups that divide), `held` (requests that wait for that), `cleanup` (groups that have left).
 //! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
 //!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
 //!   `keeper_copies` (events that deleted sessions shared with forks), `id_reuse` (new sessions that wait for an id).
@@ -16,13 +17,16 @@
 //! * `turn` (what a turn has produced).
 
 mod active_groups;
+mod cleanup;
 mod commit;
 mod contexts;
+pub(crate) mod dividing;
 mod erasure;
 mod event_server;
 mod eviction;
 mod export;
 mod growth;
+mod held;
 mod id_reuse;
 mod import;
 mod keeper_copies;
@@ -52,6 +56,7 @@ use raft::{NodeId, Role};
 
 use crate::checkpoint::put_session;
 use crate::cluster::{Cluster, tag};
+use crate::divisions::Lineage;
 use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
 use crate::flush::Flush;
 use crate::group::Group;
@@ -61,10 +66,13 @@ use crate::reads::{Purpose, Reads};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
 use crate::shard::active_groups::ActiveGroups;
+use crate::shard::cleanup::Cleanup;
+use crate::shard::dividing::Dividing;
 use crate::shard::erasure::Erasure;
 use crate::shard::event_server::EventServer;
 use crate::shard::eviction::Eviction;
 use crate::shard::export::Exports;
+use crate::shard::held::Held;
 use crate::shard::id_reuse::IdReuse;
 use crate::shard::import::Imports;
 use crate::shard::keeper_copies::KeeperCopies;
@@ -152,6 +160,27 @@ impl Options {
         }
     }
 
+    /// Whether a group belongs to this shard, now or after further doublings.
+    pub(crate) fn has(&self, group: GroupId) -> bool {
+        self.placement.can_have(group) && self.placement.shard(group) == self.shard
+    }
+
+    /// The groups of this shard after some doublings, ascending.
+    pub(crate) fn groups_after(&self, doublings: u8) -> impl Iterator<Item = GroupId> + use<> {
+        let (placement, shard) = (self.placement, self.shard);
+        let firsts = (0..placement.groups_after(doublings)).step_by(placement.groups() as usize);
+        firsts
+            .flat_map(move |first| placement.groups_of(shard).map(move |it| GroupId(first + it.0)))
+    }
+
+    /// The place of a group among those.
+    pub(crate) fn slot_of(&self, group: GroupId) -> usize {
+        let (founding, shards) = (self.placement.groups(), self.placement.shards());
+        let founding_here = (founding - self.shard.0).div_ceil(shards);
+        assert_eq!(self.placement.shard(group), self.shard, "routed here");
+        (group.0 / founding * founding_here + group.0 % founding / shards) as usize
+    }
+
     /// The identity that the log's files carry.
     pub fn identity(&self) -> LogIdentity {
         LogIdentity { log_id: self.log_id, shard: self.shard }
@@ -162,14 +191,17 @@ impl Options {
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) options: Options,
-    /// By slot: the shard has every `shards`-th group.
+    /// By slot, in ascending order. With each doubling come groups that may not exist on this node yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
+    dividing: Dividing,
+    cleanup: Cleanup,
     pub(crate) machine: Machine,
 
     // What clients ask for.
     proposals: Proposals,
     id_reuse: IdReuse,
+    held: Held,
     queries: Queries,
     tails: Tails,
 
@@ -217,6 +249,7 @@ impl Shard {
         wal: Wal,
         flush: Flush,
         files: OldFiles,
+        dividing: Dividing,
     ) -> Shard {
         let newest = wal.durable_batch();
         #[cfg(feature = "sabotage")]
@@ -224,11 +257,14 @@ impl Shard {
             Some(Sabotage::RepeatSnapshotNumbers) => crate::effect::BatchNumber(0),
             _ => newest,
         };
-        Shard {
-            active_groups: ActiveGroups::new(groups.len()),
+        let mut shard = Shard {
+            active_groups: ActiveGroups::new(&groups, options.cluster.own),
+            dividing,
+            cleanup: Cleanup::default(),
             machine,
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
+            held: Held::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
@@ -241,7 +277,7 @@ impl Shard {
             erasure: Erasure::default(),
             keeper_copies: KeeperCopies::default(),
             files,
-            neighbours: Neighbours::default(),
+            neighbours: Neighbours::new(options.placement),
             targets: OperatorTargets::of(&options.cluster),
             // A run that sends snapshots has led, and so has written at least one batch.
             exports: Exports::new(newest.0 << EXPORT_NUMBER_BITS),
@@ -254,14 +290,16 @@ impl Shard {
             facts: Facts::default(),
             options,
             groups,
-        }
+        };
+        shard.resume_divisions();
+        shard
     }
 
     /// Handles one input. Changes state and has no effects.
     pub fn step(&mut self, input: Input, now: Now) {
         match input {
             Input::Client(ToShard::Ask { ticket, ask }) => self.ask(ticket, ask, now),
-            Input::Client(ToShard::Open { tail, what }) => self.follow(tail, what),
+            Input::Client(ToShard::Open { tail, what }) => self.follow(tail, what, now),
             Input::Client(ToShard::Credit { tail, bytes }) => self.tails.credit(tail, bytes),
             Input::Client(ToShard::Close { tail }) => {
                 self.tails.close(tail, &mut self.machine);
@@ -290,6 +328,8 @@ impl Shard {
         self.work_on_repairs(now);
         self.work_on_eviction(now);
         self.work_on_keepers(now);
+        self.work_on_divisions(now);
+        self.work_on_cleanup();
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_flush(now);
@@ -341,37 +381,41 @@ impl Shard {
         self.neighbours.statuses()
     }
 
-    /// How full the shard is. Looks at every group.
+    /// How full the shard is. Looks at every group in which this node has a part.
     pub fn gauges(&self) -> Gauges {
         let own = self.options.cluster.own;
-        let count =
-            |is: &dyn Fn(&Group) -> bool| self.groups.iter().filter(|g| is(g)).count() as u64;
-        let hosted = count(&|group| group.is_hosted(own));
+        let (mut hosted, mut checked, mut led) = (0, 0, 0);
+        let (mut short, mut of_one_zone, mut to_give) = (0, 0, 0);
+        for group in self.involved() {
+            let is_hosted = group.is_hosted(own);
+            hosted += u64::from(is_hosted);
+            checked += u64::from(is_hosted || group.wanted.contains(&tag(own)));
+            if group.node.status().role == Role::Leader {
+                let voters = &group.node.membership().voters;
+                led += 1;
+                short += u64::from(voters.len() < group.wanted.len());
+                of_one_zone += u64::from(self.targets.needs_one_zone(voters));
+                to_give += u64::from(self.could_be_given(group));
+            }
+        }
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
         Gauges {
             sessions: self.machine.sessions.len() as u64,
             deletions_pending: self.deletions_pending() as u64,
+            leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes,
             session_bytes: self.machine.session_bytes,
             log_segments: self.wal.segments_in_use() as u64,
             groups_not_ready: (self.active_groups.failing().count() as u64).max(unwritable),
             groups_hosted: hosted,
-            groups_checked: count(&|group| {
-                group.is_hosted(own) || group.wanted.contains(&tag(own))
-            }),
-            groups_led: count(&|group| group.node.status().role == Role::Leader),
-            groups_short: count(&|group| {
-                let voters = group.node.membership().voters.len();
-                group.node.status().role == Role::Leader && voters < group.wanted.len()
-            }),
-            groups_of_one_zone: count(&|group| {
-                let voters = &group.node.membership().voters;
-                group.node.status().role == Role::Leader && self.targets.needs_one_zone(voters)
-            }),
-            groups_to_give: count(&|group| self.could_be_given(group)),
+            groups_checked: checked,
+            groups_led: led,
+            groups_short: short,
+            groups_of_one_zone: of_one_zone,
+            groups_to_give: to_give,
             targets: self.targets.number,
-            groups_quiet: (self.groups.len() - self.active_groups.ticking()) as u64,
+            groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
             start_entries: self.start.entries,
             start_entries_left: self.start.left,
             no_space: self.no_space(),
@@ -379,12 +423,11 @@ impl Shard {
         }
     }
 
-    /// Whether this node leads the group and another node could lead it.
+    /// Whether another node could lead a group.
     fn could_be_given(&self, group: &Group) -> bool {
         let own = self.options.cluster.own;
         let could = |id: &&NodeId| **id != own && self.can_lead(**id, group.id);
-        group.node.status().role == Role::Leader
-            && group.node.membership().voters.iter().any(|id| could(&id))
+        group.node.membership().voters.iter().any(|id| could(&id))
     }
 
     /// A group that this node cannot serve as it should, and the reason.
@@ -396,17 +439,37 @@ impl Shard {
         found.or_else(|| Some((unwritable?.id, Lack::Room)))
     }
 
-    /// The known leader of each of the shard's groups, and whether this node is a member.
+    /// The known leader of each group in which this node has a part, and whether this node is a member.
     pub fn leaders(&self) -> impl Iterator<Item = (GroupId, Option<NodeId>, bool)> {
         let own = self.options.cluster.own;
-        self.groups
-            .iter()
+        self.involved()
             .map(move |group| (group.id, group.node.status().leader, group.is_hosted(own)))
+    }
+
+    /// The groups that have divided on this node or were made by a division, with the entries that did so.
+    pub fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
+        self.machine.divisions.lineages()
+    }
+
+    /// The groups that have left this node, and whose sessions it has dropped.
+    pub fn dropped(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(|group| group.is_dropped).map(|group| group.id)
     }
 
     /// The Raft status of each of the shard's groups.
     pub fn statuses(&self) -> impl Iterator<Item = (GroupId, raft::Status)> {
         self.groups.iter().map(|group| (group.id, group.node.status()))
+    }
+
+    /// The Raft status of one of them.
+    pub fn status(&self, group: GroupId) -> raft::Status {
+        self.groups[self.slot_of(group)].node.status()
+    }
+
+    /// Bytes that the groups take at least: the state of each, and the applied entries that stay in memory.
+    pub fn group_bytes(&self) -> usize {
+        let kept = self.groups.iter().map(|group| group.kept_bytes);
+        size_of_val(self.groups.as_slice()) + kept.sum::<usize>()
     }
 
     /// The members of each of the shard's groups.
@@ -458,13 +521,12 @@ impl Shard {
     }
 
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {
-        assert_eq!(self.options.placement.shard(group), self.options.shard, "routed here");
-        ((group.0 - self.options.shard.0) / self.options.placement.shards()) as usize
+        self.options.slot_of(group)
     }
 
     /// The slot of the group that holds a session.
     pub(crate) fn home(&self, session: &str) -> usize {
-        self.slot_of(self.options.placement.group(session))
+        self.slot_of(self.machine.divisions.home(session))
     }
 
     pub(crate) fn refuse(&mut self, ticket: Ticket, code: Code) {
@@ -503,6 +565,7 @@ impl Shard {
             self.check_import(now);
             self.look_at_hosting(now);
             self.look_at_repairs(now);
+            self.order_divisions(now);
         }
         let stalled = self.drop_leaderships_if_stalled(now);
         if self.neighbours.pulse_at <= now.monotonic && !stalled {
@@ -513,12 +576,14 @@ impl Shard {
             self.neighbours.order_at = now.monotonic + ORDER_MICROS;
             self.neighbours.looks += 1;
             self.look_at_quiet();
+            self.hurry_pulses(self.active_groups.involved.to_vec());
             self.ask_where_unwanted(self.neighbours.looks);
             self.forget_neighbours(now);
             self.spread_leaders(now);
             self.order_members();
         }
         self.check_erasures(now);
+        self.check_cleanup(now);
         self.look_at_times(now);
     }
 }

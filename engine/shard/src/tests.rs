@@ -1,7 +1,9 @@
 mod aligned;
 mod append_outcome;
+mod cleanup;
 mod cluster;
 mod contexts;
+mod doubling;
 mod ending;
 mod eviction;
 mod expiry;
@@ -12,6 +14,7 @@ mod later;
 mod log_reads;
 mod opening;
 mod operators;
+mod pulses;
 mod readers;
 mod restart;
 mod route;

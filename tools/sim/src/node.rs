@@ -29,6 +29,8 @@ pub(crate) struct Running {
     /// When its core is free again.
     pub(crate) free_at: Time,
     pub(crate) turns: u64,
+    /// How many groups it had dropped after its last turn.
+    pub(crate) groups_dropped: u64,
 }
 
 /// A client's call or tail at a node.
@@ -56,6 +58,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(shards: Vec<Shard>) -> Process {
         let running = |shard| Running {
+            groups_dropped: 0,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -220,7 +223,7 @@ pub(crate) struct FoundLogs {
 /// # Errors
 /// What cannot be decoded.
 pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLogs), String> {
-    let mut found = FoundLogs::default();
+    let (mut found, founding) = (FoundLogs::default(), options.placement.groups());
     let (shard, read) = recovery::open(options, &mut disk.files, |seen| match seen {
         Seen::Checkpoint(head) => {
             for mark in &head.groups {
@@ -233,7 +236,10 @@ pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLog
     })?;
     disk.forget_late_writes(&read.removed);
     found.cut = read.cut.is_some();
-    found.groups.values_mut().for_each(FoundLog::cut);
+    found.groups.iter_mut().for_each(|(group, log)| log.cut(founding <= *group));
+    for group in shard.dropped() {
+        found.groups.entry(group.0).or_default().log.clear();
+    }
     Ok((shard, found))
 }
 
@@ -273,9 +279,10 @@ impl FoundLog {
     }
 
     /// Removes entries that do not continue the log from the floor: their term is older, or the entries before them are
-    /// missing.
-    fn cut(&mut self) {
-        let mut last = (self.floor, self.floor_term);
+    /// missing. A group that a division has made begins without a floor, after an entry of its parent.
+    fn cut(&mut self, is_child: bool) {
+        let first = self.log.keys().next().filter(|_| is_child && self.floor == Index(0));
+        let mut last = (first.map_or(self.floor, |first| Index(first.0 - 1)), self.floor_term);
         self.log.retain(|index, term| {
             let follows = index.0 == last.0.0 + 1 && last.1 <= *term;
             if follows {

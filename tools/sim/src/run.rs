@@ -56,6 +56,8 @@ pub(crate) struct Report {
     pub(crate) appended: u64,
     /// Microseconds from the end of the faults until the cluster had recovered.
     pub(crate) recovery: u64,
+    /// The measurements of a scene, a line each.
+    pub(crate) figures: Vec<String>,
 }
 
 impl fmt::Display for Report {
@@ -74,6 +76,9 @@ impl fmt::Display for Report {
             self.recovery / MILLI,
             self.digest
         )?;
+        for line in &self.figures {
+            write!(f, "\n  {line}")?;
+        }
         for violation in self.findings.iter() {
             write!(f, "\n  {violation}")?;
         }
@@ -82,6 +87,9 @@ impl fmt::Display for Report {
 }
 
 pub(crate) fn run(options: Options, trace: bool) -> Report {
+    if let Some(scene) = options.scene {
+        return crate::scene::run(scene, options, trace);
+    }
     let mut world = found(options);
     world.trace = trace;
     for node in 0..world.nodes.len() {
@@ -102,6 +110,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
         world.queue.plan(Time(SECOND), Event::Wake { client: worker::FIRST + place });
     }
     let safety = world.plan_faults();
+    world.plan_doubling();
     if let Some(hush) = world.options.hush {
         world.run_until(Time(safety.saturating_sub(hush)));
         world.hush();
@@ -122,7 +131,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
 }
 
 /// Creates a cluster on empty disks.
-fn found(options: Options) -> World {
+pub(crate) fn found(options: Options) -> World {
     let seed = options.seed;
     let mut dice = Dice::new(seed, Concern::Identity);
     let mut clocks = Dice::new(seed, Concern::Clocks);
@@ -179,9 +188,11 @@ fn client(options: &Options, id: usize) -> Client {
     };
     let role = if options.clients <= id { Role::Librarian } else { role };
     // The first clients create the sessions, which a tail cannot do.
-    let owns = id < options.sessions;
+    // In a scene they all share one session.
+    let sessions = if options.scene.is_some() { 1 } else { options.sessions };
+    let owns = id < sessions;
     let role = if owns && role == Role::Tailer { Role::Producer } else { role };
-    let session = id % options.sessions;
+    let session = id % sessions;
     let node = dice.index(options.nodes);
     let pace = (options.think_max, options.padding_max);
     Client::new(id, role, (session, node, options.nodes), pace, dice)
@@ -222,14 +233,15 @@ impl World {
         // A node with another disk has to fetch everything first.
         let disks =
             [Fault::EmptiedDisk, Fault::RestoredDisk].map(|fault| self.counters.faults(fault));
-        let changes = self.config + disks.iter().sum::<u64>();
+        let changes =
+            self.config + disks.iter().sum::<u64>() + self.counters.faults(Fault::Doubling);
         let members = if changes == 0 { 0 } else { MEMBERS };
         TIMEOUTS_MAX * self.options.election() + 5 * SECOND + members
     }
 
     /// Checks that everything works within some election timeouts after the faults have ended. If clients write more
     /// than a learner's disk can take, membership changes may wait until the clients pause once.
-    fn check_liveness(&mut self, healed: Time) {
+    pub(crate) fn check_liveness(&mut self, healed: Time) {
         let since = healed + 3 * MILLI;
         let (marks, heads) = (self.marks(), self.ground.heads.clone());
         self.begin_to_weigh_logs();
@@ -283,6 +295,9 @@ impl World {
             let kind = if client.is_tailer() { Kind::TailDead } else { Kind::Unanswered };
             self.findings.add(kind, client.describe());
         }
+        if self.doubler.doublings.is_running() {
+            self.findings.add(Kind::NotSettled, "not all groups have divided".to_owned());
+        }
         for group in self.unled() {
             let text = format!("group {group}{}", self.describe_group(group));
             self.findings.add(Kind::NoLeader, text);
@@ -301,10 +316,11 @@ impl World {
             && self.clients.iter().all(|client| client.works(since, heads))
             && self.groups_hold(marks)
             && self.unled().is_empty()
+            && !self.doubler.doublings.is_running()
     }
 
     /// Stops the clients: they start no new operations, and find out the outcome of earlier ones.
-    fn quiesce(&mut self) {
+    pub(crate) fn quiesce(&mut self) {
         self.ground.stopped = true;
         let bound = self.now() + AUDIT;
         let are_done = |world: &World| {
@@ -398,7 +414,7 @@ impl World {
                 place.is_some_and(|place| self.ground.is_created(place))
             };
             missing.retain(|name| created(name) && !shown.contains(name));
-            let all = (0..self.options.groups).all(|group| groups.contains(&GroupId(group)));
+            let all = self.groups().all(|group| groups.contains(&GroupId(group)));
             let once = shown.is_sorted_by(|one, other| one < other);
             if missing.is_empty() && all && once {
                 return;
@@ -424,7 +440,10 @@ impl World {
                 if let Some(Reply::Sessions { rows, groups: led, .. }) =
                     self.ask_one(node, Query::List(list))
                 {
-                    let place = |row: &SessionRow| self.placement(node).group(row.id.as_str());
+                    let doublings = self.doubler.doublings.ordered;
+                    let led = led.into_iter().filter(|range| range.doublings == doublings);
+                    let led: Vec<GroupId> = led.map(|range| range.group).collect();
+                    let place = |row: &SessionRow| self.group_of(row.id.as_str());
                     let of_led = rows.into_iter().filter(|row| led.contains(&place(row)));
                     shown.extend(of_led.map(|row| row.id));
                     groups.extend(led);
@@ -436,7 +455,7 @@ impl World {
     }
 
     /// Reads a session from one node; `None` if the node does not host it.
-    fn read_all(&mut self, session: usize, node: usize) -> Option<Vec<Stored>> {
+    pub(crate) fn read_all(&mut self, session: usize, node: usize) -> Option<Vec<Stored>> {
         let bound = self.now() + AUDIT;
         let mut log: Vec<Stored> = Vec::new();
         let mut found = String::new();
@@ -466,7 +485,7 @@ impl World {
                 }
             }
         }
-        let group = self.placement(node).group(self.ground.names[session].as_str());
+        let group = self.group_of(self.ground.names[session].as_str());
         let groups = self.describe_group(group.0);
         let text = format!("session {session} cannot be read from node {node}: {found}{groups}");
         self.findings.add(Kind::Unanswered, text);
@@ -483,7 +502,7 @@ impl World {
         self.heard.take()
     }
 
-    fn report(mut self, logs: &[Option<Vec<Stored>>], recovery: u64) -> Report {
+    pub(crate) fn report(mut self, logs: &[Option<Vec<Stored>>], recovery: u64) -> Report {
         for (place, log) in logs.iter().enumerate() {
             let Some(log) = log else { continue };
             let history = &self.ground.histories[place];
@@ -508,6 +527,7 @@ impl World {
             counters,
             options: self.options,
             recovery,
+            figures: Vec::new(),
         }
     }
 }

@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 27] = [
+const COUNTERS: [(Metric, Count); 28] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -46,14 +46,16 @@ const COUNTERS: [(Metric, Count); 27] = [
     (Metric::ArchiveReadFailures, |f| f.archive_read_failures),
     (Metric::ElectionsWon, |f| f.elections_won),
     (Metric::LeadershipsGiven, |f| f.leaderships_given),
+    (Metric::GroupsDropped, |f| f.groups_dropped),
     (Metric::LeadershipsDropped, |f| f.leaderships_dropped),
     (Metric::SnapshotsSent, |f| f.snapshots_sent),
     (Metric::SnapshotsInstalled, |f| f.snapshots_installed),
     (Metric::LearnerWaits, |f| f.learner_waits),
 ];
 
-const GAUGES: [(Metric, Level); 16] = [
+const GAUGES: [(Metric, Level); 17] = [
     (Metric::Sessions, |l| l.shard.sessions),
+    (Metric::GroupsToErase, |l| l.shard.leftovers),
     (Metric::DeletionsPending, |l| l.shard.deletions_pending),
     (Metric::Tails, |l| l.shard.tails),
     (Metric::EventStoreBytes, |l| l.shard.hot_bytes),

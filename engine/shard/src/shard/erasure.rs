@@ -1,6 +1,7 @@
 //! Erases what is left of deleted sessions.
 //!
-//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning:
+//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, and the
+//! [leftovers](crate::leftovers) of groups that have left the node:
 //!
 //! 1. It waits until the log has them durably, and until all files that were begun before are complete: a flush, an
 //!    eviction, a repair or a snapshot may still have brought events of those sessions to the disk.
@@ -59,6 +60,8 @@ pub(crate) struct Erasure {
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
+    /// Whether the pass needs a checkpoint with the present places of blocks.
+    pub(super) waits_for_extents: bool,
 }
 
 /// A pass over the files of this shard.
@@ -66,6 +69,8 @@ pub(crate) struct Erasure {
 struct Pass {
     /// The last deletion of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
+    /// The last entry of each group that was dropped.
+    dropped: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
     /// Sessions that the archiver has yet to forget, with the times of their creation.
     to_forget: Vec<(SessionId, Micros)>,
@@ -110,6 +115,13 @@ impl Erasure {
         }
     }
 
+    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to another group. The
+    /// leaders ask again.
+    pub(super) fn forget_requests(&mut self, group: GroupId) {
+        self.in_archive.retain(|_, key| key.0 != group);
+        self.out_of_archive.retain(|key| key.0 != group);
+    }
+
     /// Takes the report of another member.
     pub(crate) fn reported(&mut self, from: NodeId, group: GroupId, index: Index) {
         let known = self.reports.entry((group, from)).or_insert(index);
@@ -134,7 +146,8 @@ impl Shard {
                 }
             }
             Step::Memory => {
-                if pass.up_to.iter().all(|(group, index)| self.forget_entries(*group, *index)) {
+                let mut groups = pass.up_to.iter().chain(&pass.dropped);
+                if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
                     pass.step = Step::Archiver;
                 }
             }
@@ -143,6 +156,8 @@ impl Shard {
                     for (group, index) in pass.up_to {
                         self.erasure.erased.insert(group, index);
                     }
+                    self.machine.leftovers.end_pass();
+                    self.turn.more_work = true;
                     // Deletions that found no room in this pass have waited already.
                     if pass.sessions.len() < ERASED_PER_PASS {
                         self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
@@ -155,6 +170,11 @@ impl Shard {
         }
         self.turn.more_work |= pass.step != before;
         self.erasure.pass = Some(pass);
+    }
+
+    /// Whether a pass is erasing what groups have left on this node.
+    pub(super) fn erases_leftovers(&self) -> bool {
+        self.erasure.pass.is_some() && self.machine.leftovers.are_in_pass()
     }
 
     /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former state.
@@ -174,7 +194,8 @@ impl Shard {
         let pause = self.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent =
             self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
-        if !self.machine.deletions.has_pending() || (rests && !is_urgent) || !self.wal.has_begun() {
+        let has_work = self.machine.deletions.has_pending() || self.machine.leftovers.are_due();
+        if !has_work || (rests && !is_urgent) || !self.wal.has_begun() {
             return;
         }
         let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
@@ -191,11 +212,16 @@ impl Shard {
                 sessions.insert(key.1.clone());
             }
         }
-        if sessions.is_empty() {
+        if sessions.is_empty() && !self.machine.leftovers.are_due() {
             return;
         }
+        self.machine.leftovers.begin_pass();
+        // The entries of a parent hold events of its children.
+        let dropped = self.groups.iter().filter(|group| group.is_dropped);
+        let dropped = dropped.map(|group| (group.id, group.applied().1)).collect();
         self.erasure.pass = Some(Pass {
             up_to,
+            dropped,
             sessions: Arc::new(sessions),
             to_forget,
             asked: BTreeSet::new(),
@@ -226,12 +252,19 @@ impl Shard {
             return;
         };
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
+        // The durable checkpoint may still refer to blocks that an eviction has moved since.
+        if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
+            self.erasure.waits_for_extents = !self.flush.is_running();
+            return;
+        }
         let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
         self.turn.ops.push(DiskOp::EraseBlocks(EraseBlocks {
             file: FileName::Chunk(chunk),
             sessions: Arc::clone(&pass.sessions),
             kept: kept.collect(),
+            ranges: self.machine.leftovers.in_chunk(chunk),
+            placement: self.options.placement,
         }));
         pass.step = Step::Chunk(chunk);
     }
@@ -258,6 +291,18 @@ impl Shard {
     /// Drops entries of a group from memory. Returns whether that is done: a follower that answers may still need them. One
     /// that is away gets a snapshot.
     fn forget_entries(&mut self, group: GroupId, up_to: Index) -> bool {
+        // The entries before a division are those of the parent.
+        let placement = self.options.placement;
+        if let Some(parent) =
+            placement.parent(group).filter(|it| self.machine.divisions.exists(*it))
+        {
+            let made_by =
+                self.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
+            let applied = self.groups[self.slot_of(parent)].applied().1;
+            if !self.forget_entries(parent, up_to.min(made_by.1).min(applied)) {
+                return false;
+            }
+        }
         let slot = self.slot_of(group);
         let is_passed = self.exports.passed(slot).is_none_or(|passed| up_to <= passed);
         let group = &mut self.groups[slot];

@@ -8,7 +8,6 @@ use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::flush::covered;
-use crate::group::Group;
 use crate::shard::Shard;
 use crate::wal::{LogFloor, Wal};
 
@@ -58,15 +57,22 @@ impl Shard {
             self.look_at_log(now);
         }
         let retry = self.flush.retry_at.is_none_or(|at| at <= now.monotonic);
-        if !self.flush.is_running() && self.wants_flush() && retry && !self.replaces_sessions() {
-            let marks: Vec<_> = self.groups.iter().map(Group::mark).collect();
+        let is_consistent = !self.replaces_sessions() && !self.cleanup.is_running();
+        if !self.flush.is_running() && self.wants_flush() && retry && is_consistent {
+            let divisions = &self.machine.divisions;
+            let groups = self.groups.iter().filter(|group| divisions.exists(group.id));
+            let marks: Vec<_> =
+                groups.map(|group| group.mark(divisions.lineage(group.id).to_vec())).collect();
             let floor = self.wal.floor_after(|group| covered(&marks, group));
             #[cfg(feature = "sabotage")]
             if self.options.sabotage == Some(crate::sabotage::Sabotage::ReleaseBeforeCheckpoint) {
                 self.turn.ops.extend(self.wal.release(floor));
             }
-            self.flush.begin(&mut self.machine, floor, marks);
+            let leftovers = self.leftovers_for_checkpoint();
+            self.flush.begin(&mut self.machine, floor, marks, leftovers);
+            self.erasure.waits_for_extents = false;
             self.recycling.flush_due = false;
+            self.dividing.wants_checkpoint = false;
         }
         self.turn.more_work |= self.flush.work(&mut self.machine, &mut self.turn.ops);
     }
@@ -79,7 +85,10 @@ impl Shard {
         BatchNumber(0) < self.wal.durable_batch()
             && (self.recycling.flush_due
                 || failed
+                || self.dividing.wants_checkpoint
+                || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
+                || self.erasure.waits_for_extents
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))
     }
@@ -135,7 +144,7 @@ impl Shard {
     fn rewrite(&mut self, group: GroupId) {
         let slot = self.slot_of(group);
         let Some(from) = self.wal.current_segment() else { return };
-        if self.reads_all_of(slot) {
+        if self.dividing.is_parked(slot) || self.reads_all_of(slot) {
             return;
         }
         let entries = self.groups[slot].node.unapplied();
@@ -158,6 +167,7 @@ impl Shard {
     /// Recycles the segments before `floor`, and removes files, once a checkpoint is durable.
     pub(super) fn flushed(&mut self, floor: LogFloor) {
         self.facts.checkpoints += 1;
+        self.machine.leftovers.checkpoint_is_durable();
         self.turn.more_work = true;
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(crate::sabotage::Sabotage::ReleaseBeforeCheckpoint) {
