@@ -225,6 +225,7 @@ impl Shard {
         }
         match ask.what {
             What::Do(command) if self.is_possible(&ask) && self.is_admitted(&ask).is_ok() => {
+                self.expire_before(&command, now);
                 self.propose(slot, ticket, command, now);
             }
             what => {

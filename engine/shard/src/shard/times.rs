@@ -6,7 +6,7 @@ use model::command::Command;
 use model::expiry::{Expire, ExpiryStep};
 use model::ids::{Micros, Now};
 use model::limits::TIMES_PER_TICK;
-use model::run::{ChangeRun, RunChange};
+use model::run::{Appends, ChangeRun, RunChange};
 
 use crate::peer::PeerMessage;
 use crate::sessions::Slot;
@@ -37,6 +37,19 @@ impl Shard {
             if let Some(next) = next.into_iter().flatten().min() {
                 self.machine.times.set(slot, next);
             }
+        }
+    }
+
+    /// Has a stream whose time is over marked before an append to it, and not only at the next tick: readers already
+    /// take it for gone.
+    pub(super) fn expire_before(&mut self, command: &Command, now: Now) {
+        let Command::AppendWith(with) = command else { return };
+        let Appends::Stream(append) = &with.events else { return };
+        let is_over = |slot: &Slot| {
+            self.machine.sessions.get(*slot).expires_at().is_some_and(|at| at <= now.wall)
+        };
+        if let Some(slot) = self.machine.find(append.session.as_str(), None).filter(is_over) {
+            self.look_at_expiry(slot, now);
         }
     }
 

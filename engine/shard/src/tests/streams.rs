@@ -3,11 +3,12 @@
 use model::api::Reply;
 use model::command::Command;
 use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
 use model::ids::Seq;
 use model::run::{AppendWith, Appends};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
 
-use super::world::{World, append, id};
+use super::world::{World, append, create, id};
 
 fn world() -> World {
     let mut world = World::new(1, 1 << 20);
@@ -109,4 +110,16 @@ fn the_order_that_a_client_demands_and_the_content_type_are_compared() {
     }
     let text = StreamAppend { content_type: Some("text/plain".into()), ..messages(None, 1) };
     assert_eq!(send(&mut world, text, false).outcome, O::OtherType);
+}
+
+#[test]
+fn a_stream_whose_time_is_over_takes_no_append_before_the_next_tick() {
+    let mut world = World::new(1, 1 << 20);
+    let Command::Create(create) = create("s") else { unreachable!() };
+    world.answer(CreateExpiring { create, expiry: Expiry::After(1) });
+    world.now.wall.0 += 1_000_000;
+    let events = Appends::Stream(messages(None, 1));
+    let with = AppendWith { events, run: None, closes: false, epoch: 0 };
+    let reply = world.answer(Command::AppendWith(Box::new(with)));
+    assert_eq!(reply, Reply::Refused(Box::new(Code::SessionNotFound.into())));
 }
