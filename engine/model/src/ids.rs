@@ -149,7 +149,8 @@ pub struct Now {
     pub wall: Micros,
 }
 
-/// How sessions map to groups, and groups to shards. Both counts are fixed when a data directory is created: with other
+/// How sessions map to groups, and groups to shards. The count of groups is the one before any doubling.
+/// Both counts are fixed once a data directory has joined a cluster: with other
 /// values, a session would be searched in the wrong group or shard. Later groups come from [`crate::doubling`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {

@@ -143,7 +143,8 @@ pub enum DiskOp {
     ArchiveForget(ArchiveForget),
 }
 
-/// Blocks of deleted sessions in a chunk. They are overwritten with zeros, durably, and their space is freed.
+/// Blocks in a chunk whose sessions were deleted or have left the node. They are overwritten with zeros, durably, and
+/// their space is freed.
 #[derive(Debug)]
 pub struct EraseBlocks {
     /// The chunk. It may be gone by now.

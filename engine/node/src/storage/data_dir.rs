@@ -345,7 +345,7 @@ pub(crate) fn no_manifest(path: &Path) -> DataDirError {
     DataDirError { end: Fatal::Failed, message }
 }
 
-/// Compares the counts. They determine where every session is stored, so they cannot change.
+/// Compares the counts. They determine where every session is stored, so the configuration cannot change them.
 fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataDirError> {
     let have = manifest.placement;
     let groups_fit = fits(wanted.groups, have.groups());

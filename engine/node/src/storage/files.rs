@@ -83,7 +83,7 @@ pub(crate) enum Work {
         offset: u64,
         bytes: usize,
     },
-    /// Overwrite blocks of deleted sessions.
+    /// Overwrite blocks of sessions that were deleted or have left the node.
     Erase(EraseBlocks),
 }
 
