@@ -177,7 +177,7 @@ impl Placement {
     }
 
     /// The group that had a session's hash when the cluster was founded.
-    pub fn group(&self, session: &str) -> GroupId {
+    pub fn founding_group(&self, session: &str) -> GroupId {
         let slot = hash(session.as_bytes()) % u64::from(self.groups);
         GroupId(u32::try_from(slot).expect("a remainder of a u32"))
     }
@@ -187,7 +187,7 @@ impl Placement {
     }
 
     pub fn shard_of(&self, session: &str) -> ShardId {
-        self.shard(self.group(session))
+        self.shard(self.founding_group(session))
     }
 
     /// The group that a session would have if the groups were doubled as often as they can be. Sessions of one hash slot

@@ -42,6 +42,7 @@ const FORMAT_DIVIDED: u16 = 5;
 const NUMBERS_LIVES: u16 = 1;
 const DELETION: u16 = 2;
 const LINEAGE: u16 = 3;
+const UNERASED: u16 = 4;
 
 /// A range that has left this node, and the number of the first chunk that may hold events of its sessions if they have come back.
 pub type Leftover = (HashRange, u64);
@@ -230,6 +231,15 @@ pub(crate) fn put_deletion(out: &mut Vec<u8>, key: &deletions::Key, record: &Rec
     });
 }
 
+/// Appends the frame of a deleted session that this node has yet to erase.
+pub(crate) fn put_unerased(out: &mut Vec<u8>, session: &SessionId) {
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(UNERASED);
+        out.put_bytes(session.as_str().as_bytes());
+    });
+}
+
 fn put_principal(out: &mut Vec<u8>, principal: &Principal) {
     out.put_bytes(principal.tenant_id.as_bytes());
     out.put_bytes(principal.id.as_bytes());
@@ -262,6 +272,8 @@ pub struct Reader<'a> {
     read: u64,
     /// The deletions that were read so far.
     pub(crate) deletions: Vec<(deletions::Key, Record)>,
+    /// The same for the sessions that are yet to be erased.
+    pub(crate) unerased: Vec<SessionId>,
 }
 
 /// The content of a session's frame.
@@ -282,6 +294,7 @@ enum Frame {
     Deletion(deletions::Key, Record),
     NumbersLives,
     Lineage(Lineage),
+    Unerased(SessionId),
 }
 
 impl<'a> Reader<'a> {
@@ -304,7 +317,7 @@ impl<'a> Reader<'a> {
             return Err("checkpoint belongs to another shard or data directory".to_owned());
         }
         let head = take_head(&mut take, format).ok_or("checkpoint head is cut short")?;
-        Ok((head, Reader { frames, read: 0, deletions: Vec::new() }))
+        Ok((head, Reader { frames, read: 0, deletions: Vec::new(), unerased: Vec::new() }))
     }
 
     /// Reads the next session; `None` after the last.
@@ -324,6 +337,7 @@ impl<'a> Reader<'a> {
             match frame {
                 Frame::Session(loaded) => return Ok(Some(*loaded)),
                 Frame::Deletion(key, record) => self.deletions.push((key, record)),
+                Frame::Unerased(session) => self.unerased.push(session),
                 Frame::NumbersLives | Frame::Lineage(_) => {}
             }
         }
@@ -414,6 +428,7 @@ pub(crate) fn take_contents(bytes: &[u8], contents: &mut Contents) -> Option<usi
             Frame::Deletion(key, record) => contents.deletions.push((key, record)),
             Frame::NumbersLives => contents.numbers_lives = true,
             Frame::Lineage(lineage) => contents.lineage = Some(lineage),
+            Frame::Unerased(_) => return None,
         }
     }
 }
@@ -425,6 +440,7 @@ fn take_frame(take: &mut Take<'_>) -> Option<Frame> {
             NUMBERS_LIVES => Some(Frame::NumbersLives),
             DELETION => take_deletion(take),
             LINEAGE => take_lineage(take).map(Frame::Lineage),
+            UNERASED => SessionId::new(take.str()?).map(Frame::Unerased),
             _ => None,
         };
     }

@@ -83,7 +83,7 @@ impl Divisions {
     /// The same for a session.
     pub(crate) fn home(&self, session: &str) -> GroupId {
         if self.most == 0 {
-            return self.placement.group(session);
+            return self.placement.founding_group(session);
         }
         self.home_of_slot(self.placement.hash_slot(session))
     }

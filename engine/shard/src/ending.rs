@@ -175,9 +175,34 @@ impl Machine {
         for erased in command.sessions.iter() {
             let session = SessionId::new(erased.session.as_str()).expect("it is not empty");
             let key = (group, session, erased.life.to_native());
+            if let Some(record) = self.deletions.get(&key).filter(|it| it.erased_at.is_none()) {
+                self.unerased.add_deleted(group, record.index, &key.1);
+            }
             self.deletions.erased(&key, Micros(command.at.to_native()));
         }
         Applied::Noted
+    }
+
+    /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If not, it belongs to a
+    /// group that was divided from the snapshot's.
+    pub(crate) fn remove_missing(&mut self, id: &SessionId) -> (Slot, bool) {
+        let slot = self.remove(id.as_str());
+        let is_deleted = self.divisions.home(id.as_str()) == self.sessions.get(slot).group;
+        if is_deleted {
+            self.unerased.add(id.clone());
+        }
+        (slot, is_deleted)
+    }
+
+    /// Replaces the deletions of a group by those of a snapshot.
+    pub(crate) fn replace_deletions(&mut self, group: GroupId, deletions: Vec<(Key, Record)>) {
+        for (index, key) in self.deletions.pending_of(group, Index(0)) {
+            self.unerased.add_deleted(group, index, &key.1);
+        }
+        self.deletions.forget_group(group);
+        for (key, record) in deletions {
+            self.deletions.add(key, record);
+        }
     }
 
     pub(crate) fn mark_lives(&mut self, group: GroupId, command: &ArchivedMarkLives) -> Applied {

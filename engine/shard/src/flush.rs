@@ -16,7 +16,7 @@ use model::ids::{GroupId, Seq, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use crate::capture::{Capture, Run};
-use crate::checkpoint::{GroupMark, Head, Leftover, put_deletion, put_end, put_head};
+use crate::checkpoint::{GroupMark, Head, Leftover, put_deletion, put_end, put_head, put_unerased};
 use crate::chunk::{ENTRIES_PER_FRAME, Entry, put_block, put_entries, put_header, put_trailer};
 use crate::deletions::Key;
 use crate::effect::{DiskOp, FileName};
@@ -55,9 +55,10 @@ struct Job {
     stage: Stage,
     /// The last session visited in id order.
     cursor: Option<SessionId>,
-    /// The last deletion that was written, and how many there were.
+    /// The last deletion that was written.
     deletion: Option<Key>,
-    deletions: u64,
+    /// The frames that were written behind those of the sessions.
+    later_frames: u64,
     checkpoint: Stream,
     chunk: Option<Stream>,
     entries: Vec<Entry>,
@@ -71,6 +72,8 @@ enum Stage {
     Capture,
     /// All sessions are captured, and the deletions are being written.
     Deletions,
+    /// The sessions that this node has yet to erase are being written.
+    Unerased,
     /// The rest of the captured data is being written.
     Drain,
     /// The chunk's directory is being written. It begins at this offset and has the entries before `next`.
@@ -175,7 +178,7 @@ impl Flush {
             stage: Stage::Capture,
             cursor: None,
             deletion: None,
-            deletions: 0,
+            later_frames: 0,
             checkpoint: Stream::new(FileName::Checkpoint(number)),
             chunk,
             entries: Vec::new(),
@@ -205,6 +208,10 @@ impl Flush {
                 job.put_deletions(machine);
                 job.drain(machine, self.identity);
             }
+            Stage::Unerased => {
+                job.put_unerased(machine);
+                job.drain(machine, self.identity);
+            }
             Stage::Drain => job.drain(machine, self.identity),
             Stage::Directory { begin, next } => job.write_directory(begin, next),
             Stage::Finish | Stage::PublishChunk | Stage::PublishCheckpoint => {}
@@ -218,9 +225,11 @@ impl Flush {
         }
         job.write(ops);
         match job.stage {
-            Stage::Capture | Stage::Deletions | Stage::Drain | Stage::Directory { .. } => {
-                !job.is_full()
-            }
+            Stage::Capture
+            | Stage::Deletions
+            | Stage::Unerased
+            | Stage::Drain
+            | Stage::Directory { .. } => !job.is_full(),
             Stage::Finish | Stage::PublishChunk | Stage::PublishCheckpoint => false,
             Stage::Install(_) => true,
         }
@@ -349,13 +358,35 @@ impl Job {
             let mark = groups.find_map(|group| mark_of(&self.marks, group));
             if mark.is_some_and(|mark| record.index <= mark.index) {
                 put_deletion(&mut self.scratch, key, record);
-                self.deletions += 1;
+                self.later_frames += 1;
             }
             last = Some(key);
         }
         self.deletion = last.cloned().or(self.deletion.take());
         self.checkpoint.put(&self.scratch);
         if is_last {
+            // Only a format that has deletions has those frames.
+            let has_frames =
+                machine.unerased.len() != 0 && self.marks.iter().any(|mark| mark.numbers_lives);
+            self.stage = if has_frames { Stage::Unerased } else { Stage::Drain };
+            self.cursor = None;
+        }
+    }
+
+    /// Writes the next sessions that are yet to be erased. They come after the deletions: one that is written as
+    /// complete has put its session among them by then.
+    fn put_unerased(&mut self, machine: &Machine) {
+        if self.is_full() {
+            return;
+        }
+        self.scratch.clear();
+        for session in machine.unerased.after(self.cursor.take().as_ref()).take(SESSIONS_PER_TURN) {
+            put_unerased(&mut self.scratch, session);
+            self.later_frames += 1;
+            self.cursor = Some(session.clone());
+        }
+        self.checkpoint.put(&self.scratch);
+        if self.cursor.is_none() {
             self.stage = Stage::Drain;
         }
     }
@@ -403,7 +434,7 @@ impl Job {
     /// Ends the checkpoint, once everything is captured and written to the streams.
     fn end(&mut self, machine: &mut Machine) {
         self.scratch.clear();
-        put_end(&mut self.scratch, machine.capture.sessions + self.deletions);
+        put_end(&mut self.scratch, machine.capture.sessions + self.later_frames);
         self.checkpoint.put(&self.scratch);
         machine.capture = Capture::default();
         self.stage = match &self.chunk {

@@ -73,6 +73,7 @@ mod tails;
 mod timetable;
 pub mod timing;
 mod unarchived;
+mod unerased;
 pub mod wal;
 mod watches;
 

@@ -36,6 +36,7 @@ use crate::session_budget::fixed_bytes;
 use crate::sessions::{Sessions, Slot};
 use crate::timetable::Timetable;
 use crate::unarchived::Archiving;
+use crate::unerased::Unerased;
 
 /// All sessions of a shard and what they hold in memory.
 #[derive(Debug, Default)]
@@ -60,6 +61,7 @@ pub(crate) struct Machine {
     pub(crate) frames: BTreeMap<u64, Frames>,
     pub(crate) deletions: Deletions,
     pub(crate) leftovers: Leftovers,
+    pub(crate) unerased: Unerased,
     pub(crate) forks: Forks,
     /// Appends and changes whose replies may have been lost.
     pub(crate) recent: RecentAppends,

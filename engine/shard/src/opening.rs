@@ -125,6 +125,7 @@ impl Opening {
             let group = self.machine.divisions.home(id.as_str());
             self.machine.deletions.add((group, id, life), record);
         }
+        reader.unerased.into_iter().for_each(|id| self.machine.unerased.add(id));
         self.chunks.extend(&head.chunks);
         Ok(self.head.insert(head))
     }
@@ -265,20 +266,17 @@ impl Opening {
                 return Err(format!("snapshot holds session {id}, which lives elsewhere"));
             }
             match missing.remove(&id) {
-                Some(life) if life != session.life => drop(self.machine.remove(id.as_str())),
+                Some(life) if life != session.life => drop(self.machine.remove_missing(&id)),
                 Some(_) | None => {}
             }
             self.machine.install(id, session);
         }
         // They were deleted while this node was away, or went to a group that was divided from this one.
         for id in missing.keys() {
-            self.machine.remove(id.as_str());
+            self.machine.remove_missing(id);
         }
         while !self.machine.free_deleted().is_empty() {}
-        self.machine.deletions.forget_group(group);
-        for (key, record) in reader.deletions {
-            self.machine.deletions.add(key, record);
-        }
+        self.machine.replace_deletions(group, reader.deletions);
         self.chunks.extend(&head.chunks);
         Ok(head.chunks)
     }

@@ -118,7 +118,7 @@ async fn complete(gateway: &Gateway) {
 }
 
 fn leads_commands(status: &NodeStatus, placement: Placement) -> bool {
-    let commands = placement.group(INTENT_SESSION);
+    let commands = placement.founding_group(INTENT_SESSION);
     let mut groups = status.shards().flatten().flat_map(|shard| shard.groups);
     groups.any(|(group, leader, _)| group == commands && leader.map(tag) == Some(status.own()))
 }

@@ -6,7 +6,7 @@ use crate::options::Options;
 pub(crate) const USAGE: &str = "\
 cargo sim SEED [OPTION=VALUE ...] [--twice] [--trace]
 cargo sim --seeds FROM..TO [OPTION=VALUE ...] [--twice] [--threads N]
-cargo sim SEED scene=outage|resize|restarts [nodes=N] [shards=N] [groups=N] [sessions=N] [rate=N]
+cargo sim SEED scene=outage|resize|restarts|all [nodes=N] [shards=N] [groups=N] [sessions=N] [rate=N]
 cargo sim --enumerate [--seeds FROM..TO] [--threads N]
 cargo sabotage NAME|all --seeds FROM..TO
   options: nodes=N seconds=N clients=N calm=MILLISECONDS weather=calm pulses=few

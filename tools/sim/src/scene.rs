@@ -71,7 +71,7 @@ impl Stage {
         let groups = world.options.groups as usize;
         let (mut sessions, placement) = (vec![Vec::new(); groups], world.placement(0));
         for (session, name) in world.ground.names.iter().enumerate() {
-            sessions[placement.group(name.as_str()).0 as usize].push(session);
+            sessions[placement.founding_group(name.as_str()).0 as usize].push(session);
         }
         Stage {
             wanted: Vec::new(),
@@ -108,7 +108,7 @@ impl World {
         if self.stage.is_none() {
             return node;
         }
-        let members = self.checker.members(self.placement(node).group(session).0);
+        let members = self.checker.members(self.placement(node).founding_group(session).0);
         if members.is_member(self.nodes[node].id()) {
             return node;
         }

@@ -11,7 +11,7 @@ fn a_session_stays_or_goes_to_the_child_on_the_same_shard() {
         let placement = Placement::new(groups, shards);
         let mut moved = 0;
         for session in (0..1_000).map(|number| format!("ses_{number}")) {
-            let first = placement.group(&session);
+            let first = placement.founding_group(&session);
             assert_eq!(placement.group_after(&session, 0), first);
             for doubling in 1..=placement.doublings_max() {
                 let before = placement.group_after(&session, doubling - 1);
@@ -34,7 +34,7 @@ fn the_commands_of_operators_stay_in_their_group() {
     let placement = Placement::new(3, 2);
     for doublings in 0..=placement.doublings_max() {
         let group = placement.group_after(INTENT_SESSION, doublings);
-        assert_eq!(group, placement.group(INTENT_SESSION));
+        assert_eq!(group, placement.founding_group(INTENT_SESSION));
     }
 }
 

@@ -49,7 +49,7 @@ fn between<F: Future<Output = ()> + 'static>(
     serve(&one_of_three(&temp), move |gateway: Gateway| {
         let peer = |member| Peer { member, connection: gateway.clients().open(member) };
         let (other, third) = (peer(OTHER), peer(THIRD));
-        let group = gateway.hub().placement.group("s");
+        let group = gateway.hub().placement.founding_group("s");
         let order = gateway.hub().replicas(group);
         let place = |of: MemberId| order.iter().position(|name| *name == of.tag());
         let swaps = place(THIRD) < place(OTHER);

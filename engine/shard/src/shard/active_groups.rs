@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::ids::Now;
 use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
-use raft::{NodeId, Role};
+use raft::{Index, NodeId, Role};
 
 use crate::cluster::tag;
 use crate::effect::Lack;
@@ -27,6 +27,8 @@ pub(crate) struct ActiveGroups {
     pub(super) behind: VecDeque<usize>,
     /// Groups in which this node has a part, or should have one.
     pub(super) involved: SlotSet,
+    /// Groups that this node has had entries of, and is no member of.
+    pub(super) former: SlotSet,
     /// Groups that count ticks.
     pub(super) ticking: SlotSet,
     /// Groups without a leader, and those that have come to this node or left it since the last check of the hosting.
@@ -93,6 +95,8 @@ impl Shard {
         }
         let active_groups = &mut self.active_groups;
         active_groups.involved.put(slot, is_involved(group, own));
+        let is_former = group.node.status().last != Index(0) && group.node.is_outside();
+        active_groups.former.put(slot, is_former);
         active_groups.ticking.put(slot, !is_quiet(group));
         active_groups.unsteady.put(slot, !group.is_steady(own));
         active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());

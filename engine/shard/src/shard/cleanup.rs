@@ -55,7 +55,7 @@ impl Shard {
         let pause = self.options.erase_pause_micros.min(CLEANUP_SECONDS * 1_000_000);
         self.cleanup.check_at = now.monotonic + pause;
         let before = std::mem::take(&mut self.cleanup.left);
-        for slot in 0..self.groups.len() {
+        for slot in self.active_groups.former.to_vec() {
             if !self.has_left(slot) {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Erases what is left of deleted sessions.
 //!
-//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, and the
-//! [leftovers](crate::leftovers) of groups that have left the node:
+//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, those
+//! that [others have completed](crate::unerased), and the [leftovers](crate::leftovers) of groups that have left the node:
 //!
 //! 1. It waits until the log has them durably, and until all files that were begun before are complete: a flush, an
 //!    eviction, a repair or a snapshot may still have brought events of those sessions to the disk.
@@ -46,9 +46,7 @@ const ARCHIVER_REQUESTS: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
     pass: Option<Pass>,
-    /// For each group the entry up to which nothing is left here of deleted sessions.
-    erased: BTreeMap<GroupId, Index>,
-    /// The same as other members have reported it.
+    /// For each group and other member the entry up to which nothing is left there of deleted sessions.
     reports: BTreeMap<(GroupId, NodeId), Index>,
     /// When the next pass may begin, and when deletions are checked next.
     rests_until: u64,
@@ -69,8 +67,8 @@ pub(crate) struct Erasure {
 struct Pass {
     /// The last deletion of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
-    /// The last entry of each group that was dropped.
-    dropped: BTreeMap<GroupId, Index>,
+    /// The last entry of each group that was dropped, or had a session whose deletion others have completed.
+    applied: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
     /// Sessions that the archiver has yet to forget, with the times of their creation.
     to_forget: Vec<(SessionId, Micros)>,
@@ -146,16 +144,14 @@ impl Shard {
                 }
             }
             Step::Memory => {
-                let mut groups = pass.up_to.iter().chain(&pass.dropped);
+                let mut groups = pass.up_to.iter().chain(&pass.applied);
                 if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
                     pass.step = Step::Archiver;
                 }
             }
             Step::Archiver => {
                 if self.archiver_has_forgotten(&mut pass) {
-                    for (group, index) in pass.up_to {
-                        self.erasure.erased.insert(group, index);
-                    }
+                    self.machine.unerased.end_pass(pass.up_to);
                     self.machine.leftovers.end_pass();
                     self.turn.more_work = true;
                     // Deletions that found no room in this pass have waited already.
@@ -194,14 +190,15 @@ impl Shard {
         let pause = self.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent =
             self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
-        let has_work = self.machine.deletions.has_pending() || self.machine.leftovers.are_due();
+        let Machine { deletions, leftovers, unerased, .. } = &self.machine;
+        let has_work = deletions.has_pending() || leftovers.are_due() || unerased.len() != 0;
         if !has_work || (rests && !is_urgent) || !self.wal.has_begun() {
             return;
         }
         let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
         let mut to_forget = Vec::new();
         for group in self.machine.deletions.pending_groups() {
-            let done = self.erasure.erased.get(&group).copied().unwrap_or(Index(0));
+            let done = self.machine.unerased.erased_up_to(group).unwrap_or(Index(0));
             for (index, key) in self.machine.deletions.pending_of(group, done.next()) {
                 if sessions.len() == ERASED_PER_PASS {
                     break;
@@ -212,16 +209,21 @@ impl Shard {
                 sessions.insert(key.1.clone());
             }
         }
+        let completed = self.machine.unerased.begin_pass(ERASED_PER_PASS - sessions.len());
+        // The group that a session would belong to now may not exist here.
+        let hash_slots = completed.iter().map(|id| self.options.placement.hash_slot(id.as_str()));
+        let homes: BTreeSet<_> = hash_slots.map(|it| self.machine.divisions.nearest(it)).collect();
+        sessions.extend(completed);
         if sessions.is_empty() && !self.machine.leftovers.are_due() {
             return;
         }
         self.machine.leftovers.begin_pass();
         // The entries of a parent hold events of its children.
-        let dropped = self.groups.iter().filter(|group| group.is_dropped);
-        let dropped = dropped.map(|group| (group.id, group.applied().1)).collect();
+        let applied = self.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
+        let applied = applied.map(|group| (group.id, group.applied().1)).collect();
         self.erasure.pass = Some(Pass {
             up_to,
-            dropped,
+            applied,
             sessions: Arc::new(sessions),
             to_forget,
             asked: BTreeSet::new(),
@@ -376,7 +378,7 @@ impl Shard {
             if self.groups[slot].is_serving() {
                 self.complete_deletions(slot, now);
             } else if let Some(leader) = self.groups[slot].node.status().leader
-                && let Some(index) = self.erasure.erased.get(&group).copied()
+                && let Some(index) = self.machine.unerased.erased_up_to(group)
                 && self.neighbours.speaks(leader, PEER_PROTOCOL)
             {
                 self.turn.sends.push((leader, PeerMessage::Erased { group, index }));
@@ -417,11 +419,11 @@ impl Shard {
     /// The entry up to which nothing is left of deleted sessions at a member.
     fn erased_at_member(&self, group: GroupId, member: NodeId) -> Index {
         let known = if member == self.options.cluster.own {
-            self.erasure.erased.get(&group)
+            self.machine.unerased.erased_up_to(group)
         } else {
-            self.erasure.reports.get(&(group, member))
+            self.erasure.reports.get(&(group, member)).copied()
         };
-        known.copied().unwrap_or(Index(0))
+        known.unwrap_or(Index(0))
     }
 
     /// Whether the archive has nothing of a deleted session. If not, has it deleted.

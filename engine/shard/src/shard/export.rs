@@ -303,9 +303,10 @@ impl Shard {
         });
     }
 
-    /// Bytes of applied entries that each group keeps for followers that are a little behind.
+    /// Bytes of applied entries that each group keeps for followers that are a little behind. In a large cluster a node
+    /// holds few of the groups, and only those get a share.
     pub(crate) fn kept_limit(&self) -> usize {
-        self.options.log_kept_bytes / self.groups.len()
+        self.options.log_kept_bytes / self.active_groups.involved.len().max(1)
     }
 
     /// Bytes beyond that limit that are left for all groups whose snapshots are being sent.

@@ -1,12 +1,15 @@
 //! Groups that leave a node, and come back.
 
+use model::api::Reply;
+use model::ask::Query;
 use model::cluster::{NameTag, PEER_PROTOCOL_BEFORE, replicas};
 use model::ids::GroupId;
 use raft::{Body, Index, Message, NodeId, Term};
 
 use super::cluster::{Net, founders, node, options};
+use super::ending::delete;
 use super::operators::targets;
-use super::world::{FakeDisk, create};
+use super::world::{FakeDisk, create, id};
 use crate::effect::Input;
 use crate::peer::PeerMessage;
 use crate::shard::Options;
@@ -95,6 +98,31 @@ fn a_dropped_group_comes_back_whole() {
         restart(&mut net, left, 2, &[1, 2, 3]);
         net.pass(4 * PAUSE_MS);
         assert_eq!(net.events(left, "s").len(), EVENTS + 1);
+    }
+}
+
+#[test]
+fn a_node_that_comes_back_with_old_state_erases_what_was_deleted_meanwhile() {
+    for restarts in [false, true] {
+        let (mut net, left) = moved();
+        net.kill(left);
+        net.call(&delete("s"));
+        net.pass(4 * PAUSE_MS);
+        let Reply::Deletion(receipt) = net.call(&Query::Deletion(id("s"), None)) else {
+            panic!("the group has a receipt")
+        };
+        assert!(receipt.erased_at.is_some() && holds_secret(&net, left));
+        net.restart(left);
+        net.tell_all(&targets(2, &[1, 2, 3]));
+        while net.gauges(left).sessions != 0 {
+            net.pass(10);
+        }
+        if restarts {
+            restart(&mut net, left, 2, &[1, 2, 3]);
+        }
+        net.pass(4 * PAUSE_MS);
+        assert_eq!(net.gauges(left).leftovers, 0);
+        assert!(!holds_secret(&net, left));
     }
 }
 

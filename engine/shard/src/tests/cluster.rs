@@ -352,7 +352,7 @@ fn a_leader_may_die() {
     net.call(&create("s"));
     for round in 0..6 {
         net.append("s", "before");
-        let group = Placement::new(4, 1).group("s").0;
+        let group = Placement::new(4, 1).founding_group("s").0;
         let leader = net.leaders()[&group];
         net.kill(leader);
         let appended = net.append("s", "after");

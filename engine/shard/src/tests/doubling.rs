@@ -158,6 +158,7 @@ fn a_list_shows_each_session_once_while_its_group_divides() {
             panic!("a list is answered")
         };
         // A node asks again for the groups that an answer leaves out.
+        assert!(!rows.is_empty(), "after {steps} steps");
         let placement = world.options.placement;
         for name in two_sessions() {
             let is_covered = |range: &&_| placement.contains(**range, placement.hash_slot(&name));

@@ -197,7 +197,7 @@ fn a_tail_ends_when_its_group_leaves_the_node() {
     let (mut net, _) = four();
     // Some session's group leaves one of the founders.
     let leaves = |name: &String| {
-        let group = Placement::new(GROUPS, 1).group(name);
+        let group = Placement::new(GROUPS, 1).founding_group(name);
         let stay = replicas(group, &tags(&[1, 2, 3, 4]), 3);
         let gone = founders().into_iter().find(|own| !stay.contains(&tag(*own)));
         gone.map(|own| (name.clone(), own))
@@ -337,7 +337,8 @@ fn a_quiet_node_learns_of_its_removal() {
     let gone = node(1, 1);
     let stay = tags(&[2, 3, 4]);
     let names = (0..100).map(|number| format!("s{number}"));
-    let name = names.into_iter().find(|name| Placement::new(GROUPS, 1).group(name) == UNHEARD);
+    let name =
+        names.into_iter().find(|name| Placement::new(GROUPS, 1).founding_group(name) == UNHEARD);
     let name = name.expect("one of a hundred");
     net.call(&create(&name));
     net.append(&name, "an event");

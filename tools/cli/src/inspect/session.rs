@@ -26,7 +26,7 @@ impl Session {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let files = Files::open(&self.place)?;
         let placement = files.manifest.placement;
-        let group = placement.group(&self.id);
+        let group = placement.founding_group(&self.id);
         let shard = files.shard(placement.shard(group));
         let (group_number, shard_number) = (group.0, shard.identity.shard.0);
         output::line(&format!("session {} group {group_number} shard {shard_number}", self.id))?;

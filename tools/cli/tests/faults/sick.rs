@@ -61,7 +61,7 @@ impl Sickness {
 /// The sessions that the degraded node leads by default, and all others.
 fn sessions(stage: &Stage) -> (Vec<usize>, Vec<usize>) {
     let placement = Placement::new(GROUPS, SHARDS);
-    let group = |session: usize| placement.group(&stage.record.ids[session]);
+    let group = |session: usize| placement.founding_group(&stage.record.ids[session]);
     (0..SESSIONS).partition(|session| leader(group(*session)) == NODE)
 }
 

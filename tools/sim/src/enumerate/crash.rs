@@ -277,7 +277,7 @@ impl<'a> Crasher<'a> {
         }
         let sessions: Vec<&String> = self.truth.events.keys().collect();
         let session = sessions[self.dice.index(sessions.len())];
-        let group = member.options.placement.group(session).0;
+        let group = member.options.placement.founding_group(session).0;
         let events = puppet.events(group, session, self.truth.chains[&group].last())?;
         self.truth.check(session, u64::MAX, &events)
     }

@@ -181,7 +181,7 @@ impl<W: Watch> Player<W> {
     }
 
     fn group(&self, session: &SessionId) -> u32 {
-        Placement::new(self.script.size.groups, 1).group(session.as_str()).0
+        Placement::new(self.script.size.groups, 1).founding_group(session.as_str()).0
     }
 
     fn begin(&mut self) {

@@ -94,7 +94,7 @@ impl Truth {
                 let Content::Command(payload) = &entry.content else { continue };
                 let command = decode(payload).expect("a command that was committed");
                 let session = command.session().to_owned();
-                let home = Placement::new(size.groups, 1).group(&session);
+                let home = Placement::new(size.groups, 1).founding_group(&session);
                 assert_eq!(home.0, *group, "a command is in its session's group");
                 match command {
                     ArchivedCommand::Create(_) => {

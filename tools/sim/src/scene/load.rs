@@ -140,7 +140,8 @@ impl World {
     }
 
     fn request(&mut self, session: usize, place: Option<usize>, is_probe: bool, began: Time) {
-        let group = self.placement(0).group(self.ground.names[session].as_str()).0 as usize;
+        let group =
+            self.placement(0).founding_group(self.ground.names[session].as_str()).0 as usize;
         let mut route = self.route(group);
         let step = route.first();
         let request = Request { session, group, place, is_probe, began, route, asked: None };

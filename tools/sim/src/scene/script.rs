@@ -36,6 +36,11 @@ impl World {
             Scene::Outage => self.outage()?,
             Scene::Resize => self.resize()?,
             Scene::Restarts => self.restarts()?,
+            Scene::All => {
+                self.outage()?;
+                self.resize()?;
+                self.restarts()?;
+            }
         }
         self.stage().load.is_steady = false;
         self.await_load()
@@ -66,7 +71,7 @@ impl World {
     }
 
     fn outage(&mut self) -> Result<(), Failed> {
-        let (nodes, zones) = (self.nodes.len(), self.options.zones);
+        let (nodes, zones) = (self.write.len(), self.options.zones);
         let dice = &mut self.stage().load.dice;
         let (node, zone) = (dice.index(nodes), dice.index(zones));
         self.lose("a node", &[node])?;
@@ -154,11 +159,11 @@ impl World {
     }
 
     fn restarts(&mut self) -> Result<(), Failed> {
-        let count = self.nodes.len();
-        let first = self.stage().load.dice.index(count);
+        let mut nodes: Vec<usize> = self.write.iter().copied().collect();
+        let first = self.stage().load.dice.index(nodes.len());
+        nodes.rotate_left(first);
         let (span, mut missed) = (self.begin_span(), 0);
-        for turn in 0..count {
-            let node = (first + turn) % count;
+        for (turn, node) in nodes.into_iter().enumerate() {
             if turn % DRAINED_EACH == 0 {
                 self.counters.count(Fault::Drain);
                 self.draining.insert(node);

@@ -13,6 +13,8 @@ pub(crate) enum Scene {
     Resize,
     /// All nodes restart, one after the other.
     Restarts,
+    /// The three others in a row. They share the founding and the audit, which take a third of each one's time.
+    All,
 }
 
 /// Zones, and replicas of each group.
@@ -21,7 +23,7 @@ const ZONES: usize = 3;
 const SHARDS_MAX: u64 = 8;
 
 impl Scene {
-    const ALL: [Scene; 3] = [Scene::Outage, Scene::Resize, Scene::Restarts];
+    const ALL: [Scene; 4] = [Scene::Outage, Scene::Resize, Scene::Restarts, Scene::All];
 
     pub(crate) fn named(name: &str) -> Option<Scene> {
         Scene::ALL.into_iter().find(|scene| scene.name() == name)
@@ -32,6 +34,7 @@ impl Scene {
             Scene::Outage => "outage",
             Scene::Resize => "resize",
             Scene::Restarts => "restarts",
+            Scene::All => "all",
         }
     }
 
@@ -49,8 +52,8 @@ impl Scene {
             rate: 100,
             segment_bytes: 256 * 1024,
             hot_bytes_max: dice.pick(&[1, 4]) * 1024 * 1024,
-            // A group's log has about 10 KiB. So new members get snapshots in some runs, and the log in others.
-            log_kept_bytes: dice.pick(&[1, 16]) * 1024 * 4_096,
+            // A group's log has about 10 KiB. So members get snapshots in some runs, and the log in others.
+            log_kept_bytes: dice.pick(&[1, 16]) * 1024,
             election_ticks: 12,
             weather: Weather { delay_max: dice.pick(&[1, 2]) * MILLI, ..Weather::calm() },
             write_micros: dice.pick(&[(100, 1_000), (500, 3_000)]),
@@ -63,6 +66,7 @@ impl Scene {
             ..Options::plain(seed)
         };
         self.resize(&mut options, 100);
+        options.log_kept_bytes *= groups_of_node(&options);
         options
     }
 
@@ -81,25 +85,29 @@ impl Scene {
             let number = number.and_then(|number| u32::try_from(number).ok());
             number.ok_or(format!("{name}={value}: from {first} to {last} in a scene"))
         };
+        let kept = options.log_kept_bytes / groups_of_node(options);
         match name {
             "nodes" => self.resize(options, within(6, 1_000)? as usize),
             "shards" => options.shards.fill(within(1, SHARDS_MAX)?),
             "sessions" => options.sessions = within(16, 10_000_000)? as usize,
             "rate" => options.rate = within(100, 100_000)?.into(),
-            "groups" => {
-                let kept = options.log_kept_bytes / options.groups as usize;
-                options.groups = within(SHARDS_MAX, 65_536)?;
-                options.log_kept_bytes = kept * options.groups as usize;
-            }
+            "groups" => options.groups = within(SHARDS_MAX, 65_536)?,
             _ => return Ok(false),
         }
+        options.log_kept_bytes = kept * groups_of_node(options);
         Ok(true)
     }
 
     fn resize(self, options: &mut Options, founders: usize) {
-        options.spare_nodes = if self == Scene::Resize { founders.div_ceil(10) } else { 0 };
+        let grows = matches!(self, Scene::Resize | Scene::All);
+        options.spare_nodes = if grows { founders.div_ceil(10) } else { 0 };
         options.nodes = founders + options.spare_nodes;
         // Nodes may differ in their shards.
         options.shards = (0..options.nodes).map(|node| 1 + u32::from(node % 20 == 4)).collect();
     }
+}
+
+/// The groups that a founder holds on average.
+fn groups_of_node(options: &Options) -> usize {
+    (options.groups as usize * ZONES).div_ceil(options.nodes - options.spare_nodes)
 }

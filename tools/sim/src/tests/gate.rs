@@ -42,9 +42,7 @@ fn the_same_seeds_pass_always() {
 
 #[test]
 fn small_scenes_pass() {
-    for (seed, scene) in ["outage", "resize", "restarts"].into_iter().enumerate() {
-        passes(&format!("{seed} scene={scene} nodes=11 groups=16 sessions=200"));
-    }
+    passes("0 scene=all nodes=11 groups=16 sessions=200");
 }
 
 #[test]

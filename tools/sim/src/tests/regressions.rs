@@ -129,4 +129,9 @@ regressions! {
     an_unapplied_entry_holds_up_no_erasure "1200037 forks=on doublings=none",
     /// The audit blamed a node for the files of a group that zones had moved away from it. That is a known gap.
     zones_move_groups_too "1300959 doublings=none",
+    /// A group came back to a node that still had its old state. The other members had completed a deletion meanwhile,
+    /// so the node never erased that session.
+    a_node_erases_what_was_deleted_while_it_was_no_member "2000343",
+    /// A session that was yet to be erased belonged to a child of which the node had no snapshot yet.
+    an_erasure_touches_no_group_that_does_not_exist "2100038",
 }

@@ -148,7 +148,7 @@ impl Shard {
             let is_other = of_known.is_some_and(|known| known.life != session.life);
             let is_moved = of_known.is_some_and(|known| known.creator().tenant_id != tenant);
             if is_other {
-                self.drop_session(id.as_str());
+                self.drop_session(&id);
             }
             let place = self.machine.install(id, session);
             self.machine.sessions.get_mut(place).captured = import.file;
@@ -166,10 +166,7 @@ impl Shard {
             self.imports.running = Some(import);
             return;
         }
-        self.machine.deletions.forget_group(import.group);
-        for (key, record) in import.deletions.drain(..) {
-            self.machine.deletions.add(key, record);
-        }
+        self.machine.replace_deletions(import.group, std::mem::take(&mut import.deletions));
         if !import.entries.is_empty() {
             self.flush.adopt_chunk(import.file);
         }
@@ -196,15 +193,14 @@ impl Shard {
         let missing: Vec<SessionId> = missing.map(|slot| sessions.id(*slot).clone()).collect();
         import.looked_at = end;
         let is_last = end == slots.len();
-        missing.iter().for_each(|id| self.drop_session(id.as_str()));
+        missing.iter().for_each(|id| self.drop_session(id));
         is_last
     }
 
     /// Removes a session that was deleted elsewhere, or that belongs to a group which this node lacks.
-    fn drop_session(&mut self, id: &str) {
-        let slot = self.machine.remove(id);
-        let has_moved = self.machine.divisions.home(id) != self.machine.sessions.get(slot).group;
-        let end = if has_moved { TailEnd::Lost } else { TailEnd::SessionDeleted };
+    fn drop_session(&mut self, id: &SessionId) {
+        let (slot, is_deleted) = self.machine.remove_missing(id);
+        let end = if is_deleted { TailEnd::SessionDeleted } else { TailEnd::Lost };
         self.tails.close_session(slot, end, &mut self.machine);
     }
 

@@ -1,0 +1,61 @@
+//! Deleted sessions whose events may still be in this node's files, though their group does not wait for this node.
+//!
+//! A deletion is complete once all members of its group have erased the session. A node that was no member then, and
+//! comes back with its old state, learns only that nothing is left. So each node keeps its own account.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use model::ids::{GroupId, SessionId};
+use raft::Index;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unerased {
+    /// For each group the entry up to which passes of this process have erased deleted sessions.
+    erased: BTreeMap<GroupId, Index>,
+    /// The sessions, and whether the running pass covers each.
+    sessions: BTreeMap<SessionId, bool>,
+}
+
+impl Unerased {
+    /// The entry up to which nothing is left here of a group's deleted sessions, if a pass has covered any.
+    pub(crate) fn erased_up_to(&self, group: GroupId) -> Option<Index> {
+        self.erased.get(&group).copied()
+    }
+
+    /// Adds a session for the next pass.
+    pub(crate) fn add(&mut self, session: SessionId) {
+        self.sessions.insert(session, false);
+    }
+
+    /// Adds the session that an entry has deleted, unless a pass has covered that entry.
+    pub(crate) fn add_deleted(&mut self, group: GroupId, index: Index, session: &SessionId) {
+        if self.erased_up_to(group) < Some(index) {
+            self.add(session.clone());
+        }
+    }
+
+    /// The sessions after one, or from the first.
+    pub(crate) fn after(&self, last: Option<&SessionId>) -> impl Iterator<Item = &SessionId> {
+        let start = last.map_or(Bound::Unbounded, Bound::Excluded);
+        self.sessions.range::<SessionId, _>((start, Bound::Unbounded)).map(|(session, _)| session)
+    }
+
+    /// Chooses at most `most` sessions for a pass that begins.
+    pub(crate) fn begin_pass(&mut self, most: usize) -> Vec<SessionId> {
+        for (place, is_covered) in self.sessions.values_mut().enumerate() {
+            *is_covered = place < most;
+        }
+        self.after(None).take(most).cloned().collect()
+    }
+
+    /// Notes that a pass has erased its sessions, and those that groups have deleted up to some entries.
+    pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) {
+        self.sessions.retain(|_, is_covered| !*is_covered);
+        self.erased.extend(up_to);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.sessions.len()
+    }
+}
