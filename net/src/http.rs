@@ -297,6 +297,7 @@ async fn serve(shared: Rc<Shared>, mut stream: TcpStream, listener: Listener, ma
             None => return,
         }
     }
+    stream.read_ahead();
     let socket = match tls {
         None => shared.socket(&link, Wire::Plain(stream)),
         Some(tls) => {

@@ -1,7 +1,8 @@
 //! The runtime below a node: threads, tasks, sockets and io_uring. It knows nothing of sessions, Raft or other nodes.
 //!
 //! In reading order: [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and `timers` and the
-//! [`reactor`] wake them. `sockets` register with the reactor. A [`channel`] connects two cores. [`log_writer`]
+//! [`reactor`] wake them. `sockets` register with the reactor, and a `socket_batch` serves many at
+//! once. A [`channel`] connects two cores. [`log_writer`]
 //! writes a log through its [`ring`]. [`direct`] writes other files with direct IO, as fast as [`write_priority`]
 //! allows. The [`watchdog`] ends a process whose core hangs, and [`fatal`] one whose disk fails.
 
@@ -14,6 +15,7 @@ pub mod reactor;
 pub mod ring;
 pub mod rt;
 mod run_queue;
+mod socket_batch;
 mod sockets;
 mod timers;
 pub mod watchdog;

@@ -8,9 +8,12 @@
 //! Sockets are registered once, edge-triggered. A task waits only after "would block" or a short read, so whatever
 //! arrives later is a new edge. A short read can hide one thing only: the end of the stream, if its event came earlier.
 //! That is remembered.
+//!
+//! If several sockets that tasks wait for become readable together, the reactor receives from all of them with one call
+//! (`socket_batch`). The tasks then find their bytes in memory.
 
-use std::cell::{Cell, RefCell};
-use std::os::fd::{AsFd, OwnedFd};
+use std::cell::{Cell, LazyCell, RefCell};
+use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -19,10 +22,14 @@ use std::{fmt, io};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
+use crate::socket_batch::{RECEIVE_BYTES, SOCKETS_MAX, SocketBatch};
+
 /// Events taken by one call.
 const EVENTS: usize = 256;
 /// The key of the eventfd that ends a core's sleep.
 const BELL: u64 = u64::MAX;
+/// Fewer sockets are served by a call each.
+const BATCH_MIN: usize = 3;
 
 thread_local! {
     static HERE: RefCell<Option<Rc<Reactor>>> = const { RefCell::new(None) };
@@ -53,6 +60,10 @@ pub(crate) struct Reactor {
     epoll: OwnedFd,
     sources: RefCell<Sources>,
     events: RefCell<Vec<epoll::Event>>,
+    /// The sockets that have become readable in one wait, and may be read ahead. Kept for its memory.
+    readable: RefCell<Vec<(RawFd, Rc<Source>)>>,
+    /// Made when it is first needed; `None` if the kernel has refused it.
+    batch: LazyCell<Option<RefCell<SocketBatch>>>,
 }
 
 /// By key; free places are reused.
@@ -71,7 +82,13 @@ impl fmt::Debug for Reactor {
 impl Reactor {
     pub(crate) fn new(epoll: OwnedFd) -> Reactor {
         let events = RefCell::new(Vec::with_capacity(EVENTS));
-        Reactor { epoll, sources: RefCell::default(), events }
+        let batch = || {
+            let refused =
+                |error: &io::Error| tracing::debug!(%error, "sockets are served one by one");
+            SocketBatch::new().inspect_err(refused).ok().map(RefCell::new)
+        };
+        let (sources, readable) = Default::default();
+        Reactor { epoll, sources, events, readable, batch: LazyCell::new(batch) }
     }
 
     pub(crate) fn set_here(reactor: Option<Rc<Reactor>>) {
@@ -123,12 +140,42 @@ impl Reactor {
                 let source = usize::try_from(key)
                     .ok()
                     .and_then(|key| self.sources.borrow().places.get(key).and_then(Option::clone));
-                if let Some(source) = source {
-                    source.notify(event.flags);
+                let Some(source) = source else { continue };
+                source.notify(event.flags);
+                if source.read.ready.get()
+                    && let Some(socket) = source.awaited.take()
+                {
+                    self.readable.borrow_mut().push((socket, source));
                 }
             }
+            self.read_ahead();
         }
         self.events.replace(events);
+    }
+
+    /// Receives from the sockets that have just become readable, if they are many.
+    fn read_ahead(&self) {
+        let mut readable = self.readable.borrow_mut();
+        for some in readable.chunks(SOCKETS_MAX).filter(|some| BATCH_MIN <= some.len()) {
+            let Some(batch) = &*self.batch else { break };
+            let mut batch = batch.borrow_mut();
+            let results = batch.receive(some.iter().map(|(socket, _)| *socket));
+            some.iter().zip(results).for_each(|((_, source), result)| source.keep(result));
+        }
+        readable.clear();
+    }
+
+    /// Sends to many sockets without waiting. Returns how many bytes each has taken: none if it is full, if it has
+    /// failed, or if a call of its own is quicker.
+    pub(crate) fn send(&self, sends: &[(RawFd, &[u8])]) -> Vec<usize> {
+        let mut taken = Vec::with_capacity(sends.len());
+        for some in sends.chunks(SOCKETS_MAX).filter(|some| BATCH_MIN <= some.len()) {
+            let Some(batch) = &*self.batch else { break };
+            let mut batch = batch.borrow_mut();
+            taken.extend(batch.send(some.iter().copied()).map(|bytes| bytes.unwrap_or(0)));
+        }
+        taken.resize(sends.len(), 0);
+        taken
     }
 }
 
@@ -165,19 +212,62 @@ impl Drop for Registration {
 }
 
 /// The state of one socket.
-#[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) read: Way,
     pub(crate) write: Way,
+    /// The socket, while a task waits to read from it and allows the reactor to do that.
+    /// Invariant: only while nothing is in `ahead`.
+    pub(crate) awaited: Cell<Option<RawFd>>,
+    /// What the reactor has received and no task has taken yet.
+    ahead: Cell<Option<io::Result<Vec<u8>>>>,
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Source { read, write, .. } = self;
+        f.debug_struct("Source").field("read", read).field("write", write).finish_non_exhaustive()
+    }
 }
 
 impl Default for Source {
     fn default() -> Source {
-        Source { read: Way::new(), write: Way::new() }
+        let (awaited, ahead) = Default::default();
+        Source { read: Way::new(), write: Way::new(), awaited, ahead }
     }
 }
 
 impl Source {
+    /// Keeps the result of a receive for the socket's task.
+    fn keep(&self, received: io::Result<&[u8]>) {
+        match received {
+            // The task's own call finds the same.
+            Ok([]) => {}
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+                ) => {}
+            Ok(bytes) if bytes.len() < RECEIVE_BYTES => {
+                self.read.exhausted();
+                self.ahead.set(Some(Ok(bytes.to_vec())));
+            }
+            received => self.ahead.set(Some(received.map(<[u8]>::to_vec))),
+        }
+    }
+
+    /// Takes what the reactor has received, if there is something.
+    pub(crate) fn take_ahead(&self, into: &mut [u8]) -> Option<io::Result<usize>> {
+        Some(self.ahead.take()?.map(|mut bytes| {
+            let taken = bytes.len().min(into.len());
+            into[..taken].copy_from_slice(&bytes[..taken]);
+            if taken < bytes.len() {
+                bytes.drain(..taken);
+                self.ahead.set(Some(Ok(bytes)));
+            }
+            taken
+        }))
+    }
+
     fn notify(&self, flags: epoll::EventFlags) {
         use epoll::EventFlags as F;
         let broken = flags.intersects(F::ERR | F::HUP);

@@ -15,7 +15,7 @@ use glommio::{
     ReactorErrorKind,
 };
 
-pub use crate::sockets::{TcpListener, TcpStream, listen_blocking, try_bind};
+pub use crate::sockets::{TcpListener, TcpStream, listen_blocking, send_to_many, try_bind};
 
 use crate::reactor::{Reactor, Registration};
 use crate::run_queue::{self, Parts};
@@ -56,6 +56,11 @@ pub async fn yield_to_all() {
 /// for them.
 pub fn give_way() {
     run_queue::give_way();
+}
+
+/// When the present poll of the calling task began. Cheaper than a look at the clock.
+pub fn poll_began() -> Instant {
+    run_queue::poll_began()
 }
 
 /// Number of other tasks of this core that can run now.

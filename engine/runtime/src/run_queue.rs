@@ -76,6 +76,14 @@ pub(crate) fn runnable() -> usize {
     here.ready.borrow().len() + here.low_priority.borrow().len()
 }
 
+/// When the present poll of the calling task began.
+///
+/// # Panics
+/// Outside of [`run`].
+pub(crate) fn poll_began() -> Instant {
+    here().poll_began.get()
+}
+
 /// Gives the caller low priority for its next poll only: that one waits until no other task can run.
 ///
 /// # Panics
@@ -123,6 +131,7 @@ where
         polls: Cell::new(0),
         running: Cell::new(NOWHERE),
         gives_way: Cell::new(false),
+        poll_began: Cell::new(Instant::now()),
         tasks: RefCell::default(),
         free: RefCell::default(),
         timers: Rc::default(),
@@ -165,6 +174,7 @@ struct RunQueue {
     running: Cell<usize>,
     /// Whether that task asked for low priority.
     gives_way: Cell<bool>,
+    poll_began: Cell<Instant>,
     /// By place; `None` while a task is polled, and for free places.
     tasks: RefCell<Vec<Option<Task>>>,
     /// Free places.
@@ -227,13 +237,15 @@ impl RunQueue {
     /// Runs tasks until none is left or the slice is over.
     fn turn(&self) {
         let began = Instant::now();
+        self.poll_began.set(began);
         while let Some(ticket) = self.pop() {
             self.running.set(ticket.place);
             self.poll(&ticket);
             self.running.set(NOWHERE);
             ticket.is_low_priority.store(self.gives_way.take(), Ordering::Relaxed);
             let slice = if self.ready.borrow().is_empty() { LOW_PRIORITY_SLICE } else { SLICE };
-            if slice <= began.elapsed() {
+            self.poll_began.set(Instant::now());
+            if began + slice <= self.poll_began.get() {
                 return;
             }
         }

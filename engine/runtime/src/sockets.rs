@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{self, Shutdown, SocketAddr};
 use std::num::NonZeroU32;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -134,23 +134,39 @@ fn family(address: SocketAddr) -> AddressFamily {
 pub struct TcpStream {
     stream: net::TcpStream,
     registration: Registration,
+    reads_ahead: bool,
+}
+
+/// Sends bytes to many connections of this core, with few system calls and without waiting. Returns how many bytes each
+/// has taken. The caller writes the rest as usual, and so learns of errors.
+pub fn send_to_many(sends: &[(&TcpStream, &[u8])]) -> Vec<usize> {
+    let sends: Vec<_> = sends.iter().map(|(to, bytes)| (to.stream.as_raw_fd(), *bytes)).collect();
+    Reactor::here().send(&sends)
 }
 
 impl TcpStream {
     /// Takes over a connected, non-blocking socket, from the kernel or another core.
     pub fn new(stream: net::TcpStream) -> io::Result<TcpStream> {
         let registration = Reactor::here().watch(&stream)?;
-        Ok(TcpStream { stream, registration })
+        Ok(TcpStream { stream, registration, reads_ahead: false })
+    }
+
+    /// Lets the core receive from this connection together with others, before its task asks. The connection can then
+    /// no longer be peeked at, or given to another core.
+    pub fn read_ahead(&mut self) {
+        self.reads_ahead = true;
     }
 
     /// Gives the connection up, so that another core can take it over.
     pub fn release(self) -> io::Result<net::TcpStream> {
+        assert!(!self.reads_ahead, "this core may hold bytes of the connection");
         self.registration.end(&self.stream)?;
         Ok(self.stream)
     }
 
     /// Returns the next bytes without removing them; 0 at the end of the stream.
     pub fn poll_peek(&self, cx: &Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+        assert!(!self.reads_ahead, "this core may hold the next bytes");
         self.registration.source().read.poll(cx, || self.stream.peek(into))
     }
 
@@ -203,8 +219,14 @@ impl AsyncRead for &TcpStream {
         cx: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let read = &self.registration.source().read;
+        let source = self.registration.source();
+        if let Some(outcome) = source.take_ahead(into) {
+            return Poll::Ready(outcome);
+        }
+        let read = &source.read;
         let outcome = read.poll(cx, || (&self.stream).read(&mut *into));
+        let is_awaited = self.reads_ahead && outcome.is_pending();
+        source.awaited.set(is_awaited.then(|| self.stream.as_raw_fd()));
         if let Poll::Ready(Ok(bytes)) = &outcome
             && 0 < *bytes
             && *bytes < into.len()

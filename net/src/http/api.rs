@@ -17,7 +17,7 @@ pub(crate) use sessions::new_session;
 use std::cell::RefCell;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::header::{ACCEPT, HOST};
@@ -28,6 +28,7 @@ use model::ask::Ask;
 use model::error::Code;
 use model::limits::ANSWER_SECONDS;
 use model::route::Operation;
+use runtime::rt;
 
 use crate::auth::{Caller, Head};
 use crate::changes_stream::ChangesStream;
@@ -71,7 +72,7 @@ pub(crate) async fn answer(
     connection: Rc<Connection>,
     request: Box<Request<RequestBody>>,
 ) -> Reply {
-    let began = Instant::now();
+    let began = rt::poll_began();
     connection.link.request_begins();
     let method = request.method().clone();
     let wants_events = method == Method::GET && sse::is_wanted(request.headers());
@@ -99,7 +100,7 @@ pub(crate) async fn answer(
         reply::end_connection(&mut reply);
     }
     connection.link.request_ends();
-    connection.shared.meters.answered(&method, status, began.elapsed());
+    connection.shared.meters.answered(&method, status, rt::poll_began() - began);
     reply
 }
 

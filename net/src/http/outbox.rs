@@ -1,4 +1,4 @@
-//! Sends the responses of a busy core one after the other, once all of them are rendered. Sending is the largest part of
+//! Sends the responses of a busy core together, once all of them are rendered. Sending is the largest part of
 //! an append's cost. This way the shard begins its next write of the log first, and the disk works during the sends.
 
 use std::cell::RefCell;
@@ -40,16 +40,19 @@ impl Outbox {
     /// Flushes the sockets, forever.
     pub(crate) async fn run(&self) {
         poll_fn(|cx| {
-            for _ in 0..SENDS_PER_TURN {
-                let Some((socket, waker)) = self.sockets.borrow_mut().pop_front() else {
-                    self.sender.replace(Some(cx.waker().clone()));
-                    return Poll::Pending;
-                };
+            let mut sockets = self.sockets.borrow_mut();
+            let count = sockets.len().min(SENDS_PER_TURN);
+            Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
+            for (socket, waker) in sockets.drain(..count) {
                 if !socket.flush_postponed(&mut Context::from_waker(&waker)) {
                     waker.wake();
                 }
             }
-            cx.waker().wake_by_ref();
+            if sockets.is_empty() {
+                self.sender.replace(Some(cx.waker().clone()));
+            } else {
+                cx.waker().wake_by_ref();
+            }
             Poll::Pending
         })
         .await

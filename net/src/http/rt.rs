@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use hyper::rt::{Read, ReadBufCursor, Write};
+use runtime::rt::send_to_many;
 
 use crate::http::link::{Link, Overdue};
 use crate::http::wire::Wire;
@@ -179,8 +180,12 @@ impl Socket {
 
     /// Whether a short response is buffered that the core's outbox can send.
     pub(super) fn may_postpone_flush(&self) -> bool {
+        self.0.flusher.get() == Flusher::Either && self.has_short_response()
+    }
+
+    /// Whether a short response is buffered, and the connection waits for nothing else.
+    fn has_short_response(&self) -> bool {
         (1..=KEEP_BYTES).contains(&self.0.gathered.borrow().len())
-            && self.0.flusher.get() == Flusher::Either
             && self.0.link.is_idle()
             && !self.0.link.is_tail()
             && !self.0.is_full.get()
@@ -188,6 +193,21 @@ impl Socket {
 
     pub(super) fn postpone_flush(&self) {
         self.0.flusher.set(Flusher::Outbox);
+    }
+
+    /// Sends the buffered bytes of many sockets together, as far as that is possible. Each must still be flushed.
+    pub(super) fn send_together<'a>(sockets: impl Iterator<Item = &'a Socket>) {
+        let mut parts: Vec<_> = sockets
+            .filter(|it| it.has_short_response())
+            .map(|it| (it.0.wire.borrow(), it.0.gathered.borrow_mut()))
+            .collect();
+        parts.retain(|(wire, _)| wire.plain().is_some());
+        let sends =
+            parts.iter().filter_map(|(wire, gathered)| Some((wire.plain()?, &gathered[..])));
+        let taken = send_to_many(&sends.collect::<Vec<_>>());
+        for ((_, gathered), taken) in parts.iter_mut().zip(taken) {
+            gathered.drain(..taken);
+        }
     }
 
     /// Flushes for the outbox. Returns whether that has left nothing for the connection to do.

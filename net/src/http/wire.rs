@@ -37,6 +37,14 @@ impl Wire {
         stream.peer_addr().ok().map(|address| address.ip().to_canonical())
     }
 
+    /// The socket, unless its bytes must be encrypted.
+    pub(crate) fn plain(&self) -> Option<&TcpStream> {
+        match self {
+            Wire::Plain(stream) => Some(stream),
+            Wire::Tls(_) => None,
+        }
+    }
+
     /// Whether the client has chosen HTTP/2, which it can in TLS alone.
     pub(crate) fn speaks_http2(&self) -> bool {
         match self {

@@ -11,10 +11,12 @@ use std::task::Poll;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use futures_lite::future::or;
+use futures_lite::future::{or, poll_once};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use socket2::SockRef;
 
 use crate::rt::{self, TcpListener, TcpStream};
+use crate::socket_batch::{RECEIVE_BYTES, SOCKETS_MAX};
 
 /// More than the kernel buffers for both ends of a connection.
 const MUCH: usize = 32 * 1024 * 1024;
@@ -355,4 +357,88 @@ fn a_closing_listener_accepts_begun_connections_only() {
         assert!(listener.accept_waiting().is_none());
     });
     served.unwrap();
+}
+
+/// Runs `server` with so many connections, which it may read ahead, and their other ends.
+fn many<F>(count: usize, server: impl FnOnce(Vec<TcpStream>, Vec<Peer>) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + 'static,
+{
+    let served = rt::run(None, move || async move {
+        let (listener, mut streams, mut peers) = (listen(), Vec::new(), Vec::new());
+        for _ in 0..count {
+            peers.push(Peer::connect(listener.local_addr().unwrap()).unwrap());
+            streams.push(listener.accept().await.unwrap());
+        }
+        streams.iter_mut().for_each(TcpStream::read_ahead);
+        server(streams, peers).await;
+    });
+    served.unwrap();
+}
+
+#[test]
+fn connections_that_are_read_together_get_their_own_bytes_and_ends() {
+    // Less than the reactor takes from a socket, just as much, and more.
+    let text = |place: usize| -> Vec<u8> {
+        let length = [1, 100, RECEIVE_BYTES, 3 * RECEIVE_BYTES + 1][place % 4];
+        (place..place + length).map(|number| number.to_le_bytes()[0]).collect()
+    };
+    many(SOCKETS_MAX + 10, move |mut streams, mut peers| async move {
+        for round in 0..3 {
+            for stream in &mut streams {
+                assert!(poll_once(stream.read(&mut [0])).await.is_none());
+            }
+            for (place, peer) in peers.iter_mut().enumerate() {
+                peer.write_all(&text(place + round)).unwrap();
+                if round == 2 {
+                    peer.shutdown(Shutdown::Write).unwrap();
+                }
+            }
+            rt::sleep(Duration::from_millis(20)).await;
+            for (place, stream) in streams.iter_mut().enumerate() {
+                let mut bytes = vec![0; text(place + round).len()];
+                // In parts, so that some of what was read ahead stays behind.
+                for part in bytes.chunks_mut(1_000) {
+                    stream.read_exact(part).await.unwrap();
+                }
+                assert_eq!(bytes, text(place + round));
+            }
+        }
+        for stream in &mut streams {
+            assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
+        }
+    });
+}
+
+#[test]
+fn a_reset_reaches_the_task_of_a_connection_that_is_read_with_others() {
+    many(8, |mut streams, peers| async move {
+        for (stream, peer) in streams.iter_mut().zip(peers) {
+            assert!(poll_once(stream.read(&mut [0])).await.is_none());
+            SockRef::from(&peer).set_linger(Some(Duration::ZERO)).unwrap();
+        }
+        rt::sleep(Duration::from_millis(20)).await;
+        for stream in &mut streams {
+            assert_eq!(stream.read(&mut [0]).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        }
+    });
+}
+
+#[test]
+fn a_send_to_many_waits_for_none_and_says_what_each_has_taken() {
+    many(5, |mut streams, mut peers| async move {
+        let much = vec![7; MUCH];
+        while poll_once(streams[0].write(&much)).await.is_some() {}
+        streams[1].close().await.unwrap();
+        let texts: [&[u8]; 5] = [&much, b"closed", b"two", &much, b"four"];
+        let taken = rt::send_to_many(&streams.iter().zip(texts).collect::<Vec<_>>());
+        assert_eq!([taken[1], taken[2], taken[4]], [0, 3, 4]);
+        assert!(taken[0] < MUCH && (1..MUCH).contains(&taken[3]), "{taken:?}");
+        drop(streams);
+        for place in 1..5 {
+            let mut bytes = Vec::new();
+            peers[place].read_to_end(&mut bytes).unwrap();
+            assert!(bytes == texts[place][..taken[place]], "connection {place}");
+        }
+    });
 }

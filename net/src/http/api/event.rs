@@ -1,7 +1,5 @@
 //! Handlers for events: append, and reading pages.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
 use model::api::{self, Appended};
@@ -9,6 +7,7 @@ use model::command::Command;
 use model::ids::SessionId;
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends, RunId};
+use runtime::rt;
 
 use crate::http::api::input::{self, Input};
 use crate::http::api::{ClientConnection, Read, unexpected};
@@ -140,9 +139,9 @@ async fn ask(client: &ClientConnection<'_>, command: Command) -> Result<api::Rep
     if RECORD_BYTES_MAX < command.bytes() {
         return Err(body::too_large(BODY_BYTES_MAX));
     }
-    let asked = Instant::now();
+    let asked = rt::poll_began();
     let answer = client.ask(command).await;
-    client.connection.shared.meters.append_answered(&answer, asked.elapsed());
+    client.connection.shared.meters.append_answered(&answer, rt::poll_began() - asked);
     answer
 }
 
