@@ -1,11 +1,12 @@
 //! Benchmarks of a Starcite server, its log and its disk.
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
-//! [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`], [`restart`] and [`archive`] are the
+//! [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`], [`cores`], [`restart`] and [`archive`] are the
 //! scenarios, and [`smoke`] runs all of them briefly. [`load`] sends the requests of a
 //! [`workload`], over a [`client`] for each connection to an [`address`], with the bytes of a
 //! [`request`]. [`follow`] reads tails, [`server`] starts the server, [`relay`] slows an archive
-//! down, [`filler`] writes to one, [`hog`] uses CPU time, [`scratch`] creates temporary
+//! down, [`filler`] writes to one, [`null_disk`] stands below a shard without IO,
+//! [`hog`] uses CPU time, [`scratch`] creates temporary
 //! directories, [`leftovers`] cleans up after an interrupted run, [`report`] summarizes the
 //! results, and [`cpu`] measures other programs.
 #![forbid(unsafe_code)]
@@ -22,6 +23,7 @@ mod append;
 mod archive;
 mod chats;
 mod client;
+mod cores;
 mod cpu;
 mod disk;
 mod filler;
@@ -31,6 +33,7 @@ mod leftovers;
 mod load;
 mod load_result;
 mod log;
+mod null_disk;
 mod options;
 mod pace;
 mod peer;
@@ -51,6 +54,10 @@ mod tail;
 mod tests;
 mod topics;
 mod workload;
+
+/// The server's allocator, which the threads of `cores` share.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let options = Options::parse();
@@ -88,6 +95,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Chats(options) => chats::run(options, common),
         Scenario::Disk(options) => disk::run(options, common),
         Scenario::Log(options) => log::run(options, common),
+        Scenario::Cores(options) => cores::run(options, common),
         Scenario::Restart(options) => restart::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
     }

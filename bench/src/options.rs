@@ -1,7 +1,7 @@
 //! The command line.
 
 use std::fmt;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
@@ -56,6 +56,8 @@ pub(crate) enum Scenario {
     Disk(Disk),
     /// Measure the log; if built with `--features raft-engine`, compare it with that log.
     Log(Log),
+    /// Measure whether shards on several threads slow each other down, without sockets and disks.
+    Cores(Cores),
     /// Measure the time from start to readiness after a kill, and the memory for each idle session.
     Restart(Restart),
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
@@ -244,6 +246,19 @@ pub(crate) struct Disk {
     /// The time of each round, in seconds.
     #[arg(long, default_value_t = 2.0)]
     pub(crate) seconds: f64,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Cores {
+    /// The most threads; by default one for each CPU. One, two, four and so on are measured.
+    #[arg(long)]
+    pub(crate) threads: Option<NonZeroUsize>,
+    /// The time of each round, in seconds.
+    #[arg(long, default_value_t = 1.0)]
+    pub(crate) seconds: f64,
+    /// The size of an event's payload in bytes.
+    #[arg(long, default_value_t = 256)]
+    pub(crate) bytes: usize,
 }
 
 #[derive(Debug, Clone, Args)]

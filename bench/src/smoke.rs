@@ -1,12 +1,12 @@
 //! Runs every scenario briefly, to check that it works. The figures are meaningless.
 
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Api, Append, Archive, Chats, Common, Disk, Log, Pipe, Restart, Tail, Topics, Where,
+    Api, Append, Archive, Chats, Common, Cores, Disk, Log, Pipe, Restart, Tail, Topics, Where,
 };
 use crate::report::Report;
-use crate::{append, archive, chats, disk, log, pipe, restart, tail, topics};
+use crate::{append, archive, chats, cores, disk, log, pipe, restart, tail, topics};
 
 /// The length of a round in seconds.
 const SECONDS: f64 = 0.2;
@@ -33,6 +33,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     };
     run(device(&Common { hog: Some(1), ..common.clone() }))?;
     run(logs(&common))?;
+    run(shards(&common))?;
     run(appends(&common, None, None))?;
     run(appends(&common, None, Some(number(500))))?;
     run(tails(&common, None))?;
@@ -60,6 +61,11 @@ pub(crate) fn device(common: &Common) -> Result<Report, String> {
 pub(crate) fn logs(common: &Common) -> Result<Report, String> {
     let writers = vec![number(1), number(16)];
     log::run(&Log { writers, seconds: SECONDS / 4.0, bytes: BYTES }, common)
+}
+
+pub(crate) fn shards(common: &Common) -> Result<Report, String> {
+    let threads = NonZeroUsize::new(3);
+    cores::run(&Cores { threads, seconds: SECONDS / 4.0, bytes: BYTES }, common)
 }
 
 /// `archive`, without the replay, which would wait until everything is archived.

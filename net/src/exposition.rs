@@ -9,6 +9,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use model::metric::{Kind, Metric, OLDER_NAMES, Unit};
 use runtime::rt;
 
+use crate::core_cells::CoreCells;
 use crate::history::{History, MINUTE};
 use crate::tenant_labels::{TenantLabels, TenantRecorder};
 
@@ -30,6 +31,7 @@ pub struct Exposition {
     /// Requests a page; `None` if no metrics are collected.
     asks: Option<SyncSender<Page>>,
     tenants: TenantLabels,
+    cells: CoreCells,
     history: History,
 }
 
@@ -59,22 +61,27 @@ impl Exposition {
             .map_err(|_| ExpositionError("a metrics recorder is installed already".to_owned()))?;
         describe();
         let (asks, pages) = sync_channel(WAITING_MAX);
-        let history = History::default();
-        let kept = history.clone();
+        let (history, cells) = (History::default(), CoreCells::new());
+        let (kept, collected) = (history.clone(), cells.clone());
         std::thread::Builder::new()
             .name("metrics".to_owned())
-            .spawn(move || serve(&handle, &pages, &kept))
+            .spawn(move || serve(&handle, &collected, &pages, &kept))
             .map_err(|error| ExpositionError(format!("start the metrics thread: {error}")))?;
-        Ok(Exposition { asks: Some(asks), tenants, history })
+        Ok(Exposition { asks: Some(asks), tenants, cells, history })
     }
 
     /// For a process that collects no metrics: the page is empty.
     pub fn off() -> Exposition {
-        Exposition { asks: None, tenants: TenantLabels::default(), history: History::default() }
+        let (tenants, history) = Default::default();
+        Exposition { asks: None, tenants, cells: CoreCells::off(), history }
     }
 
     pub(crate) fn tenants(&self) -> &TenantLabels {
         &self.tenants
+    }
+
+    pub(crate) fn cells(&self) -> &CoreCells {
+        &self.cells
     }
 
     /// What the last hour was like.
@@ -147,14 +154,16 @@ fn with_older_names(text: &str) -> String {
 }
 
 /// Renders pages until every [`Exposition`] is dropped.
-fn serve(handle: &PrometheusHandle, pages: &Receiver<Page>, history: &History) {
+fn serve(handle: &PrometheusHandle, cells: &CoreCells, pages: &Receiver<Page>, history: &History) {
     let mut kept_at = Instant::now();
     loop {
         if MINUTE <= kept_at.elapsed() {
             kept_at = Instant::now();
             history.add(&handle.render());
         }
-        match pages.recv_timeout(UPKEEP) {
+        let asked = pages.recv_timeout(UPKEEP);
+        cells.collect();
+        match asked {
             Ok(page) => {
                 let text = page.set(with_older_names(&handle.render()));
                 assert!(text.is_ok(), "a page is rendered once");

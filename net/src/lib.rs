@@ -42,6 +42,7 @@ mod client_stream;
 mod client_tls;
 mod context;
 mod context_routes;
+mod core_cells;
 mod event;
 mod events_page;
 mod expiry;
@@ -94,6 +95,7 @@ pub use client_tls::{ClientTls, ClientTlsStream};
 pub use context::ContextSockets;
 pub use expiry::certificates_end;
 pub use exposition::{Exposition, ExpositionError};
+pub use meters::AppendMeters;
 pub use operator::{
     ArchiveBacklog, ArchiveState, ArchiveWatch, Notices, Operator, OperatorConfig, Startup,
 };

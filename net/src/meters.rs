@@ -1,5 +1,5 @@
 //! Metrics of the listeners of one core. The handles are made once, so that counting costs
-//! nanoseconds.
+//! nanoseconds. Those that count each request or event have [cells of this core](crate::core_cells).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,9 +13,10 @@ use model::error::Code;
 use model::metric::Metric;
 
 use crate::auth::Caller;
+use crate::core_cells::CoreCells;
+use crate::exposition::Exposition;
 use crate::http::link::Overdue;
 use crate::problem::Problem;
-use crate::tenant_labels::TenantLabels;
 use crate::tenant_meters::{TenantMeters, Tenants};
 
 /// Methods with a series of their own; the last one stands for all others.
@@ -94,6 +95,7 @@ type Messages = BTreeMap<(&'static str, &'static str), (Counter, Histogram)>;
 /// Metric handles of one core.
 #[derive(Debug)]
 pub(crate) struct Meters {
+    cells: CoreCells,
     tenants: Tenants,
     /// The handles of the tenant that requests without a token belong to.
     service: Rc<TenantMeters>,
@@ -112,21 +114,26 @@ pub(crate) struct Meters {
 }
 
 impl Meters {
-    pub(crate) fn new(core: usize, labels: TenantLabels) -> Meters {
-        let core = core.to_string();
+    pub(crate) fn new(core: usize, exposition: &Exposition) -> Meters {
+        let (core, cells) = (core.to_string(), exposition.cells().clone());
         let http = METHODS.map(|method| {
             STATUS_CLASSES.map(|class| {
-                counter!(Metric::EdgeHttp.name(), "method" => method, "status_class" => class)
+                let labels = [("method", method), ("status_class", class)];
+                cells.counter(counter!(Metric::EdgeHttp.name(), &labels))
             })
         });
-        let http_ms =
-            METHODS.map(|method| histogram!(Metric::EdgeHttpDuration.name(), "method" => method));
-        let read = |operation: &'static str| counter!(Metric::Read.name(), "operation" => operation, "outcome" => "ok");
+        let http_ms = METHODS.map(|method| {
+            cells.histogram(histogram!(Metric::EdgeHttpDuration.name(), "method" => method))
+        });
+        let read = |operation: &'static str| {
+            cells
+                .counter(counter!(Metric::Read.name(), "operation" => operation, "outcome" => "ok"))
+        };
         let timed_out =
             |reason: &'static str| counter!(Metric::ConnectionsTimedOut.name(), "reason" => reason);
         let closed =
             |why: &TailClosed| counter!(Metric::TailsClosed.name(), "reason" => why.name());
-        let tenants = Tenants::new(labels, TailClosed::ALL.iter().map(closed).collect());
+        let tenants = Tenants::new(exposition, TailClosed::ALL.iter().map(closed).collect());
         Meters {
             http: http.into(),
             http_ms: http_ms.into(),
@@ -134,7 +141,7 @@ impl Meters {
             messages: RefCell::default(),
             catchup: read("tail_catchup"),
             live: read("tail_live"),
-            tail_bytes: counter!(Metric::TailWriteBytes.name()),
+            tail_bytes: cells.counter(counter!(Metric::TailWriteBytes.name())),
             connections: gauge!(Metric::Connections.name(), "core" => core.clone()),
             refused: counter!(Metric::ConnectionsRefused.name(), "core" => core.clone()),
             handshakes_failed: counter!(Metric::TlsHandshakesFailed.name()),
@@ -142,6 +149,7 @@ impl Meters {
             bodies_refused: counter!(Metric::QueueRefusals.name(), "core" => core, "queue" => "bodies"),
             service: tenants.of(&Principal::service().tenant_id),
             tenants,
+            cells,
         }
     }
 
@@ -176,7 +184,8 @@ impl Meters {
             ];
             let histogram = histogram!(Metric::RequestDuration.name(), &labels);
             let labels = [labels[0], labels[1], labels[2], ("error_reason", reason)];
-            (counter!(Metric::Request.name(), &labels), histogram)
+            let counter = counter!(Metric::Request.name(), &labels);
+            (self.cells.counter(counter), self.cells.histogram(histogram))
         });
         counter.increment(1);
         ms.record(milliseconds(took));
@@ -190,7 +199,8 @@ impl Meters {
         let (count, sizes) = messages.entry((role, source)).or_insert_with(|| {
             let labels = [("role", role), ("source", source)];
             let count = counter!(Metric::MessagesAppend.name(), &labels);
-            (count, histogram!(Metric::MessagesTokens.name(), &labels))
+            let sizes = histogram!(Metric::MessagesTokens.name(), &labels);
+            (self.cells.counter(count), self.cells.histogram(sizes))
         });
         count.increment(1);
         sizes.record(tokens);
@@ -220,6 +230,24 @@ impl Meters {
             Overdue::Write => 3,
         };
         self.timed_out[place].increment(1);
+    }
+}
+
+/// The metrics that a core counts for each append, for a benchmark that has no connections.
+#[derive(Debug)]
+pub struct AppendMeters(Meters);
+
+impl AppendMeters {
+    pub fn new(core: usize, exposition: &Exposition) -> AppendMeters {
+        AppendMeters(Meters::new(core, exposition))
+    }
+
+    /// Counts an append that has succeeded.
+    pub fn count(&self, payload_bytes: usize, took: Duration) {
+        self.0.append_answered(&Ok(()), took);
+        self.0.service.appended(payload_bytes);
+        self.0.service.ingested(Operation::AppendEvent, &Ok(()));
+        self.0.answered(&Method::POST, StatusCode::CREATED, took);
     }
 }
 

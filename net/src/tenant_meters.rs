@@ -7,6 +7,8 @@ use std::rc::Rc;
 use metrics::{Counter, Histogram, counter, histogram};
 use model::metric::Metric;
 
+use crate::core_cells::CoreCells;
+use crate::exposition::Exposition;
 use crate::meters::{Operation, TailClosed, reason};
 use crate::problem::Problem;
 use crate::tenant_labels::TenantLabels;
@@ -15,6 +17,7 @@ use crate::tenant_labels::TenantLabels;
 #[derive(Debug)]
 pub(crate) struct Tenants {
     labels: TenantLabels,
+    cells: CoreCells,
     tails_closed: Rc<[Counter]>,
     by_label: RefCell<BTreeMap<Box<str>, Rc<TenantMeters>>>,
 }
@@ -23,6 +26,7 @@ pub(crate) struct Tenants {
 #[derive(Debug)]
 pub(crate) struct TenantMeters {
     label: String,
+    cells: CoreCells,
     ingest: RefCell<BTreeMap<(Operation, &'static str), Counter>>,
     events: Counter,
     payload_bytes: Histogram,
@@ -33,8 +37,9 @@ pub(crate) struct TenantMeters {
 
 impl Tenants {
     /// `tails_closed` is shared: ends of tails are counted for all tenants together.
-    pub(crate) fn new(labels: TenantLabels, tails_closed: Rc<[Counter]>) -> Tenants {
-        Tenants { labels, tails_closed, by_label: RefCell::default() }
+    pub(crate) fn new(exposition: &Exposition, tails_closed: Rc<[Counter]>) -> Tenants {
+        let (labels, cells) = (exposition.tenants().clone(), exposition.cells().clone());
+        Tenants { labels, cells, tails_closed, by_label: RefCell::default() }
     }
 
     pub(crate) fn of(&self, tenant: &str) -> Rc<TenantMeters> {
@@ -48,23 +53,26 @@ impl Tenants {
         if let Some(meters) = by_label.get(label) {
             return Rc::clone(meters);
         }
-        let meters = Rc::new(TenantMeters::new(label, Rc::clone(&self.tails_closed)));
+        let meters = Rc::new(TenantMeters::new(label, &self.cells, Rc::clone(&self.tails_closed)));
         by_label.insert(label.into(), Rc::clone(&meters));
         meters
     }
 }
 
 impl TenantMeters {
-    fn new(label: &str, tails_closed: Rc<[Counter]>) -> TenantMeters {
+    fn new(label: &str, cells: &CoreCells, tails_closed: Rc<[Counter]>) -> TenantMeters {
         let label = label.to_owned();
         let lookup = |(source, result): (&'static str, &'static str)| {
             let name = Metric::TailCursorLookup.name();
             counter!(name, "source" => source, "result" => result, "tenant_id" => label.clone())
         };
+        let events = counter!(Metric::EventsAppend.name(), "tenant_id" => label.clone());
+        let sizes = histogram!(Metric::EventsPayloadBytes.name(), "tenant_id" => label.clone());
         TenantMeters {
+            cells: cells.clone(),
             ingest: RefCell::default(),
-            events: counter!(Metric::EventsAppend.name(), "tenant_id" => label.clone()),
-            payload_bytes: histogram!(Metric::EventsPayloadBytes.name(), "tenant_id" => label.clone()),
+            events: cells.counter(events),
+            payload_bytes: cells.histogram(sizes),
             sessions_created: counter!(Metric::SessionCreate.name(), "tenant_id" => label.clone()),
             tails_opened: [("live", "hit"), ("replay", "hit"), ("replay", "error")].map(lookup),
             tails_closed,
@@ -77,13 +85,13 @@ impl TenantMeters {
         let reason = reason(outcome.as_ref().err());
         let mut ingest = self.ingest.borrow_mut();
         let counter = ingest.entry((operation, reason)).or_insert_with(|| {
-            counter!(
+            self.cells.counter(counter!(
                 Metric::IngestEdge.name(),
                 "operation" => operation.name(),
                 "outcome" => if reason == "none" { "ok" } else { "error" },
                 "error_reason" => reason,
                 "tenant_id" => self.label.clone(),
-            )
+            ))
         });
         counter.increment(1);
     }

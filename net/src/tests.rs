@@ -4,6 +4,7 @@
 mod append;
 mod body;
 mod compress;
+mod core_cells;
 mod events_page;
 mod expiry;
 mod follow;

@@ -50,6 +50,15 @@ fn the_log_runs_alone_or_beside_its_peer() {
 }
 
 #[test]
+fn shards_take_appends_on_more_and_more_threads() {
+    let report = smoke::shards(&common(None)).unwrap();
+    for threads in 1..=3 {
+        assert!(Some(0.0) < report.median(&format!("quiet, {threads} threads"), "appends"));
+    }
+    assert_eq!(report.median("quiet, 1 threads", "a thread / alone"), Some(1.0));
+}
+
+#[test]
 fn the_server_scenarios_run_against_a_fake_server() {
     let fake_server = FakeServer::start(Fault::None);
     let (common, url) = (common(None), || Some(fake_server.url()));
@@ -76,7 +85,7 @@ fn everything_runs_against_the_server_where_it_is_built() {
     });
     assert!(sound.unwrap());
     let after = ["tail", "topics", "pipe", "chats", "restart", "archive"];
-    assert_eq!(scenarios, [&["disk", "log", "append", "append"], &after[..]].concat());
+    assert_eq!(scenarios, [&["disk", "log", "cores", "append", "append"], &after[..]].concat());
 }
 
 #[test]

@@ -81,12 +81,11 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(gateway: Gateway, config: ListenerConfig) -> Shared {
-        let tenants = config.exposition.tenants();
         if config.ops_listen.is_some() {
-            tenants.tell_apart();
+            config.exposition.tenants().tell_apart();
         }
         Shared {
-            meters: Meters::new(gateway.core(), tenants.clone()),
+            meters: Meters::new(gateway.core(), &config.exposition),
             gateway,
             gate: Gate::new(config.auth.clone()),
             exposition: config.exposition.clone(),
