@@ -1,5 +1,6 @@
 //! A chat with the AI SDK's own React hook: answers are resumed, followed in two tabs, and stopped.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -109,23 +110,26 @@ fn other_kits_read_an_answer_while_it_is_written() {
     let folder = server.directory();
     std::os::unix::fs::symlink(&modules, folder.join("node_modules")).unwrap();
     std::fs::write(folder.join("read.mjs"), include_str!("ai_chat/read.mjs")).unwrap();
-    let clients = Command::new("node")
+    let mut clients = Command::new("node")
         .args(["read.mjs", &format!("http://{}{path}/runs/current/stream", server.address())])
         .current_dir(folder)
         .stdout(Stdio::piped())
         .spawn()
         .expect("there is Node");
+    let printed = BufReader::new(clients.stdout.take().expect("it is piped"));
+    let mut lines = printed.lines().map(|line| line.expect("it is text"));
+    assert_eq!(lines.by_ref().take(2).collect::<Vec<_>>(), ["open", "open"]);
     for word in 1..=20 {
         let delta = format!("{word} ");
         write(json!({"type": "TEXT_MESSAGE_CONTENT", "messageId": "a", "delta": delta}));
-        thread::sleep(Duration::from_millis(200));
+        thread::sleep(Duration::from_millis(50));
     }
     write(json!({"type": "TEXT_MESSAGE_END", "messageId": "a"}));
     write(json!({"type": "RUN_FINISHED", "threadId": "chat", "runId": "1"}));
     let end = Request::post(&format!("{path}/runs/{run}/end"));
     api.call(&end.json(&json!({"status": "done"}))).expect(200);
 
-    let output = clients.wait_with_output().expect("it ends");
-    let texts: Value = serde_json::from_slice(&output.stdout).expect("both texts");
+    let texts: Value = serde_json::from_str(&lines.collect::<String>()).expect("both texts");
+    assert!(clients.wait().expect("it ends").success());
     assert_eq!(texts, json!([counted(20), counted(20)]));
 }
