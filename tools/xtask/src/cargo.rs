@@ -158,6 +158,8 @@ fn command(root: &Path, words: &[&str]) -> Command {
     }
     if !is_built_incrementally(root) {
         command.env("CARGO_INCREMENTAL", "0");
+        // Both spare CPU time, and such a build is not debugged. A panic still names its line.
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1");
     }
     command
 }

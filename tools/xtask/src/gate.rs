@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::cargo::{cargo, cargo_aside, cargo_heard};
@@ -21,6 +21,8 @@ enum Work {
     Programs,
     /// Runs cargo with these arguments.
     Cargo(&'static [&'static str]),
+    /// Builds all tests, and at the same time the simulator's optimized ones.
+    Build,
     /// Runs the black-box tests, and at the same time everything that does not need a core of its
     /// own.
     Tests,
@@ -38,8 +40,7 @@ const CLIPPY: Stage = Stage {
     work: Work::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
 };
 const HOUSE: Stage = Stage { name: "tidy", work: Work::Tidy };
-/// Clippy replaces the compiler here (see `cargo`), so the code is analysed only once.
-const BUILD: Stage = Stage { name: "build", work: Work::Cargo(&["test", "--no-run", "--quiet"]) };
+const BUILD: Stage = Stage { name: "build", work: Work::Build };
 const TESTS: Stage = Stage { name: "tests", work: Work::Tests };
 const DOCUMENTS: Stage = Stage { name: "documents", work: Work::Documents };
 
@@ -100,6 +101,7 @@ impl Stage {
         match self.work {
             Work::Programs => programs(),
             Work::Cargo(words) => cargo(root, words),
+            Work::Build => build(root),
             Work::Tests => tests(root),
             Work::Tidy => house(root),
             Work::Documents => documents::write(root),
@@ -130,6 +132,24 @@ fn programs() -> Result<(), String> {
     Ok(())
 }
 
+/// The simulator's tests. They simulate hours, so they need an optimized build.
+const SIMULATOR: &[&str] = &["test", "--profile", "sim", "--package", "starcite-sim"];
+
+/// Each of the two builds uses the cores that the other leaves idle. Clippy replaces the compiler in the first (see
+/// `cargo`), so the code is analysed only once.
+fn build(root: &Path) -> Result<(), String> {
+    thread::scope(|scope| {
+        let simulator =
+            scope.spawn(|| cargo(root, &[SIMULATOR, &["--no-run", "--quiet"]].concat()));
+        let result = cargo(root, &["test", "--no-run", "--quiet"]);
+        result.and(joined(simulator))
+    })
+}
+
+fn joined(thread: ScopedJoinHandle<'_, Result<(), String>>) -> Result<(), String> {
+    thread.join().map_err(|_| "a thread of this program panicked".to_owned()).flatten()
+}
+
 /// Runs the black-box tests with visible output. They wait for servers most of the time, so the
 /// other tests run at the same time, and CPU-bound ones at the lowest priority. Their output is
 /// shown when they have ended.
@@ -144,16 +164,12 @@ fn tests(root: &Path) -> Result<(), String> {
     };
     let computations = || {
         cargo_aside(root, &["test", "--doc"], true)?.result?;
-        // This simulates hours, so it needs an optimized build.
-        cargo_aside(root, &["test", "--profile", "sim", "--package", "starcite-sim"], true)?.result
+        cargo_aside(root, SIMULATOR, true)?.result
     };
     thread::scope(|scope| {
         let beside = [scope.spawn(others), scope.spawn(computations)];
         let result = unsteady::run(|words| cargo_heard(root, words), &["test", "--test", "it"]);
-        beside.into_iter().fold(result, |result, thread| {
-            let ended = thread.join().map_err(|_| "a thread of this program panicked".to_owned());
-            result.and(ended.flatten())
-        })
+        beside.into_iter().fold(result, |result, thread| result.and(joined(thread)))
     })
 }
 
