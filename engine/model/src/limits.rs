@@ -194,6 +194,7 @@ pub const SLOW_PAUSE_MS_MIN: u64 = 10_000;
 pub const SLOW_PAUSE_MS_MAX: u64 = 320_000;
 /// Bytes of applied entries that a shard keeps in memory for followers that are behind, in equal shares for the groups
 /// that its node holds: two seconds of a core's fastest appends. A follower that is further behind gets a snapshot.
+/// When the shares shrink, a quiet group keeps its former share until its next entry.
 pub const LOG_KEPT_BYTES_PER_SHARD: usize = 64 * 1024 * 1024;
 /// The factor by which a shard keeps more entries for groups whose snapshots it sends: the receivers continue from
 /// there.

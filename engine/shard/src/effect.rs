@@ -418,7 +418,7 @@ pub struct Gauges {
     pub sessions: u64,
     /// Deleted sessions of which something may be left.
     pub deletions_pending: u64,
-    /// Groups that have left this node, and deleted sessions that no group waits for, whose events are yet to be erased.
+    /// Groups that have left this node, and whose events are yet to be erased from its files.
     pub leftovers: u64,
     pub tails: u64,
     /// Bytes of events in memory.

@@ -194,8 +194,20 @@ impl Machine {
         (slot, is_deleted)
     }
 
-    /// Replaces the deletions of a group by those of a snapshot.
-    pub(crate) fn replace_deletions(&mut self, group: GroupId, deletions: Vec<(Key, Record)>) {
+    /// Replaces the deletions of a group by those of a snapshot. `skips_entries` is set if the snapshot may take the place
+    /// of entries that this node has in its log and never applied.
+    pub(crate) fn replace_deletions(
+        &mut self,
+        group: GroupId,
+        deletions: Vec<(Key, Record)>,
+        skips_entries: bool,
+    ) {
+        // Those entries may hold any session that is erased elsewhere. A pass for one of them renews the whole log.
+        let erased =
+            deletions.iter().find(|(_, record)| skips_entries && record.erased_at.is_some());
+        if let Some((key, _)) = erased {
+            self.unerased.add(key.1.clone());
+        }
         for (index, key) in self.deletions.pending_of(group, Index(0)) {
             self.unerased.add_deleted(group, index, &key.1);
         }

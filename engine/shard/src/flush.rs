@@ -367,7 +367,7 @@ impl Job {
         if is_last {
             // Only a format that has deletions has those frames.
             let has_frames =
-                machine.unerased.len() != 0 && self.marks.iter().any(|mark| mark.numbers_lives);
+                !machine.unerased.is_empty() && self.marks.iter().any(|mark| mark.numbers_lives);
             self.stage = if has_frames { Stage::Unerased } else { Stage::Drain };
             self.cursor = None;
         }

@@ -276,7 +276,7 @@ impl Opening {
             self.machine.remove_missing(id);
         }
         while !self.machine.free_deleted().is_empty() {}
-        self.machine.replace_deletions(group, reader.deletions);
+        self.machine.replace_deletions(group, reader.deletions, true);
         self.chunks.extend(&head.chunks);
         Ok(head.chunks)
     }

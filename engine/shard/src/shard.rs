@@ -402,7 +402,7 @@ impl Shard {
         Gauges {
             sessions: self.machine.sessions.len() as u64,
             deletions_pending: self.deletions_pending() as u64,
-            leftovers: (self.machine.leftovers.len() + self.machine.unerased.len()) as u64,
+            leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes,
             session_bytes: self.machine.session_bytes,

@@ -49,13 +49,14 @@ impl Unerased {
         self.after(None).take(most).cloned().collect()
     }
 
-    /// Notes that a pass has erased its sessions, and those that groups have deleted up to some entries.
-    pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) {
-        self.sessions.retain(|_, is_covered| !*is_covered);
+    /// Notes that a pass has erased its sessions, and those that groups have deleted up to some entries. Returns
+    /// whether it had any of the former.
+    pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) -> bool {
         self.erased.extend(up_to);
+        self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.sessions.len()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sessions.is_empty()
     }
 }

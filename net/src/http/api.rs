@@ -100,7 +100,7 @@ pub(crate) async fn answer(
         reply::end_connection(&mut reply);
     }
     connection.link.request_ends();
-    connection.shared.meters.answered(&method, status, rt::poll_began() - began);
+    connection.shared.meters.answered(&method, status, began.elapsed());
     reply
 }
 

@@ -9,7 +9,8 @@
 //!    space, and frees some.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and not recycled, and so
 //!    is the checkpoint before.
-//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the sessions.
+//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the sessions whose
+//!    deletions wait for it.
 //!
 //! Then the node reports to the leader of each group. Once all members have done so, the leader empties the archive, and
 //! has the group record that nothing is left. It does that last: the archiver of a deposed leader could write an object
@@ -58,8 +59,8 @@ pub(crate) struct Erasure {
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
-    /// Whether the pass needs a checkpoint with the present places of blocks.
-    pub(super) waits_for_extents: bool,
+    /// Whether a checkpoint is needed that has the present places of blocks, or lacks the sessions that a pass has erased.
+    pub(super) needs_flush: bool,
 }
 
 /// A pass over the files of this shard.
@@ -151,7 +152,8 @@ impl Shard {
             }
             Step::Archiver => {
                 if self.archiver_has_forgotten(&mut pass) {
-                    self.machine.unerased.end_pass(pass.up_to);
+                    // A checkpoint without them spares the next start another pass.
+                    self.erasure.needs_flush |= self.machine.unerased.end_pass(pass.up_to);
                     self.machine.leftovers.end_pass();
                     self.turn.more_work = true;
                     // Deletions that found no room in this pass have waited already.
@@ -191,8 +193,10 @@ impl Shard {
         let is_urgent =
             self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
         let Machine { deletions, leftovers, unerased, .. } = &self.machine;
-        let has_work = deletions.has_pending() || leftovers.are_due() || unerased.len() != 0;
-        if !has_work || (rests && !is_urgent) || !self.wal.has_begun() {
+        let has_work = deletions.has_pending() || leftovers.are_due() || !unerased.is_empty();
+        // A group that has just installed a snapshot has yet to give that to the log.
+        let is_logged = self.wal.has_begun() && self.active_groups.awake.is_empty();
+        if !has_work || (rests && !is_urgent) || !is_logged {
             return;
         }
         let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
@@ -256,7 +260,7 @@ impl Shard {
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
         // The durable checkpoint may still refer to blocks that an eviction has moved since.
         if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
-            self.erasure.waits_for_extents = !self.flush.is_running();
+            self.erasure.needs_flush = !self.flush.is_running();
             return;
         }
         let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);

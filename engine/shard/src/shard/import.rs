@@ -75,6 +75,8 @@ pub(crate) struct Import {
     /// Sessions before the one whose events are being fetched have the extents of all their events. Those after it have
     /// only the ranges that the sender holds in archives alone.
     sessions: Vec<(SessionId, Session)>,
+    /// Whether the group's log had entries that were not applied when the snapshot replaced it.
+    skips_entries: bool,
     /// The group's deletions, and whether it numbers the lives of ids.
     deletions: Vec<(Key, Record)>,
     numbers_lives: bool,
@@ -174,6 +176,7 @@ impl Import {
             offset: 0,
             partial: Vec::new(),
             sessions: Vec::new(),
+            skips_entries: false,
             deletions: Vec::new(),
             numbers_lives: false,
             lineage: Lineage::new(),

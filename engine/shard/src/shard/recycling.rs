@@ -70,7 +70,7 @@ impl Shard {
             }
             let leftovers = self.leftovers_for_checkpoint();
             self.flush.begin(&mut self.machine, floor, marks, leftovers);
-            self.erasure.waits_for_extents = false;
+            self.erasure.needs_flush = false;
             self.recycling.flush_due = false;
             self.dividing.wants_checkpoint = false;
         }
@@ -88,7 +88,7 @@ impl Shard {
                 || self.dividing.wants_checkpoint
                 || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
-                || self.erasure.waits_for_extents
+                || self.erasure.needs_flush
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))
     }

@@ -22,10 +22,14 @@ const PAUSE_MS: u64 = 3_000;
 
 /// A cluster of one group, and a fourth node that takes it over from the first. Returns the first.
 fn moved() -> (Net, NodeId) {
-    let mut net = Net::new(1, HOT_BYTES);
+    moved_with(HOT_BYTES)
+}
+
+fn moved_with(hot_bytes: u64) -> (Net, NodeId) {
+    let mut net = Net::new(1, hot_bytes);
     for own in founders().into_iter().chain([node(4, 1)]) {
         let options =
-            Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, HOT_BYTES) };
+            Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, hot_bytes) };
         net.add(options, FakeDisk::default());
     }
     net.pass(1_500);
@@ -103,8 +107,11 @@ fn a_dropped_group_comes_back_whole() {
 
 #[test]
 fn a_node_that_comes_back_with_old_state_erases_what_was_deleted_meanwhile() {
-    for restarts in [false, true] {
-        let (mut net, left) = moved();
+    // With much memory the node has no checkpoint, so after its restart the session is in its log alone.
+    for (hot_bytes, restarts) in
+        [HOT_BYTES, 1 << 30].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let (mut net, left) = moved_with(hot_bytes);
         net.kill(left);
         net.call(&delete("s"));
         net.pass(4 * PAUSE_MS);
@@ -114,15 +121,14 @@ fn a_node_that_comes_back_with_old_state_erases_what_was_deleted_meanwhile() {
         assert!(receipt.erased_at.is_some() && holds_secret(&net, left));
         net.restart(left);
         net.tell_all(&targets(2, &[1, 2, 3]));
-        while net.gauges(left).sessions != 0 {
+        while net.nodes[&left].shard.as_ref().unwrap().facts().snapshots_installed == 0 {
             net.pass(10);
         }
         if restarts {
             restart(&mut net, left, 2, &[1, 2, 3]);
         }
         net.pass(4 * PAUSE_MS);
-        assert_eq!(net.gauges(left).leftovers, 0);
-        assert!(!holds_secret(&net, left));
+        assert!(!holds_secret(&net, left), "{hot_bytes} bytes of memory, restart: {restarts}");
     }
 }
 

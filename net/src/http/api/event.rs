@@ -1,5 +1,7 @@
 //! Handlers for events: append, and reading pages.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
 use model::api::{self, Appended};
@@ -139,7 +141,7 @@ async fn ask(client: &ClientConnection<'_>, command: Command) -> Result<api::Rep
     if RECORD_BYTES_MAX < command.bytes() {
         return Err(body::too_large(BODY_BYTES_MAX));
     }
-    let asked = rt::poll_began();
+    let asked = Instant::now();
     let answer = client.ask(command).await;
     client.connection.shared.meters.append_answered(&answer, rt::poll_began() - asked);
     answer

@@ -93,6 +93,8 @@ fn a_chat_resumes_is_followed_and_stopped() {
 
 #[test]
 fn other_kits_read_an_answer_while_it_is_written() {
+    // First, since the installation may take longer than a run lives without an event.
+    let modules = node_packages(&["@ag-ui/client@1.0.5", "@tanstack/ai-client@1.4.0", "zod@4.6.7"]);
     let server = Server::start_with(&[]);
     let api = server.api();
     let id = api.session("kits");
@@ -106,7 +108,6 @@ fn other_kits_read_an_answer_while_it_is_written() {
     write(json!({"type": "RUN_STARTED", "threadId": "chat", "runId": "1"}));
     write(json!({"type": "TEXT_MESSAGE_START", "messageId": "a", "role": "assistant"}));
 
-    let modules = node_packages(&["@ag-ui/client@1.0.5", "@tanstack/ai-client@1.4.0", "zod@4.6.7"]);
     let folder = server.directory();
     std::os::unix::fs::symlink(&modules, folder.join("node_modules")).unwrap();
     std::fs::write(folder.join("read.mjs"), include_str!("ai_chat/read.mjs")).unwrap();

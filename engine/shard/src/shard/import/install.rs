@@ -106,6 +106,7 @@ impl Shard {
         }
         let head = import.head().clone();
         let (slot, group, file) = (import.slot, import.group, import.file);
+        import.skips_entries = self.groups[slot].applied().1 < self.groups[slot].node.status().last;
         if !self.groups[slot].node.restore(head.clone()) {
             self.wake(slot);
             self.turn.sends.push(import.taken_over());
@@ -166,7 +167,8 @@ impl Shard {
             self.imports.running = Some(import);
             return;
         }
-        self.machine.replace_deletions(import.group, std::mem::take(&mut import.deletions));
+        let deletions = std::mem::take(&mut import.deletions);
+        self.machine.replace_deletions(import.group, deletions, import.skips_entries);
         if !import.entries.is_empty() {
             self.flush.adopt_chunk(import.file);
         }
