@@ -53,7 +53,7 @@ struct Job {
     floor: LogFloor,
     marks: Vec<GroupMark>,
     stage: Stage,
-    /// The last session visited in id order.
+    /// The last session that the present stage has visited, in id order.
     cursor: Option<SessionId>,
     /// The last deletion that was written.
     deletion: Option<Key>,

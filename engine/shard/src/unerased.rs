@@ -1,7 +1,7 @@
 //! Deleted sessions whose events may still be in this node's files, though their group does not wait for this node.
 //!
 //! A deletion is complete once all members of its group have erased the session. A node that was no member then, and
-//! comes back with its old state, learns only that nothing is left. So each node keeps its own account.
+//! comes back with its old state, learns only that nothing is left. So each node keeps its own list.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -50,7 +50,7 @@ impl Unerased {
     }
 
     /// Notes that a pass has erased its sessions, and those that groups have deleted up to some entries. Returns
-    /// whether it had any of the former.
+    /// whether it has taken sessions off the list.
     pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) -> bool {
         self.erased.extend(up_to);
         self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0
