@@ -290,8 +290,7 @@ async fn serve(shared: Rc<Shared>, mut stream: TcpStream, listener: Listener, ma
     }
     let (_counted, link) = CountedConnection::take(&shared, listener);
     let tls = shared.tls(listener);
-    if may_move && listener == Listener::Public && tls.is_none() && shared.gateway.has_other_cores()
-    {
+    if may_move && listener == Listener::Public && tls.is_none() && 1 < shared.gateway.cores() {
         match first_request::settle(&shared, &link, stream).await {
             Some(stays) => stream = stays,
             None => return,

@@ -4,9 +4,9 @@
 //! secret, `handshake` authenticates two nodes, `tls` holds their certificates if TLS is
 //! configured, over the `records` of a `stream`; `bootstrap_rules` decides how a cluster begins,
 //! `bootstrap` exchanges messages between its first nodes. Then, while a node runs: [`Links`] are
-//! its connections, `dial` and `accept` their two sides over a `channel`, `book` holds the
-//! addresses of other nodes, `connections` which connections are current, and `wire` is the format
-//! of messages between shards.
+//! its connections, `dial` and `accept` their two sides over a `channel`, `sharing` and
+//! `relay` let several cores use one, `book` holds the addresses of other nodes, `connections` which
+//! connections are current, and `wire` is the format of messages between shards.
 
 mod accept;
 mod answer_wire;
@@ -29,6 +29,8 @@ mod other_modes;
 mod protocol3;
 mod queue;
 pub(crate) mod records;
+mod relay;
+pub(crate) mod sharing;
 mod sound_ask;
 pub(crate) mod stream;
 pub(crate) mod tls;

@@ -52,6 +52,11 @@ impl Book {
         self.pages().addresses.keys().cloned().collect()
     }
 
+    /// The number of other nodes.
+    pub(crate) fn others(&self) -> usize {
+        self.pages().addresses.len()
+    }
+
     /// A node's addresses, which may be empty; `None` if the node is not known any more.
     pub(crate) fn addresses(&self, name: &NodeName) -> Option<Vec<SocketAddr>> {
         self.pages().addresses.get(name).cloned()

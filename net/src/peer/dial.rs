@@ -1,6 +1,7 @@
 //! The dialing side: keeps one connection from one core to one node on one lane, and reconnects
 //! when it breaks.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,8 @@ use super::keys::Seal;
 use super::links::Core;
 use super::meters::Direction;
 use super::queue::{Batched, shards_lane};
+use super::relay::relay;
+use super::sharing::{EncodedBatch, Offer, dialing_core};
 use super::stream::Stream;
 
 /// A connection that was open this long worked: the next attempt follows soon.
@@ -29,11 +32,19 @@ const GOOD: Duration = Duration::from_millis(PEER_SILENCE_MS);
 /// each other for a moment.
 const AWAY: Duration = Duration::from_secs(2);
 
-/// Connects to a node whenever there is no connection, as long as the node is known.
+/// Connects to a node whenever there is no connection, as long as the node is known. In a large
+/// cluster another core may do that for this one.
 pub(crate) async fn keep_connected(core: &Core, name: &NodeName, lane: Lane) {
     let mut backoff_ms = PEER_BACKOFF_MS_MIN;
     let mut away_since = Instant::now();
     while let Some(addresses) = core.common.book.addresses(name) {
+        let (own, cores) = (core.gateway.core(), core.gateway.cores());
+        let dialer = dialing_core(own, cores, name.tag(), core.common.book.others());
+        if dialer != own {
+            relay(core, name, lane, dialer).await;
+            away_since = Instant::now();
+            continue;
+        }
         for address in addresses {
             let (stood, broken) = connect(core, name, lane, address).await;
             if let Some(since) = stood {
@@ -137,16 +148,17 @@ async fn connect(
     tracing::debug!(node = %name, member = %other.member, lane = lane.name(), "connected");
     let listen = listen(lane, &mut receiving, &mut incoming);
     let since = Instant::now();
-    let broken = match shards_lane(lane) {
-        Some(of_shards) => {
-            let queue = core.gateway.peers().open(other.member, of_shards);
-            or(talk(core, lane, version, queue, sending, outgoing), listen).await
-        }
-        None => {
-            let queue = core.gateway.clients().open(other.member);
-            or(talk(core, lane, version, queue, sending, outgoing), listen).await
-        }
+    let (gateway, member) = (&core.gateway, other.member);
+    let offer = core.common.dialed.offer((name.clone(), lane, gateway.core()), member, version);
+    let talker = Talker { core, lane, protocol: version, seal: sending, outgoing };
+    let talk = async {
+        let Err(broken) = match shards_lane(lane) {
+            Some(lane) => talker.talk(gateway.peers().open(member, lane), &offer).await,
+            None => talker.talk(gateway.clients().open(member), &offer).await,
+        };
+        broken
     };
+    let broken = or(talk, listen).await;
     (Some(since), broken)
 }
 
@@ -180,42 +192,60 @@ async fn meet(
     Ok(session)
 }
 
-/// Sends queued messages in batches, and heartbeats in between. The first heartbeat is sent at
-/// once: it tells the other side that it is accepted.
-async fn talk<M: Batched>(
-    core: &Core,
+/// The sending side of an open connection.
+struct Talker<'a> {
+    core: &'a Core,
     lane: Lane,
     protocol: u16,
-    queue: Receiver<M>,
-    mut seal: Seal,
-    mut outgoing: Outgoing<'_>,
-) -> Broken {
-    let mut batch = Vec::new();
-    let mut kind = Kind::Beat;
-    loop {
-        let write = |out: &mut Vec<u8>| {
+    seal: Seal,
+    outgoing: Outgoing<'a>,
+}
+
+impl Talker<'_> {
+    /// Sends queued messages in batches, those of other cores too, and heartbeats in between. The
+    /// first heartbeat is sent at once: it tells the other side that it is accepted.
+    async fn talk<M: Batched>(
+        mut self,
+        queue: Receiver<M>,
+        offer: &Offer<'_>,
+    ) -> Result<Infallible, Broken> {
+        let (mut batch, protocol) = (Vec::new(), self.protocol);
+        self.send(Kind::Beat, 0, |_| ()).await?;
+        loop {
+            let waiting = or(queue.waiting(), offer.waiting());
+            if within(Duration::from_millis(PEER_BEAT_MS), waiting).await.is_none() {
+                self.send(Kind::Beat, 0, |_| ()).await?;
+            }
+            queue.take(PEER_BATCH_BYTES, &mut batch);
             if !batch.is_empty() {
-                M::encode(protocol, &batch, out);
+                self.send(Kind::Batch, batch.len(), |out| M::encode(protocol, &batch, out)).await?;
+                batch.clear();
             }
-        };
-        match outgoing.send_sealed(&mut seal, kind, PEER_FRAME_BYTES_MAX, write).await {
-            Ok(0) => {
-                tracing::error!(lane = lane.name(), "a message is too large for a frame");
-                core.meters.too_large(batch.len());
+            let relayed = offer.take();
+            if !relayed.is_empty() {
+                for EncodedBatch { messages, body, .. } in relayed {
+                    self.send(Kind::Batch, messages, |out| out.extend_from_slice(&body)).await?;
+                }
+                // Other cores can keep this loop busy without a pause.
+                rt::yield_now().await;
             }
-            Ok(bytes) => core.meters.frame(lane, Direction::Out, bytes),
-            Err(broken) => return broken,
         }
-        batch.clear();
-        let beat = Duration::from_millis(PEER_BEAT_MS);
-        kind = match within(beat, queue.waiting()).await {
-            Some(()) => Kind::Batch,
-            None => Kind::Beat,
-        };
-        queue.take(PEER_BATCH_BYTES, &mut batch);
-        if !batch.is_empty() {
-            kind = Kind::Batch;
+    }
+
+    async fn send(
+        &mut self,
+        kind: Kind,
+        messages: usize,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), Broken> {
+        match self.outgoing.send_sealed(&mut self.seal, kind, PEER_FRAME_BYTES_MAX, write).await? {
+            0 => {
+                tracing::error!(lane = self.lane.name(), "a message is too large for a frame");
+                self.core.meters.too_large(messages);
+            }
+            bytes => self.core.meters.frame(self.lane, Direction::Out, bytes),
         }
+        Ok(())
     }
 }
 

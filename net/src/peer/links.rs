@@ -1,7 +1,7 @@
-//! The connections between nodes. Each core dials one connection per other node and lane, and sends
-//! over it the messages of its shards and the requests of its clients; only heartbeats come back on
-//! it. Each core also accepts connections that the kernel assigns to it, and passes the messages on
-//! to their recipients.
+//! The connections between nodes. Each core has one connection per other node and lane, which it
+//! shares with other cores in a large cluster. It sends over it the messages of its shards and the
+//! requests of its clients; only heartbeats come back on it. Each core also accepts connections that
+//! the kernel assigns to it, and passes the messages on to their recipients.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -26,6 +26,7 @@ use super::log_throttle::LogThrottle;
 use super::meters::PeerMeters;
 use super::other_modes::OtherModes;
 use super::queue::lanes_of;
+use super::sharing::Dialed;
 use super::tls::{Credentials, Names};
 use super::{accept, dial};
 
@@ -62,6 +63,7 @@ pub(crate) struct Common {
     pub(crate) local: LocalNode,
     pub(crate) book: Arc<Book>,
     pub(crate) standing: Connections,
+    pub(crate) dialed: Dialed,
     pub(crate) log_throttle: LogThrottle,
     pub(crate) credentials: Option<Credentials>,
     /// The lane for client requests.
@@ -99,6 +101,7 @@ impl Links {
             local,
             book,
             standing,
+            dialed: Dialed::default(),
             log_throttle,
             credentials,
             of_clients,

@@ -58,6 +58,11 @@ impl Gateway {
         self.0.core
     }
 
+    /// The number of the node's cores.
+    pub fn cores(&self) -> usize {
+        self.0.outboxes().len()
+    }
+
     /// Sends a request to a member of its session's group, a command to the leader, and waits for the answer. An overloaded shard
     /// or core refuses at once with `EventStoreBackpressure`. Dropping the future does not cancel the request.
     pub async fn call(&self, ask: impl Into<Ask>) -> Reply {

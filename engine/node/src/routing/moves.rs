@@ -69,11 +69,6 @@ impl Arrivals {
 }
 
 impl Gateway {
-    /// Whether the node has other cores, to which connections may move.
-    pub fn has_other_cores(&self) -> bool {
-        1 < self.hub().outboxes().len()
-    }
-
     /// Counts a client that this core serves from now on.
     pub fn client_came(&self) {
         self.hub().client_counts.enter(self.core());

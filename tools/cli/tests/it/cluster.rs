@@ -373,3 +373,31 @@ fn a_router_serves_what_others_hold() {
         answer.status == 503 && answer.expect(503) == alone
     });
 }
+
+#[test]
+fn cores_share_their_connections_in_a_large_cluster() {
+    let mut cluster = Cluster::stopped(4);
+    // Routers that never start make the cluster large.
+    let absent: String = (0..6).map(|n| format!(",r{n}@127.0.0.1:{}", free_port())).collect();
+    for node in &mut cluster.nodes {
+        let present = node.replace_environment("CLUSTER_NODES", "");
+        node.replace_environment("CLUSTER_NODES", &(present + &absent));
+    }
+    let mut cluster = cluster.started();
+    let sessions = cluster.sessions(8);
+    let router = cluster.nodes[3].api();
+    let mut tails: Vec<_> = sessions.iter().map(|it| router.tail(it, "cursor=0")).collect();
+    cluster.append(&sessions, 1);
+    tails.iter_mut().for_each(|tail| assert_eq!(tail.seqs(1), [1]));
+    for (victim, n) in [(0, 2), (1, 3)] {
+        cluster.kill(victim);
+        cluster.append(&sessions, n);
+        cluster.restart(victim);
+    }
+    cluster.check(&sessions, 3);
+    for node in 0..4 {
+        until("there is one connection for each other node, lane and direction", || {
+            cluster.sum(node, "starcite_peer_connections") == 3 * 3 * 2
+        });
+    }
+}
