@@ -74,6 +74,8 @@ pub fn fill_with_zeros(file: &File, bytes: u64) -> io::Result<()> {
 /// Those of fallocate and pwrite.
 pub fn fill_with_pauses(file: &File, bytes: u64, pause: impl Fn(Duration)) -> io::Result<()> {
     match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, bytes) {
+        // A file system in memory has no metadata to sync, so zeros that are written gain nothing.
+        Ok(()) if is_in_memory(file) => return Ok(()),
         // Without fallocate the writes allocate the space, only less evenly.
         Ok(()) | Err(Errno::OPNOTSUPP) => {}
         Err(error) => return Err(error.into()),
@@ -89,6 +91,10 @@ pub fn fill_with_pauses(file: &File, bytes: u64, pause: impl Fn(Duration)) -> io
         pause(began.elapsed());
     }
     Ok(())
+}
+
+fn is_in_memory(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|file_system| file_system.f_type == libc::TMPFS_MAGIC)
 }
 
 /// Whether the device under a path can make single writes durable by itself.

@@ -11,9 +11,7 @@ use std::process::Command;
 /// If the installation fails.
 pub fn python_package(name: &str, version: &str) -> PathBuf {
     install(&format!("{name}-{version}"), |place| {
-        let mut pip = Command::new("python3");
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target"]);
-        run(pip.arg(place).arg(format!("{name}=={version}")));
+        run(pip(place).arg(format!("{name}=={version}")));
     })
 }
 
@@ -64,10 +62,17 @@ pub fn node_project(project: &Path) -> PathBuf {
 /// If the installation fails.
 pub fn python_requirements(file: &Path) -> PathBuf {
     install(&named_by("python", file), |place| {
-        let mut pip = Command::new("python3");
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target"]);
-        run(pip.arg(place).arg("--requirement").arg(file));
+        run(pip(place).arg("--requirement").arg(file));
     })
+}
+
+/// The command that installs Python packages in a directory. Python compiles the few modules that tests import when they
+/// do, which takes a fraction of the time for all modules.
+fn pip(place: &Path) -> Command {
+    let mut pip = Command::new("python3");
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]);
+    pip.arg("--target").arg(place);
+    pip
 }
 
 /// A name for what a file asks for: another content has another name.
@@ -88,7 +93,7 @@ pub fn apt(
     words: &[&str],
     is_there: impl FnOnce() -> bool,
 ) -> Result<(), String> {
-    let _one_at_a_time = lock();
+    let _one_at_a_time = lock("apt");
     if is_there() {
         return Ok(());
     }
@@ -106,17 +111,18 @@ pub fn apt(
 }
 
 /// A lock between processes.
-fn lock() -> File {
+fn lock(name: &str) -> File {
     let all = build_directory().join("services");
     fs::create_dir_all(&all).expect("the build's directory can be written");
-    let lock = File::create(all.join("lock")).expect("the build's directory can be written");
+    let lock = File::create(all.join(format!("{name}.lock")))
+        .expect("the build's directory can be written");
     lock.lock().expect("a file can be locked");
     lock
 }
 
 /// Installs a package in a separate directory, unless it is there.
 fn install(name: &str, bring: impl FnOnce(&Path)) -> PathBuf {
-    let _one_at_a_time = lock();
+    let _one_at_a_time = lock(name);
     let all = build_directory().join("services");
     let place = all.join(name);
     if place.is_dir() {

@@ -21,8 +21,6 @@ enum Work {
     Programs,
     /// Runs cargo with these arguments.
     Cargo(&'static [&'static str]),
-    /// Builds all tests, and at the same time the simulator's optimized ones.
-    Build,
     /// Runs the black-box tests, and at the same time everything that does not need a core of its
     /// own.
     Tests,
@@ -40,7 +38,8 @@ const CLIPPY: Stage = Stage {
     work: Work::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
 };
 const HOUSE: Stage = Stage { name: "tidy", work: Work::Tidy };
-const BUILD: Stage = Stage { name: "build", work: Work::Build };
+/// Clippy replaces the compiler here (see `cargo`), so the code is analysed only once.
+const BUILD: Stage = Stage { name: "build", work: Work::Cargo(&["test", "--no-run", "--quiet"]) };
 const TESTS: Stage = Stage { name: "tests", work: Work::Tests };
 const DOCUMENTS: Stage = Stage { name: "documents", work: Work::Documents };
 
@@ -101,7 +100,6 @@ impl Stage {
         match self.work {
             Work::Programs => programs(),
             Work::Cargo(words) => cargo(root, words),
-            Work::Build => build(root),
             Work::Tests => tests(root),
             Work::Tidy => house(root),
             Work::Documents => documents::write(root),
@@ -132,20 +130,6 @@ fn programs() -> Result<(), String> {
     Ok(())
 }
 
-/// The simulator's tests. They simulate hours, so they need an optimized build.
-const SIMULATOR: &[&str] = &["test", "--profile", "sim", "--package", "starcite-sim"];
-
-/// Each of the two builds uses the cores that the other leaves idle. Clippy replaces the compiler in the first (see
-/// `cargo`), so the code is analysed only once.
-fn build(root: &Path) -> Result<(), String> {
-    thread::scope(|scope| {
-        let simulator =
-            scope.spawn(|| cargo(root, &[SIMULATOR, &["--no-run", "--quiet"]].concat()));
-        let result = cargo(root, &["test", "--no-run", "--quiet"]);
-        result.and(joined(simulator))
-    })
-}
-
 fn joined(thread: ScopedJoinHandle<'_, Result<(), String>>) -> Result<(), String> {
     thread.join().map_err(|_| "a thread of this program panicked".to_owned()).flatten()
 }
@@ -156,15 +140,16 @@ fn joined(thread: ScopedJoinHandle<'_, Result<(), String>>) -> Result<(), String
 fn tests(root: &Path) -> Result<(), String> {
     let aside = |words: &[&str]| cargo_aside(root, words, false);
     let others = || {
+        // The drills run one at a time and mostly wait, so they do not come last.
+        unsteady::run(aside, &["test", "--no-fail-fast", "--test", "faults", "--test", "stores"])?;
         unsteady::run(
             aside,
             &["test", "--no-fail-fast", "--lib", "--bins", "--exclude", "starcite-sim"],
-        )?;
-        unsteady::run(aside, &["test", "--no-fail-fast", "--test", "faults", "--test", "stores"])
+        )
     };
     let computations = || {
         cargo_aside(root, &["test", "--doc"], true)?.result?;
-        cargo_aside(root, SIMULATOR, true)?.result
+        cargo_aside(root, &["test", "--bin", "starcite-sim"], true)?.result
     };
     thread::scope(|scope| {
         let beside = [scope.spawn(others), scope.spawn(computations)];
