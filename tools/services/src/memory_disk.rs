@@ -1,5 +1,5 @@
-//! A place in memory for the data directories of tests. Each server zeroes hundreds of megabytes for its log when it
-//! starts, and the tests start hundreds of servers. On a disk they would wait for that half of their time.
+//! A place in memory for the data directories of tests. On a disk each server zeroes hundreds of megabytes for its
+//! log when it starts, and the tests start hundreds of servers. They would wait for that half of their time.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

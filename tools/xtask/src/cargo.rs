@@ -47,7 +47,7 @@ pub(crate) struct Done {
     pub(crate) printed: String,
 }
 
-/// Like [`cargo`], for tests that mostly wait: it runs three more at a time than there are cores. The
+/// Like [`cargo`], for tests that mostly wait: it runs two more at a time than there are cores. The
 /// output is shown and returned.
 ///
 /// # Errors
@@ -57,7 +57,7 @@ pub(crate) fn cargo_heard(root: &Path, words: &[&str]) -> Result<Done, String> {
     let mut command = command(root, words);
     if env::var_os(THREADS).is_none() {
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        command.env(THREADS, (cores + 3).to_string());
+        command.env(THREADS, (cores + 2).to_string());
     }
     command.stdout(Stdio::piped());
     let mut child = start(command)?;

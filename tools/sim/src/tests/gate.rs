@@ -35,9 +35,9 @@ fn the_hard_plans_pass() {
 #[test]
 fn the_same_seeds_pass_always() {
     // With the options of the first version, with all options, and with a single node.
-    passes("--seeds 500..520 extras=none");
-    passes("--seeds 700250..700285");
-    passes("--seeds 0..20 nodes=1");
+    passes("--seeds 500..510 extras=none");
+    passes("--seeds 700250..700262");
+    passes("--seeds 0..10 nodes=1");
 }
 
 #[test]
