@@ -290,6 +290,8 @@ pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
 pub const LEADER_LOOKUP_MS: u64 = 1_000;
 /// Inputs that a shard handles in one turn, so that a burst does not delay the log or the tails.
 pub const INPUTS_PER_TURN: usize = 1024;
+/// Messages for which an empty queue keeps its memory. Elections in thousands of groups make queues grow by megabytes.
+pub const QUEUE_SLOTS_KEPT: usize = 1024;
 /// Bytes of committed entries that a shard applies in one turn to groups that are up to date, and as many to groups
 /// that are behind, plus one entry: some milliseconds.
 pub const APPLIED_BYTES_PER_TURN: usize = 1024 * 1024;

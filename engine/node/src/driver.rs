@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use model::config::SESSION_STORE_MAX_SIZE;
 use model::ids::{Micros, Now, ShardId};
+use model::limits::QUEUE_SLOTS_KEPT;
 use runtime::fatal::ending;
 use runtime::{reactor, rt};
 use shard::effect::{Clients, Effect, FromShard, Input, perform};
@@ -201,6 +202,7 @@ impl Driver {
         self.shard.settle(now, effects);
         let mut clients = ShardClients { hub: &self.hub, inbox: &self.inbox };
         perform(effects, &mut self.disk, &mut clients, &mut self.peers);
+        effects.shrink_to(QUEUE_SLOTS_KEPT);
         self.disk.prioritize_flush(self.shard.is_room_short());
         self.tick_clock.busy.set(self.shard.busy());
         self.tick_clock.turns.set(self.tick_clock.turns.get().saturating_add(1));

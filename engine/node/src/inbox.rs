@@ -15,8 +15,8 @@ use model::api::{Reply, TailMessage};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::limits::{
-    INPUTS_PER_TURN, PEER_BYTES_PER_SHARD, PEER_MESSAGES_PER_SHARD, REQUEST_BYTES_PER_SHARD,
-    REQUESTS_PER_SHARD, TAILS_PER_SHARD,
+    INPUTS_PER_TURN, PEER_BYTES_PER_SHARD, PEER_MESSAGES_PER_SHARD, QUEUE_SLOTS_KEPT,
+    REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD, TAILS_PER_SHARD,
 };
 use shard::NodeId;
 use shard::effect::{Completion, EvictionOrder, FromShard, Input, TailId, Ticket, ToShard};
@@ -253,6 +253,9 @@ impl Inbox {
             state.peer_bytes -= message.bytes();
             turn.push(Input::Peer { from: NodeId(from.0), message });
         }
+        if state.peers.is_empty() {
+            state.peers.shrink_to(QUEUE_SLOTS_KEPT);
+        }
         let credits_end = turn.len() + (INPUTS_PER_TURN - turn.len()) / 2;
         while turn.len() < credits_end
             && let Some(tail) = state.credit_order.pop_front()
@@ -269,6 +272,12 @@ impl Inbox {
             turn.push(Input::Client(asked));
         }
         assert!(turn.len() <= INPUTS_PER_TURN);
+    }
+
+    /// The number of other nodes' messages for which memory is allocated.
+    #[cfg(test)]
+    pub(crate) fn peer_slots(&self) -> usize {
+        self.0.borrow().peers.capacity()
     }
 
     /// Whether a completion of the disk waits.

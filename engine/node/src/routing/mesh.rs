@@ -24,7 +24,8 @@ use std::task::{Poll, Waker};
 use model::cluster::MemberId;
 use model::ids::ShardId;
 use model::limits::{
-    MESH_SLOTS, PEER_BYTES_PER_SHARD, PEER_MESSAGES_PER_SHARD, REQUEST_BYTES_PER_SHARD,
+    MESH_SLOTS, PEER_BYTES_PER_SHARD, PEER_MESSAGES_PER_SHARD, QUEUE_SLOTS_KEPT,
+    REQUEST_BYTES_PER_SHARD,
 };
 use runtime::channel::{self, Receiver, Sender};
 use runtime::rt;
@@ -178,6 +179,9 @@ impl Outbox {
         let mut queue = self.queue.borrow_mut();
         let count = queue.len().min(MAIL_BATCH_MAX);
         let batch: MailBatch = queue.drain(..count).collect();
+        if queue.is_empty() {
+            queue.shrink_to(QUEUE_SLOTS_KEPT);
+        }
         let asks = batch.iter().filter(|mail| mail.asks()).count();
         self.asks.set(self.asks.get() - asks);
         let bytes: usize = batch.iter().map(Mail::ask_bytes).sum();

@@ -8,6 +8,8 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use model::limits::QUEUE_SLOTS_KEPT;
+
 /// A message between nodes.
 pub trait Message {
     /// The maximum number of messages that wait for one connection.
@@ -140,6 +142,9 @@ impl<M: Message> Receiver<M> {
         {
             taken += message.bytes();
             batch.extend(messages.pop_front());
+        }
+        if messages.is_empty() {
+            messages.shrink_to(QUEUE_SLOTS_KEPT);
         }
         drop(messages);
         self.queue.bytes.set(self.queue.bytes.get() - taken);

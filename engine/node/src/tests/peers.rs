@@ -7,6 +7,7 @@ use model::cluster::MemberId;
 use model::ids::{GroupId, ShardId};
 use model::limits::{
     PEER_BYTES_PER_SHARD, PEER_MESSAGES_PER_SHARD, PEER_QUEUE_BYTES, PEER_QUEUE_MESSAGES,
+    QUEUE_SLOTS_KEPT,
 };
 use shard::NodeId;
 use shard::effect::{Input, Peers};
@@ -206,4 +207,17 @@ fn what_is_heard_is_the_same_on_every_core() {
     assert_eq!((other.protocol(A), other.protocol(B)), (Some(3), None));
     other.set(A, None);
     assert_eq!(heard.protocol(A), None);
+}
+
+#[test]
+fn an_inbox_frees_the_memory_of_a_burst() {
+    let (inbox, burst) = (Inbox::default(), 8 * QUEUE_SLOTS_KEPT);
+    (0..burst).for_each(|_| assert!(inbox.peer(A, pulse(0))));
+    let mut taken = 0;
+    while inbox.waiting() {
+        let mut turn = Vec::new();
+        inbox.take_turn(&mut turn);
+        taken += turn.len();
+    }
+    assert_eq!((taken, inbox.peer_slots()), (burst, QUEUE_SLOTS_KEPT));
 }

@@ -1,6 +1,7 @@
 //! What a turn has produced so far. It leaves the shard at the end of the turn.
 
 use model::api::Reply;
+use model::limits::QUEUE_SLOTS_KEPT;
 use raft::NodeId;
 
 use crate::effect::{DiskOp, Effect, FromShard, Ticket};
@@ -20,6 +21,7 @@ impl Turn {
     pub(super) fn end(&mut self, effects: &mut Vec<Effect>) {
         let sends = self.sends.drain(..);
         effects.extend(sends.map(|(to, message)| Effect::Send { to, message }));
+        self.sends.shrink_to(QUEUE_SLOTS_KEPT);
         effects.extend(self.ops.drain(..).map(Effect::Disk));
         let replies = self.replies.drain(..);
         effects.extend(
