@@ -312,8 +312,8 @@ pub const PEER_TLS_BYTES_MAX: usize = 256 * 1024;
 /// Waiting messages to one node are sent together up to this many bytes. At ten gigabits a second they take a fifth of
 /// a millisecond, which is how long a heartbeat after them waits.
 pub const PEER_BATCH_BYTES: usize = 256 * 1024;
-/// The nodes that a core dials, on average. In a larger cluster cores share connections, down to one for each node and
-/// lane.
+/// The most nodes that a core dials on average. In a larger cluster cores share connections. Each node is still dialed
+/// by one core, even if that exceeds this number.
 pub const PEERS_DIALED_PER_CORE: usize = 8;
 /// Messages that wait for one connection to another node. Further ones are dropped.
 pub const PEER_QUEUE_MESSAGES: usize = 16 * 1024;

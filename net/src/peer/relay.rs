@@ -1,30 +1,27 @@
 //! Sends a core's messages over a connection that another core has dialed (see `sharing`).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_lite::future::or;
 use model::cluster::NodeName;
-use model::limits::{PEER_BACKOFF_MS_MAX, PEER_BACKOFF_MS_MIN, PEER_BATCH_BYTES};
+use model::limits::{PEER_BACKOFF_MS_MIN, PEER_BATCH_BYTES};
 use node::Receiver;
-use runtime::rt;
 
+use super::channel::within;
 use super::frame::Lane;
 use super::links::Core;
 use super::queue::{Batched, shards_lane};
 use super::sharing::{EncodedBatch, SharedConnection};
 
-/// Uses the connection of the core `dialer` until it ends. Returns after a while if there is none.
+/// Cores that dial the same node connect within this time of each other.
+const WAIT: Duration = Duration::from_millis(2 * PEER_BACKOFF_MS_MIN);
+
+/// Uses the connection of the core `dialer` until it ends. Returns after a while if no core has one.
 pub(crate) async fn relay(core: &Core, name: &NodeName, lane: Lane, dialer: usize) {
-    let until = Instant::now() + Duration::from_millis(PEER_BACKOFF_MS_MAX);
-    let mut connection = core.common.dialed.find(name, lane, Some(dialer));
-    while connection.is_none() && Instant::now() < until {
-        rt::sleep(Duration::from_millis(PEER_BACKOFF_MS_MIN)).await;
-        connection = core.common.dialed.find(name, lane, Some(dialer));
-    }
+    let opened = |dialer| core.common.dialed.opened(name, lane, core.gateway.core(), dialer);
+    let Some(any) = within(WAIT, opened(None)).await else { return };
     // If the cluster has shrunk, `dialer` may still use the connection of a third core.
-    let Some(connection) = connection.or_else(|| core.common.dialed.find(name, lane, None)) else {
-        return;
-    };
+    let connection = within(WAIT, opened(Some(dialer))).await.unwrap_or(any);
     let (gateway, member) = (&core.gateway, connection.member);
     match shards_lane(lane) {
         Some(lane) => {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
@@ -22,31 +23,56 @@ pub(crate) fn dialing_core(core: usize, cores: usize, node: NameTag, others: usi
     (first + distance % dialers) % cores
 }
 
-/// The open connections to other nodes, by node, lane and the core that has dialed.
+/// The open connections to other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Dialed(Mutex<BTreeMap<Key, Arc<SharedConnection>>>);
+pub(crate) struct Dialed(Mutex<Table>);
 
+/// A node, a lane and a core.
 type Key = (NodeName, Lane, usize);
+
+#[derive(Debug, Default)]
+struct Table {
+    /// By the core that has dialed.
+    open: BTreeMap<Key, Arc<SharedConnection>>,
+    /// By the core that waits for a connection.
+    waiting: BTreeMap<Key, Waker>,
+}
 
 impl Dialed {
     /// Offers a new connection to the other cores, until the returned value is dropped.
     pub(crate) fn offer(&self, key: Key, member: MemberId, protocol: u16) -> Offer<'_> {
         let connection = Arc::new(SharedConnection { member, protocol, state: Mutex::default() });
-        lock(&self.0).insert(key.clone(), Arc::clone(&connection));
+        let mut table = lock(&self.0);
+        table.open.insert(key.clone(), Arc::clone(&connection));
+        let waiting = table.waiting.extract_if(keys(&key.0, key.1, None), |_, _| true);
+        waiting.for_each(|(_, waker)| waker.wake());
         Offer { dialed: self, key, connection }
     }
 
-    /// The connection that `core` has dialed, or that of any core.
-    pub(crate) fn find(
+    /// Lets `core` wait for the connection that `dialer` has dialed, or for that of any core.
+    pub(crate) async fn opened(
         &self,
         name: &NodeName,
         lane: Lane,
-        core: Option<usize>,
-    ) -> Option<Arc<SharedConnection>> {
-        let (first, last) = core.map_or((0, usize::MAX), |core| (core, core));
-        let keys = (name.clone(), lane, first)..=(name.clone(), lane, last);
-        lock(&self.0).range(keys).next().map(|(_, connection)| Arc::clone(connection))
+        core: usize,
+        dialer: Option<usize>,
+    ) -> Arc<SharedConnection> {
+        poll_fn(|cx| {
+            let mut table = lock(&self.0);
+            if let Some((_, connection)) = table.open.range(keys(name, lane, dialer)).next() {
+                return Poll::Ready(Arc::clone(connection));
+            }
+            table.waiting.insert((name.clone(), lane, core), cx.waker().clone());
+            Poll::Pending
+        })
+        .await
     }
+}
+
+/// The keys of one core, or of all.
+fn keys(name: &NodeName, lane: Lane, core: Option<usize>) -> RangeInclusive<Key> {
+    let (first, last) = core.map_or((0, usize::MAX), |core| (core, core));
+    (name.clone(), lane, first)..=(name.clone(), lane, last)
 }
 
 /// A batch of another core, as the body of a frame.
@@ -146,7 +172,7 @@ impl Offer<'_> {
 
 impl Drop for Offer<'_> {
     fn drop(&mut self) {
-        lock(&self.dialed.0).remove(&self.key);
+        lock(&self.dialed.0).open.remove(&self.key);
         let closed = State { is_closed: true, ..State::default() };
         let state = std::mem::replace(&mut *lock(&self.connection.state), closed);
         state.users.into_values().for_each(Waker::wake);

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::thread;
 
-use futures_lite::future::{block_on, or, poll_once};
+use futures_lite::future::{block_on, or, pending, poll_once};
 use model::cluster::{MemberId, NameTag};
 
 use super::name;
@@ -50,7 +50,9 @@ fn connections_stop_growing_with_cores_times_nodes() {
 fn a_connection_is_found_while_it_is_open() {
     let (dialed, b) = (Dialed::default(), name("b"));
     let offer = dialed.offer((b.clone(), Lane::Log, 2), MEMBER, 4);
-    let is_found = |node, lane, core| dialed.find(&name(node), lane, core).is_some();
+    let is_found = |node, lane, dialer| {
+        block_on(poll_once(dialed.opened(&name(node), lane, 0, dialer))).is_some()
+    };
     assert!(is_found("b", Lane::Log, Some(2)) && is_found("b", Lane::Log, None));
     assert!(!is_found("b", Lane::Log, Some(1)));
     assert!(!is_found("b", Lane::Bulk, None) && !is_found("c", Lane::Log, None));
@@ -59,10 +61,23 @@ fn a_connection_is_found_while_it_is_open() {
 }
 
 #[test]
+fn a_new_connection_wakes_the_cores_that_wait_for_it() {
+    let (dialed, b) = (Dialed::default(), name("b"));
+    let mut offer = None;
+    let dialing = async {
+        offer = Some(dialed.offer((b.clone(), Lane::Log, 0), MEMBER, 4));
+        pending().await
+    };
+    // `or` polls the waiting core first, and again only after a wake-up.
+    assert_eq!(block_on(or(dialed.opened(&b, Lane::Log, 1, Some(0)), dialing)).member, MEMBER);
+    assert!(offer.is_some());
+}
+
+#[test]
 fn one_batch_of_each_core_waits_at_most() {
     let (dialed, b) = (Dialed::default(), name("b"));
     let offer = dialed.offer((b.clone(), Lane::Log, 0), MEMBER, 4);
-    let connection = dialed.find(&b, Lane::Log, None).unwrap();
+    let connection = block_on(dialed.opened(&b, Lane::Log, 1, None));
     block_on(connection.send(batch(1, 1)));
     let mut second = pin!(connection.send(batch(1, 2)));
     assert_eq!(block_on(poll_once(&mut second)), None);
@@ -78,7 +93,7 @@ fn batches_of_each_core_keep_their_order_and_all_cores_notice_the_end() {
     let offer = dialed.offer((b.clone(), Lane::Client, 0), MEMBER, 4);
     thread::scope(|scope| {
         for core in 0..3 {
-            let connection = dialed.find(&b, Lane::Client, Some(0)).unwrap();
+            let connection = block_on(dialed.opened(&b, Lane::Client, core, Some(0)));
             scope.spawn(move || {
                 let sending = async {
                     for number in (0..=u8::MAX).cycle() {
