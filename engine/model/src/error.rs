@@ -106,6 +106,7 @@ codes! {
     ClusterAlone             "cluster_alone"              409 No      "Node was started without others";
     SessionImporting         "session_importing"          409 No      "Session is being imported";
     SessionClosed            "session_closed"             409 No      "Session is closed and takes no more events";
+    ResumeInvalidated        "resume_invalidated"         409 No      "The id now belongs to another session than the one that was created at this time";
     RunActive                "run_active"                 409 No      "Another run is active in the session";
     RunEnded                 "run_ended"                  409 No      "The run has ended";
     StreamExists             "stream_exists"              409 No      "Stream exists with other settings";

@@ -6,6 +6,8 @@ use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rkyv::{Archive, Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::intent::INTENT_SESSION;
 
@@ -131,12 +133,14 @@ impl fmt::Display for Micros {
 impl FromStr for Micros {
     type Err = String;
 
-    /// Reads what `Display` writes.
+    /// Reads RFC 3339 with any offset. Digits beyond microseconds are cut off.
     fn from_str(text: &str) -> Result<Micros, String> {
-        let time = humantime::parse_rfc3339(text).ok();
-        let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let micros = since.and_then(|since| u64::try_from(since.as_micros()).ok());
-        micros.map(Micros).ok_or_else(|| format!("`{text}` is no time in ISO 8601 and UTC"))
+        let time = OffsetDateTime::parse(text, &Rfc3339).ok();
+        let micros = time.map(|time| time.unix_timestamp_nanos().div_euclid(1_000));
+        let micros = micros.and_then(|micros| u64::try_from(micros).ok());
+        micros.filter(|micros| *micros <= MICROS_MAX).map(Micros).ok_or_else(|| {
+            format!("`{text}` is not an RFC 3339 time since 1970, such as 2026-01-31T12:00:00Z")
+        })
     }
 }
 

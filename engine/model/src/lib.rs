@@ -3,7 +3,7 @@
 //!
 //! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of refused requests.
 //! [`command`] is what Raft replicates ([`history`] for imported sessions, [`run`], [`fork`],
-//! [`stream`], [`ending`] and [`expiry`]), [`ask`] what clients ask of shards, [`api`]
+//! [`stream`], [`life`], [`ending`] and [`expiry`]), [`ask`] what clients ask of shards, [`api`]
 //! the replies, and [`exchange`] the messages between connections and shards. [`fence`] limits the sessions that a
 //! client reaches, [`context`] has the types of the two older APIs, [`canonical`] the canonical JSON behind
 //! fingerprints, and [`json`] checks and merges metadata. [`cluster`] computes which nodes hold a group,
@@ -30,6 +30,7 @@ pub mod history;
 pub mod ids;
 pub mod intent;
 pub mod json;
+pub mod life;
 pub mod limits;
 pub mod metric;
 pub mod route;

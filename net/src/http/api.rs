@@ -1,5 +1,6 @@
 //! From a request to a response: routes, what every route has in common, and the handlers.
 
+mod deletion;
 mod event;
 mod fork;
 pub(crate) mod input;
@@ -238,13 +239,13 @@ async fn handle(
         | O::HideSession
         | O::ShowSession
         | O::CloseSession => Box::pin(change(client, route, *request)).await,
-        O::DeleteSession => Box::pin(sessions::delete(client, route.session()?, &request)).await,
+        O::DeleteSession => Box::pin(deletion::delete(client, route.session()?, &request)).await,
         O::StartRun | O::RenewRun | O::StopRun | O::EndRun => {
             Box::pin(runs::change(client, route, *request)).await
         }
         O::ReadRun => Box::pin(runs::current(client, route.session()?)).await,
         O::FollowRun => Box::pin(runs::follow(client, route.session()?, &request)).await,
-        O::ReadDeletion => Box::pin(sessions::deletion(client, route.session()?)).await,
+        O::ReadDeletion => Box::pin(deletion::read(client, route.session()?)).await,
         O::OpenSocket => websocket::channels(client, &request, None),
         O::OpenContextSocket => {
             let permit = connection.shared.context_sockets.admit()?;

@@ -1,9 +1,8 @@
-//! Forks a session: the new one shares its events, or gets a copy of them part by part. Also finds
-//! the forks of a session.
+//! Forks a session: the new one shares its events, or gets a copy of them part by part.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use model::api::{self, List, SessionRow, Visibility};
+use model::api::{self, SessionRow};
 use model::ask::Query;
 use model::command::{Command, Create};
 use model::ending::Delete;
@@ -13,9 +12,7 @@ use model::fork::{Fork, ForkOrigin};
 use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
-use model::limits::{
-    BODY_BYTES_MAX, FORK_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX, RECORD_BYTES_MAX,
-};
+use model::limits::{BODY_BYTES_MAX, FORK_SECONDS, PAGE_LIMIT_MAX, RECORD_BYTES_MAX};
 
 use crate::auth::Scope;
 use crate::events_page::{PageRequest, Place};
@@ -24,9 +21,6 @@ use crate::http::body;
 use crate::json_fields::{JsonFields, given, integer_from, object, string};
 use crate::problem::Problem;
 use crate::view::View;
-
-/// Forks that are looked at when a session is deleted with all of them.
-const FORKS_MAX: usize = 10_000;
 
 /// What a request says about the beginning of a fork.
 pub(super) struct Beginning {
@@ -224,7 +218,7 @@ pub(crate) fn inserted_at(event: &[u8]) -> Option<u64> {
     Some(time.0)
 }
 
-async fn row(
+pub(super) async fn row(
     client: &ClientConnection<'_>,
     ask: impl Into<model::ask::Ask>,
 ) -> Result<Box<SessionRow>, Problem> {
@@ -232,72 +226,4 @@ async fn row(
         api::Reply::Session(row) => Ok(row),
         _ => Err(unexpected()),
     }
-}
-
-/// The forks of a session that was created at this time, including those of other clients.
-pub(super) async fn forks_of(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-    created_at: Micros,
-) -> Result<Vec<SessionRow>, Problem> {
-    let mut list = List {
-        limit: LIST_LIMIT_MAX,
-        visibility: Visibility::All,
-        forked_from: Some(session.clone()),
-        ..List::default()
-    };
-    let mut forks = Vec::new();
-    loop {
-        let reply = client.connection.shared.gateway.call(Query::List(list.clone())).await;
-        let (rows, more) = match reply {
-            api::Reply::Sessions { rows, more, .. } => (rows, more),
-            api::Reply::Refused(refusal) => return Err(refusal.into()),
-            _ => return Err(Code::RaftUnavailable.into()),
-        };
-        list.cursor = rows.last().map(|row| row.id.as_str().into());
-        let is_fork = |row: &SessionRow| {
-            row.forked_from.as_ref().is_some_and(|origin| origin.created_at == created_at)
-        };
-        forks.extend(rows.into_iter().filter(is_fork));
-        if !more || list.cursor.is_none() || FORKS_MAX < forks.len() {
-            return Ok(forks);
-        }
-    }
-}
-
-/// A session's forks, their forks, and so on, each after those of which it is a fork. With `created_at` only those of the
-/// session that was created then.
-///
-/// # Errors
-/// `ForbiddenSession` if the caller does not reach one of them.
-pub(super) async fn all_forks_of(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-    created_at: Option<u64>,
-) -> Result<Vec<SessionRow>, Problem> {
-    let parent = match row(client, Query::Session(session.clone())).await {
-        // It is deleted after all its forks, so none is left.
-        Err(problem) if problem.code() == Code::SessionNotFound => return Ok(Vec::new()),
-        parent => parent?,
-    };
-    if created_at.is_some_and(|created_at| created_at != parent.created_at.0) {
-        return Ok(Vec::new());
-    }
-    let (mut all, mut looked_at) = (forks_of(client, &parent.id, parent.created_at).await?, 0);
-    while let Some(fork) = all.get(looked_at) {
-        client.caller.may(Scope::Delete, Some(&fork.id))?;
-        if !client.caller.reaches(&fork.creator) {
-            let cause = "one of its forks is not the caller's; nothing was deleted";
-            return Err(Problem::because(Code::ForbiddenSession, cause));
-        }
-        if FORKS_MAX < all.len() {
-            let cause =
-                format_args!("it has more than {FORKS_MAX} forks; delete some of them first");
-            return Err(Problem::because(Code::InvalidParameter, cause));
-        }
-        let more = forks_of(client, &fork.id, fork.created_at).await?;
-        all.extend(more);
-        looked_at += 1;
-    }
-    Ok(all)
 }

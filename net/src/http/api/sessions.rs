@@ -7,7 +7,7 @@ use hyper::{Request, StatusCode};
 use model::api;
 use model::ask::{Ask, Query};
 use model::command::{Command, Create, SetHidden};
-use model::ending::{Close, Delete, Deletion};
+use model::ending::Close;
 use model::error::Code;
 use model::expiry::{CreateExpiring, PatchExpiry};
 use model::ids::{Micros, SessionId};
@@ -134,54 +134,6 @@ pub(super) async fn close(
     .await;
     client.connection.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
     outcome
-}
-
-pub(super) async fn delete(
-    client: &ClientConnection<'_>,
-    session: SessionId,
-    request: &Request<RequestBody>,
-) -> Result<Reply, Problem> {
-    let params = input::query(request)?;
-    let created_at = session::created_at(&params)?.map(|time| time.0);
-    match params.get("forks").map(|value| (value, value.as_str())) {
-        None | Some((_, Some("false"))) => {}
-        Some((_, Some("true"))) => {
-            // The last ones first, so that a repetition finds those that are left.
-            for fork in fork::all_forks_of(client, &session, created_at).await?.into_iter().rev() {
-                let (session, created_at) = (fork.id, Some(fork.created_at.0));
-                receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
-            }
-        }
-        Some((value, _)) => {
-            let (value, rule) = (value.to_string(), "`true` or `false`");
-            return Err(Problem::field(Code::InvalidParameter, "forks", Some(&value), rule));
-        }
-    }
-    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
-    Ok(reply::json(StatusCode::OK, render::deleted(&deletion)))
-}
-
-/// What became of the last session with this id that was deleted.
-pub(super) async fn deletion(
-    client: &ClientConnection<'_>,
-    session: SessionId,
-) -> Result<Reply, Problem> {
-    let deletion = receipt(client, Query::Deletion(session, None)).await?;
-    let forks = fork::forks_of(client, &deletion.session, deletion.created_at).await?;
-    let forks: Vec<SessionId> = forks.into_iter().map(|fork| fork.id).collect();
-    let shared = &client.connection.shared;
-    let name = |member| Some(shared.operator.as_ref()?.member_name(&shared.gateway, member));
-    Ok(reply::json(StatusCode::OK, render::deletion(&deletion, &forks, name)))
-}
-
-async fn receipt(
-    client: &ClientConnection<'_>,
-    ask: impl Into<Ask>,
-) -> Result<Box<Deletion>, Problem> {
-    match client.ask(ask).await? {
-        api::Reply::Deletion(deletion) => Ok(deletion),
-        _ => Err(unexpected()),
-    }
 }
 
 pub(super) async fn list(

@@ -10,6 +10,8 @@ mod activity;
 mod ai_chat;
 mod archive_faults;
 #[cfg(test)]
+mod archive_lives;
+#[cfg(test)]
 mod archiving;
 #[cfg(test)]
 mod auth;
@@ -49,6 +51,8 @@ mod cluster_ops;
 #[cfg(test)]
 mod cluster_tls;
 #[cfg(test)]
+mod command_input;
+#[cfg(test)]
 mod commands;
 #[cfg(test)]
 mod compressed;
@@ -74,6 +78,8 @@ mod durable_streams;
 #[cfg(test)]
 mod ending;
 #[cfg(test)]
+mod erasure;
+#[cfg(test)]
 mod event_stream;
 #[cfg(test)]
 mod evicting;
@@ -98,6 +104,8 @@ mod issuer;
 #[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
+mod lives;
+#[cfg(test)]
 mod logging;
 #[cfg(test)]
 mod manual;
@@ -121,6 +129,8 @@ mod phoenix;
 #[cfg(test)]
 mod piping;
 #[cfg(test)]
+mod provider_streams;
+#[cfg(test)]
 mod random;
 #[cfg(test)]
 mod reading;
@@ -128,6 +138,8 @@ mod reading;
 mod ready;
 #[cfg(test)]
 mod release;
+#[cfg(test)]
+mod released_names;
 #[cfg(test)]
 mod rest_append;
 #[cfg(test)]
@@ -144,6 +156,10 @@ mod rest_patch;
 mod rest_sessions;
 #[cfg(test)]
 mod rest_together;
+#[cfg(test)]
+mod restoring;
+#[cfg(test)]
+mod rights;
 #[cfg(test)]
 mod run_command;
 #[cfg(test)]

@@ -1,0 +1,20 @@
+//! The life of an id. An id can be used again after its session is deleted, so work that takes more
+//! than one request names a [`Life`], never the id alone.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::api::SessionRow;
+use crate::ids::{Micros, SessionId};
+
+/// One session among all that have had its id.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Life {
+    pub session: SessionId,
+    pub created_at: Micros,
+}
+
+impl SessionRow {
+    pub fn life(&self) -> Life {
+        Life { session: self.id.clone(), created_at: self.created_at }
+    }
+}

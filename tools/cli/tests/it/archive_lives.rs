@@ -1,0 +1,1 @@
+//! The archive with ids that are used again.

@@ -1,0 +1,1 @@
+//! Readers and writers of an id that is used again.

@@ -1,0 +1,1 @@
+//! Streams as models and gateways send them.

@@ -1,0 +1,1 @@
+//! The names that released versions show to users.

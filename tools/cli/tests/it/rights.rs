@@ -1,0 +1,1 @@
+//! What each kind of token may do through each API.
