@@ -26,6 +26,7 @@ use parts::Parts;
 use crate::failure::Failure;
 use crate::ops::{Console, Imported, LocalServer, Trouble};
 use crate::output;
+use crate::text::{escaped, utf_8};
 pub(crate) use parts::window_parts;
 use values::Values;
 
@@ -151,6 +152,7 @@ pub(crate) fn read(
     input: impl BufRead,
     give: &mut impl FnMut(ImportWith) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    let input = utf_8(input).map_err(|error| Failure::failed(format!("{name}: {error}")))?;
     let (mut values, mut parts) = (Values::new(name, input), Parts::default());
     while let Some(text) = values.next()? {
         let taken = parts.line(text);
@@ -207,7 +209,7 @@ impl Sender<'_> {
                     continue;
                 }
                 Err(why) => {
-                    output::note(&format!("session {session} was not imported: {why}"));
+                    output::note(&escaped(&format!("session {session} was not imported: {why}")));
                     sum.differing += 1;
                     refused = Some(session);
                     continue;

@@ -45,6 +45,7 @@ mod settings;
 mod signals;
 mod status;
 mod tail;
+mod text;
 mod tls;
 
 #[cfg(test)]
