@@ -22,10 +22,9 @@
 //! for each such node, and seldom, because nodes send a pre-vote before they campaign. The next
 //! leader's term is new enough.
 //!
-//! Known limit: a query is forwarded once, so that it cannot circulate. Suppose a group has moved
-//! twice, each time to entirely different nodes, while a node of the first set was unreachable. The
-//! second set receives its query from the first, and does not forward it to the third. That node
-//! goes on asking and gets no answer, so the driver must not wait for one.
+//! A query is forwarded once, so that it cannot circulate. So it does not reach the leader if all
+//! voters that the node knows were replaced meanwhile. The driver then names the nodes that should
+//! hold the group: [`Node::ask_others_whether_member`].
 
 use crate::leader::continue_from;
 use crate::limits::REMOVED_PEERS_MAX;
@@ -47,6 +46,20 @@ impl Node {
     pub fn ask_whether_member(&mut self) {
         if !matches!(self.state, RoleState::Leader(_)) {
             self.ask_membership();
+        }
+        self.check();
+    }
+
+    /// Asks nodes that may have become members without this node's knowledge. A node that has lost
+    /// its vote asks too: a learner may hold its removal and not know that it is committed.
+    pub fn ask_others_whether_member(&mut self, others: &[NodeId]) {
+        let (own, asks_voters) = (self.id, !self.is_outside());
+        if !matches!(self.state, RoleState::Leader(_)) {
+            for other in others.iter().filter(|id| **id != own) {
+                if !(asks_voters && self.log.membership().is_voter(*other)) {
+                    self.send(*other, Body::MembershipQuery { node: own });
+                }
+            }
         }
         self.check();
     }

@@ -105,7 +105,35 @@ impl Shard {
                 group.node.ask_whether_member();
                 self.wake(slot);
             }
+            let group = &self.groups[slot];
+            let is_silent = !group.is_led() || (due && group.node.is_quiet());
+            if is_silent && !group.node.is_outside() {
+                self.ask_wanted_nodes(slot);
+            }
         }
+        for slot in self.active_groups.former.to_vec() {
+            let node = &self.groups[slot].node;
+            let status = node.status();
+            let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
+            // A learner has no vote, so it is outside before it knows that its removal is committed.
+            if due && status.committed < status.last && node.membership_applied().is_member(own) {
+                self.ask_wanted_nodes(slot);
+            }
+        }
+    }
+
+    /// Asks the nodes that should hold a group in place of this one whether this one is still a
+    /// member. All members that it knows may have left or lost their disks. It drops and erases the
+    /// group's sessions only after a leader has sent it its removal.
+    fn ask_wanted_nodes(&mut self, slot: usize) {
+        let group = &mut self.groups[slot];
+        if group.wanted.contains(&tag(self.options.cluster.own)) {
+            return;
+        }
+        let wanted = self.neighbours.linked().filter(|id| group.wanted.contains(&tag(*id)));
+        let wanted: Vec<NodeId> = wanted.collect();
+        group.node.ask_others_whether_member(&wanted);
+        self.wake(slot);
     }
 
     /// The next step from a group's present members to those it should have.

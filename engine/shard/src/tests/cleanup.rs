@@ -158,3 +158,44 @@ fn nothing_is_dropped_beside_a_node_of_the_release_before() {
     net.pass(4 * PAUSE_MS);
     assert_eq!(net.gauges(left).sessions, 1);
 }
+
+#[test]
+fn a_node_erases_a_group_although_all_members_that_it_knows_are_gone() {
+    // The members lose their disks one after the other, or leave too.
+    for (write, new) in
+        [([2, 3, 4], [node(2, 2), node(3, 2)]), ([4, 5, 6], [node(5, 1), node(6, 1)])]
+    {
+        let options =
+            |own| Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, HOT_BYTES) };
+        let mut net = Net::new(1, HOT_BYTES);
+        for own in founders().into_iter().chain([node(4, 1)]) {
+            net.add(options(own), FakeDisk::default());
+        }
+        net.pass(1_500);
+        net.call(&create("s"));
+        for _ in 0..EVENTS {
+            net.append("s", &SECRET.repeat(20));
+        }
+        net.call(&create("other"));
+        net.call(&delete("other"));
+        let left = founders()[0];
+        net.kill(left);
+        net.tell_all(&targets(1, &[2, 3, 4]));
+        net.pass(8_000);
+        net.call(&delete("s"));
+        for (old, new) in founders()[1..].iter().zip(new) {
+            net.kill(*old);
+            net.add(options(new), FakeDisk::default());
+            net.tell_all(&targets(2, &write));
+            net.pass(8_000);
+        }
+        assert_eq!(net.voters(0), write.map(NameTag));
+        assert!(holds_secret(&net, left));
+
+        net.restart(left);
+        net.tell_all(&targets(2, &write));
+        net.pass(6 * PAUSE_MS);
+        assert!(!holds_secret(&net, left), "{write:?}");
+        assert_eq!(net.gauges(left).sessions, 0);
+    }
+}
