@@ -183,6 +183,7 @@ impl Shard {
     fn read_from_archive(&mut self, read: PendingRead, damage: Damage) {
         let slot = self.machine.sessions.find(read.session.as_str());
         let session = slot.map(|slot| self.machine.sessions.get(slot));
+        let session = session.filter(|session| session.life == read.life);
         let archive = session.and_then(|session| session.extras.as_ref()?.archive).map(ArchiveId);
         match session.zip(archive) {
             Some((session, archive)) if read.cursor < session.archived_seq => {
