@@ -238,6 +238,7 @@ impl Driver {
                 gauges: levels.shard,
                 failing: self.shard.failing(),
                 groups: self.shard.leaders().collect(),
+                erasure_obstacle: self.shard.erasure_obstacle(),
             },
         );
         // Every shard has the same view of the other nodes, so one report is enough.

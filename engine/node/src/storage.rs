@@ -3,7 +3,7 @@
 //!
 //! [`data_dir`] locks the directory, and [`manifest`] describes it. [`open`] reads a shard at the start, [`offline`]
 //! reads one without a server, and [`backup`] copies the directory of a running server. A `settings_file` keeps the
-//! settings that operators have changed.
+//! settings that operators have changed, and [`log_end`] how far each log reaches.
 
 pub mod archive;
 pub mod backup;
@@ -13,6 +13,7 @@ mod erase;
 pub(crate) mod files;
 pub(crate) mod inline_sync;
 pub mod layout;
+pub mod log_end;
 pub mod manifest;
 pub mod offline;
 pub mod open;

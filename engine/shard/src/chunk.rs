@@ -12,15 +12,16 @@
 //! larger. It names its shard, chunk, session and first seq, so a read notices a block that was written to the wrong
 //! place.
 
-use std::ops::Range;
+mod erase;
 
 use bytes::Bytes;
 use model::api::Event;
-use model::ids::{Seq, SessionId};
+use model::ids::Seq;
 use model::limits::{BLOCK_BYTES, CHUNK_BLOCK_BYTES};
 
+pub use crate::chunk::erase::{Erasable, blocks_of, erase_blocks};
+
 use crate::codec::{Put, Take, put_frame};
-use crate::effect::EraseBlocks;
 use crate::session::Extent;
 use crate::wal::LogIdentity;
 
@@ -225,46 +226,4 @@ pub fn read_directory(bytes: &[u8], trailer: Trailer, chunk: u64) -> Result<Vec<
         }
     }
     if entries.len() as u64 == trailer.entries { Ok(entries) } else { Err(damaged) }
-}
-
-/// The parts of a chunk that are to be erased.
-///
-/// # Errors
-/// What is wrong with the chunk's directory.
-pub fn blocks_of<E: From<Damage>>(
-    length: u64,
-    blocks: &EraseBlocks,
-    read: impl Fn(Range<u64>) -> Result<Vec<u8>, E>,
-) -> Result<Vec<Range<u64>>, E> {
-    let trailer = read(length.saturating_sub(TRAILER_BYTES as u64)..length)?;
-    let trailer = read_trailer(&trailer)?;
-    let directory = read(trailer.offset..trailer.offset.saturating_add(trailer.bytes))?;
-    let entries = read_directory(&directory, trailer, 0)?;
-    let is_wanted = |entry: &&Entry| {
-        SessionId::new(&*entry.session).is_some_and(|id| blocks.covers(&id))
-            && !blocks.kept.contains(&entry.extent.offset)
-    };
-    let part = |entry: &Entry| {
-        let Extent { offset, bytes, .. } = entry.extent;
-        offset..offset + u64::from(bytes)
-    };
-    Ok(entries.iter().filter(is_wanted).map(part).collect())
-}
-
-/// Overwrites such blocks in a chunk that is held in memory. Returns their bytes.
-///
-/// # Errors
-/// What is wrong with the chunk's directory.
-pub fn erase_blocks(chunk: &mut [u8], blocks: &EraseBlocks) -> Result<u64, Damage> {
-    let place = |offset| usize::try_from(offset).map_err(|_| "an offset is absurd");
-    let length = chunk.len() as u64;
-    let read = |part: Range<u64>| {
-        let bytes = chunk.get(place(part.start)?..place(part.end)?);
-        bytes.map(<[u8]>::to_vec).ok_or("the chunk is cut short")
-    };
-    let parts = blocks_of(length, blocks, read)?;
-    for part in &parts {
-        chunk[place(part.start)?..place(part.end)?].fill(0);
-    }
-    Ok(parts.iter().map(|part| part.end - part.start).sum())
 }

@@ -64,6 +64,7 @@ pub mod session;
 mod session_budget;
 mod sessions;
 pub mod shard;
+mod sharers;
 mod slab;
 mod slot_set;
 mod stall_detector;

@@ -12,7 +12,7 @@ use crate::chunk::{self, Trailer};
 use crate::effect::{BatchNumber, FileName, SegmentNumber};
 use crate::opening::Opening;
 use crate::shard::{Options, Shard};
-use crate::wal::{LogIdentity, Record, Recovered, Recovery};
+use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 
 /// The files of one shard.
 pub trait Files {
@@ -36,6 +36,14 @@ pub trait Files {
     /// # Errors
     /// If it cannot be read, or the file is too short.
     fn read(&self, file: FileName, part: Range<u64>) -> Result<Cow<'_, [u8]>, Self::Error>;
+
+    /// The stored [end](wal::end) of the log; empty if there is none.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    fn log_end(&self) -> Result<Vec<u8>, Self::Error> {
+        Ok(Vec::new())
+    }
 
     /// Syncs the log after it was read: the last writes of a killed process may not be durable yet.
     ///
@@ -75,6 +83,8 @@ pub struct RecoveryReport {
     pub batches: Range<BatchNumber>,
     /// Where a batch that was never acknowledged was cut: segment and byte.
     pub cut: Option<(SegmentNumber, usize)>,
+    /// The newest segment that has a batch; 0 if there is none.
+    pub last_segment: SegmentNumber,
     /// The segments that were removed, in that order.
     pub removed: Vec<SegmentNumber>,
 }
@@ -141,6 +151,7 @@ pub fn read<F: Files>(
     let recovered = recovery.finish();
     let recovered = recovered
         .map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
+    check_end(files, identity, recovered.next.segment, &numbers)?;
     for number in opening.snapshots() {
         let name = FileName::Snapshot(number);
         let chunks = opening.snapshot(number, &whole(files, name)?);
@@ -172,6 +183,7 @@ pub fn open<F: Files>(
         records,
         batches: first..recovered.next.batch,
         cut: recovered.cut.map(|place| (place.segment, place.offset)),
+        last_segment: SegmentNumber(recovered.next.segment.0 - 1),
         removed: recovered.remove.clone(),
     };
     Ok((opening.finish(recovered, others), found))
@@ -180,6 +192,25 @@ pub fn open<F: Files>(
 /// The checkpoint to recover from.
 pub fn newest_checkpoint(files: &[FileName]) -> Option<FileName> {
     files.iter().filter(|name| matches!(name, FileName::Checkpoint(_))).max().copied()
+}
+
+/// Checks that the log reaches its stored end. `next` is the first segment without a batch.
+fn check_end<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    next: SegmentNumber,
+    present: &[SegmentNumber],
+) -> Result<(), F::Error> {
+    let end = wal::end::decode(&files.log_end()?, identity);
+    let Some(end) = end.filter(|end| next <= *end) else { return Ok(()) };
+    let found = if present.contains(&next) { "has lost its batches" } else { "is missing" };
+    let what = format!(
+        "log of shard {}, segment {}: its file {found}, and the log had reached segment {}. \
+         Restore the file, the whole directory from a backup, or the node from a replica; a start \
+         without it would forget acknowledged events",
+        identity.shard.0, next.0, end.0
+    );
+    Err(files.damaged(FileName::Segment(next), &what))
 }
 
 fn whole<F: Files>(files: &F, name: FileName) -> Result<Cow<'_, [u8]>, F::Error> {

@@ -20,6 +20,7 @@
 //!
 //! *Mark.* When the log is idle, a batch without records is written to prove that the batch before it is durable.
 
+pub mod end;
 pub mod format;
 pub mod inspect;
 pub mod recover;

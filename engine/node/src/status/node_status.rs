@@ -95,6 +95,8 @@ pub struct ShardStatus {
     pub failing: Option<(GroupId, Lack)>,
     /// The groups in which this node has a part, each with the leader as far as this node knows, and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
+    /// What keeps the shard from completing deletions until an operator acts.
+    pub erasure_obstacle: Option<String>,
 }
 
 /// How this node sees another one.

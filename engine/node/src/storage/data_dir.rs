@@ -395,7 +395,8 @@ fn nothing_is_there(path: &Path) -> Result<(), DataDirError> {
         let entry = entry.map_err(|error| refused("read", path, &error))?;
         let name = entry.file_name();
         let known = [LOCK, MANIFEST_TEMPORARY, LOST_AND_FOUND, ORIGIN, ORIGIN_TEMPORARY, BACKUP];
-        if known.iter().any(|known| name == *known) {
+        let is_log_end = name.to_string_lossy().starts_with(layout::LOG_END);
+        if is_log_end || known.iter().any(|known| name == *known) {
             continue;
         }
         if !name.to_string_lossy().starts_with(layout::SHARD) {

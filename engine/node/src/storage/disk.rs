@@ -36,6 +36,7 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use shard::aligned::AlignedBuffer;
 use shard::effect::{BatchNumber, Completion, Disk, DiskOp, LogWrite, SegmentNumber};
+use shard::wal::end;
 
 use crate::inbox::Inbox;
 use crate::status::meters::LogMeters;
@@ -43,6 +44,7 @@ use crate::storage::archive::ArchiveClient;
 use crate::storage::files::{Done, FileThreads, Job, Queue, Work};
 use crate::storage::inline_sync::InlineSyncPolicy;
 use crate::storage::layout::ShardDir;
+use crate::storage::log_end;
 
 /// The largest batch that the core writes itself. Larger ones take long on any disk.
 const QUICK_BYTES: usize = 64 * 1024;
@@ -62,6 +64,11 @@ struct State {
     next: RefCell<Option<NextBatch>>,
     /// The batch in flight.
     batch: Cell<Option<BatchNumber>>,
+    end_file: Option<Rc<File>>,
+    /// The end of the log to store after the batch, if that begins a segment.
+    end: RefCell<Option<AlignedBuffer>>,
+    /// The buffer of a durable batch, while the end of the log is being written.
+    awaits_end: RefCell<Option<AlignedBuffer>>,
     inline_sync: Cell<InlineSyncPolicy>,
     /// The task that waits for batches, while none is in flight.
     watcher: RefCell<Option<Waker>>,
@@ -97,6 +104,9 @@ impl UringDisk {
         files: Rc<FileClient>,
         archive: Rc<ArchiveClient>,
     ) -> UringDisk {
+        let end_file = log_end::open(&dir).unwrap_or_else(|error| {
+            fatal(Fatal::LogWrite, &format!("cannot open {}: {error}", dir.log_end().display()))
+        });
         let disk = UringDisk(Rc::new(State {
             shard,
             dir: Arc::new(dir),
@@ -105,6 +115,9 @@ impl UringDisk {
             log,
             next: RefCell::new(None),
             batch: Cell::new(None),
+            end_file: end_file.map(Rc::new),
+            end: RefCell::new(None),
+            awaits_end: RefCell::new(None),
             inline_sync: Cell::default(),
             watcher: RefCell::new(None),
             segments: RefCell::default(),
@@ -144,6 +157,7 @@ impl UringDisk {
     }
 
     fn log_write(&self, write: LogWrite) {
+        self.0.end.replace(end::after(&write));
         let LogWrite { segment, offset, buffer, batch } = write;
         let end = offset + buffer.len() as u64;
         assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "batches start on a block");
@@ -190,7 +204,11 @@ impl UringDisk {
             let written = self.0.log.write_here(&file, offset, &buffer);
             return self.log_done(written.map(|()| buffer));
         }
-        if let Err(error) = self.0.log.submit(&file, offset, buffer) {
+        self.submit_to_log(&file, offset, buffer);
+    }
+
+    fn submit_to_log(&self, file: &Rc<File>, offset: u64, buffer: AlignedBuffer) {
+        if let Err(error) = self.0.log.submit(file, offset, buffer) {
             log_failed(&error);
         }
         if let Some(watcher) = self.0.watcher.borrow_mut().take() {
@@ -213,11 +231,19 @@ impl UringDisk {
         Ok(file)
     }
 
+    /// Completes the batch in flight. The first batch of a segment waits for the end of the log.
     fn log_done(&self, result: Result<AlignedBuffer, LogError>) {
         let buffer = match result {
             Ok(buffer) => buffer,
             Err(error) => log_failed(&error),
         };
+        if let Some(end) = self.0.end.take()
+            && let Some(file) = &self.0.end_file
+        {
+            self.0.awaits_end.replace(Some(buffer));
+            return self.submit_to_log(file, 0, end);
+        }
+        let buffer = self.0.awaits_end.take().unwrap_or(buffer);
         let batch = self.0.batch.take().expect("a batch was under way");
         let mut inline_sync = self.0.inline_sync.get();
         inline_sync.note(self.0.meters.durable(), Instant::now());

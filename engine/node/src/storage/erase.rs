@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
-use shard::chunk::{Damage, blocks_of};
+use shard::chunk::{Erasable, blocks_of};
 use shard::effect::{EraseBlocks, FileName};
 
 use crate::storage::layout::{ShardDir, sync_dir};
@@ -21,40 +21,38 @@ static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 /// A block shares sectors with its neighbours, whose bytes are written back as they are. So whichever of the sectors
 /// survive a power loss, no neighbour changes.
 pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, String> {
-    let file = match File::options().read(true).write(true).open(dir.file(blocks.file)) {
-        Ok(file) => file,
+    erase_parts(dir, blocks)
+        .map_err(|error| format!("{}: {error}", dir.file(blocks.file).display()))
+}
+
+fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<u64> {
+    let path = dir.file(blocks.file);
+    let file = match File::options().read(true).write(true).open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(error.to_string()),
+        file => file?,
     };
-    let parts = parts(&file, blocks).map_err(|Flaw(flaw)| flaw)?;
-    if parts.is_empty() {
-        return Ok(0);
+    let Erasable { parts, is_directory_damaged, unknown_at } = find(&file, blocks)?;
+    if is_directory_damaged {
+        let file = path.display();
+        tracing::warn!(%file, "the directory of a chunk is damaged: erasure reads all its blocks");
     }
-    let erased = file.metadata().and_then(|metadata| match metadata.nlink() {
-        1 => overwrite(&file, &parts),
-        _ => overwrite_copy(&file, dir, blocks.file, &parts),
-    });
-    erased.map_err(|error| error.to_string())?;
-    Ok(parts.iter().map(|part| part.end - part.start).sum())
-}
-
-struct Flaw(String);
-
-impl From<Damage> for Flaw {
-    fn from(damage: Damage) -> Flaw {
-        Flaw(damage.to_owned())
+    if !parts.is_empty() {
+        match file.metadata()?.nlink() {
+            1 => overwrite(&file, &parts)?,
+            _ => overwrite_copy(&file, dir, blocks.file, &parts)?,
+        }
     }
-}
-
-impl From<io::Error> for Flaw {
-    fn from(error: io::Error) -> Flaw {
-        Flaw(error.to_string())
+    match unknown_at {
+        Some(at) => {
+            Err(io::Error::other(format!("its directory and the block at byte {at} are damaged")))
+        }
+        None => Ok(parts.iter().map(|part| part.end - part.start).sum()),
     }
 }
 
-fn parts(file: &File, blocks: &EraseBlocks) -> Result<Vec<Range<u64>>, Flaw> {
+fn find(file: &File, blocks: &EraseBlocks) -> io::Result<Erasable> {
     let length = file.metadata()?.len();
-    let read = |part: Range<u64>| {
+    let read = |part: Range<u64>| -> io::Result<Vec<u8>> {
         let bytes = part.end.min(length).saturating_sub(part.start);
         let mut buffer = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
         file.read_exact_at(&mut buffer, part.start)?;

@@ -280,7 +280,7 @@ impl FileWorker {
             Work::Erase(blocks) => {
                 let erased = erase(&dir, &blocks);
                 if let Err(error) = &erased {
-                    tracing::error!(file = %dir.file(blocks.file).display(), error, "cannot erase deleted events");
+                    tracing::error!(error, "cannot erase deleted events");
                 }
                 Ok(Completion::BlocksErased { file: blocks.file, erased })
             }
@@ -446,6 +446,6 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn no_space(error: &io::Error) -> bool {
+pub(super) fn no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

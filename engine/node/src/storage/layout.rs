@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! data directory/
+//!   log-end-0000                    the newest segment of the shard that has a batch
 //!   shard-0000/
 //!     log/0000000000000001.log      a segment of the log, named by its number
 //!     chunk-0000000000000001        sealed events
@@ -19,6 +20,8 @@ use shard::effect::{FileName, SegmentNumber};
 
 /// Prefix of a shard's directory.
 pub const SHARD: &str = "shard-";
+/// Prefix of the file with the end of a shard's log.
+pub const LOG_END: &str = "log-end-";
 /// Suffix of a file that is not durable yet.
 const TEMPORARY: &str = ".tmp";
 /// The directory of segments.
@@ -32,6 +35,7 @@ const DIGITS: usize = 16;
 pub struct ShardDir {
     path: PathBuf,
     log: PathBuf,
+    log_end: PathBuf,
 }
 
 impl ShardDir {
@@ -39,7 +43,8 @@ impl ShardDir {
     pub fn new(data_dir: &Path, shard: ShardId) -> ShardDir {
         let path = data_dir.join(format!("{SHARD}{:04}", shard.0));
         let log = path.join(LOG);
-        ShardDir { path, log }
+        let log_end = data_dir.join(format!("{LOG_END}{:04}", shard.0));
+        ShardDir { path, log, log_end }
     }
 
     /// Creates the missing directories and makes their names durable.
@@ -60,6 +65,16 @@ impl ShardDir {
     /// The directory of segments.
     pub fn log(&self) -> &Path {
         &self.log
+    }
+
+    /// The file with the end of the log, in the data directory.
+    pub fn log_end(&self) -> &Path {
+        &self.log_end
+    }
+
+    /// The path of that file until it is durable.
+    pub fn log_end_temporary(&self) -> PathBuf {
+        self.path.join(format!("{LOG_END}new{TEMPORARY}"))
     }
 
     pub fn segment(&self, number: SegmentNumber) -> PathBuf {

@@ -16,7 +16,9 @@ use shard::recovery::{self, Files, RecoveryReport};
 use shard::shard::{Options, Shard};
 
 use crate::status::start_progress::StartProgress;
+use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
+use crate::storage::log_end;
 
 /// Why a shard cannot be opened.
 #[derive(Debug)]
@@ -53,7 +55,18 @@ pub fn open(
         return Err(OpenError { fatal: Fatal::Corruption, text });
     }
     let mut files = DiskFiles { dir, progress: progress.clone() };
-    recovery::open(options, &mut files, |_| {})
+    let identity = options.identity();
+    let (shard, report) = recovery::open(options, &mut files, |_| {})?;
+    let path = files.dir.log_end();
+    match log_end::update(&files.dir, identity, report.last_segment) {
+        Ok(()) => {}
+        // The existing data can still be served. The next start creates the file.
+        Err(error) if no_space(&error) => {
+            tracing::warn!(file = %path.display(), %error, "cannot store the end of the log");
+        }
+        Err(error) => return Err(failed(path, &error)),
+    }
+    Ok((shard, report))
 }
 
 /// Adds up how many bytes [`open`] will read for some shards: their logs and newest checkpoints. Errors are left to
@@ -103,6 +116,10 @@ impl Files for DiskFiles {
         read.map_err(|error| failed(&path, &error))?;
         self.progress.read(bytes.len() as u64);
         Ok(Cow::Owned(bytes))
+    }
+
+    fn log_end(&self) -> Result<Vec<u8>, OpenError> {
+        log_end::read(&self.dir).map_err(|error| failed(self.dir.log_end(), &error))
     }
 
     fn sync_log(&self) -> Result<(), OpenError> {

@@ -38,7 +38,7 @@ fn shard(groups_not_ready: u64, groups_hosted: u64, groups_to_give: u64) -> Shar
     let gauges =
         Gauges { groups_not_ready, groups_hosted, groups_to_give, targets, ..Gauges::default() };
     let failing = (0 < groups_not_ready).then_some((GroupId(2), Lack::Progress));
-    ShardStatus { gauges, failing, groups: Vec::new() }
+    ShardStatus { gauges, failing, ..ShardStatus::default() }
 }
 
 fn neighbour(name: &str, alive: bool, ready: bool, intent: u64) -> NeighbourStatus {

@@ -316,7 +316,7 @@ fn a_waiter_that_left_is_not_woken_and_leaves_no_waker() {
 fn level(groups_not_ready: u64) -> ShardStatus {
     let gauges = Gauges { groups_not_ready, groups_hosted: 8, ..Gauges::default() };
     let failing = (0 < groups_not_ready).then_some((GroupId(1), Lack::Leader));
-    ShardStatus { gauges, failing, groups: Vec::new() }
+    ShardStatus { gauges, failing, ..ShardStatus::default() }
 }
 
 fn status(shards: u32) -> NodeStatus {

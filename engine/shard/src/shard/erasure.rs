@@ -12,7 +12,10 @@
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the sessions whose
 //!    deletions wait for it.
 //!
-//! Then the node reports to the leader of each group. Once all members have done so, the leader empties the archive, and
+//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The next
+//! pass covers the same deletions again.
+//!
+//! Otherwise the node reports to the leader of each group. Once all members have done so, the leader empties the archive, and
 //! has the group record that nothing is left. It does that last: the archiver of a deposed leader could write an object
 //! anew.
 
@@ -23,7 +26,7 @@ use model::cluster::{MemberId, PEER_PROTOCOL};
 use model::command::Command;
 use model::ending::{ErasedSession, Holder, MarkErased};
 use model::fork::is_keeper;
-use model::ids::{GroupId, Micros, Now, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
 use model::limits::{ERASED_PER_PASS, ERASURES_IN_ARCHIVE};
 use raft::{Index, NodeId, Role};
 
@@ -61,6 +64,10 @@ pub(crate) struct Erasure {
     checked: Option<Key>,
     /// Whether a checkpoint is needed that has the present places of blocks, or lacks the sessions that a pass has erased.
     pub(super) needs_flush: bool,
+    /// Why a chunk could not be erased, until a pass succeeds.
+    chunk_error: Option<String>,
+    /// An archive that a deletion waited for at the last check, and that this node does not use.
+    absent_archive: Option<ArchiveId>,
 }
 
 /// A pass over the files of this shard.
@@ -79,6 +86,8 @@ struct Pass {
     batch: BatchNumber,
     /// Files with a lower number were begun before the pass.
     files: u64,
+    /// Whether a chunk may still hold events of the sessions.
+    is_incomplete: bool,
     step: Step,
 }
 
@@ -152,22 +161,39 @@ impl Shard {
             }
             Step::Archiver => {
                 if self.archiver_has_forgotten(&mut pass) {
-                    // A checkpoint without them spares the next start another pass.
-                    self.erasure.needs_flush |= self.machine.unerased.end_pass(pass.up_to);
-                    self.machine.leftovers.end_pass();
-                    self.turn.more_work = true;
-                    // Deletions that found no room in this pass have waited already.
-                    if pass.sessions.len() < ERASED_PER_PASS {
-                        self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
-                    }
-                    // Leaders are told at once.
-                    self.erasure.look_at = 0;
-                    return;
+                    return self.end_pass(pass, now);
                 }
             }
         }
         self.turn.more_work |= pass.step != before;
         self.erasure.pass = Some(pass);
+    }
+
+    fn end_pass(&mut self, pass: Pass, now: Now) {
+        // Deletions that found no room in this pass have waited already.
+        if pass.is_incomplete || pass.sessions.len() < ERASED_PER_PASS {
+            self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+        }
+        if pass.is_incomplete {
+            return;
+        }
+        self.erasure.chunk_error = None;
+        // A checkpoint without them spares the next start another pass.
+        self.erasure.needs_flush |= self.machine.unerased.end_pass(pass.up_to);
+        self.machine.leftovers.end_pass();
+        self.turn.more_work = true;
+        // Leaders are told at once.
+        self.erasure.look_at = 0;
+    }
+
+    /// What keeps this shard from completing deletions until an operator acts.
+    pub fn erasure_obstacle(&self) -> Option<String> {
+        let archive =
+            |archive| format!("archive {archive} has events of them and is not configured");
+        let shared = |id| format!("the events that forks share with {id:?} cannot be read");
+        (self.erasure.chunk_error.clone())
+            .or_else(|| self.erasure.absent_archive.map(archive))
+            .or_else(|| self.unreadable_for_keeper().map(SessionId::as_str).map(shared))
     }
 
     /// Whether a pass is erasing what groups have left on this node.
@@ -233,6 +259,7 @@ impl Shard {
             asked: BTreeSet::new(),
             batch: self.wal.newest_batch(),
             files: self.flush.next_number(),
+            is_incomplete: false,
             step: Step::Chunks(0),
         });
         self.turn.more_work = true;
@@ -276,21 +303,19 @@ impl Shard {
     }
 
     /// Notes that a chunk holds nothing more of the sessions, or cannot be written.
-    pub(crate) fn blocks_erased(&mut self, file: FileName, erased: Result<u64, String>, now: Now) {
+    pub(crate) fn blocks_erased(&mut self, file: FileName, erased: Result<u64, String>) {
         let Some(pass) = &mut self.erasure.pass else { return };
         assert_eq!(pass.step, Step::Chunk(file.number()), "one chunk at a time");
         match erased {
-            Ok(bytes) => {
-                self.facts.erased_bytes += bytes;
-                pass.step = Step::Chunks(file.number() + 1);
-            }
+            Ok(bytes) => self.facts.erased_bytes += bytes,
             // The next pass tries again. Until then the receipts of these deletions name this node.
-            Err(_) => {
+            Err(error) => {
                 self.facts.erasures_failed += 1;
-                self.erasure.pass = None;
-                self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+                self.erasure.chunk_error = Some(error);
+                pass.is_incomplete = true;
             }
         }
+        pass.step = Step::Chunks(file.number() + 1);
         self.turn.more_work = true;
     }
 
@@ -374,6 +399,7 @@ impl Shard {
             return;
         }
         self.erasure.look_at = now.monotonic + LOOK_MICROS;
+        self.erasure.absent_archive = None;
         let checked = self.erasure.checked.take();
         self.erasure.checked =
             self.machine.deletions.forget_old(checked, now.wall, LOOKED_AT_PER_TURN);
@@ -442,6 +468,9 @@ impl Shard {
         let archive = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
         // Another archive than the present one has some of it: its operator must bring that back.
         let is_other = record.archive.is_some_and(|other| Some(other) != archive);
+        if is_other && (archive.is_some() || !self.options.has_archive) {
+            self.erasure.absent_archive = record.archive;
+        }
         if archive.is_some() && !is_other && !self.erasure.in_archive.values().any(|it| it == key) {
             self.erasure.newest += 1;
             let number = self.erasure.newest;

@@ -6,8 +6,8 @@ use std::ops::Bound;
 
 use model::api::Event;
 use model::command::Command;
-use model::fork::{KEEPER_PREFIX, KeepShared};
-use model::ids::{Now, Seq};
+use model::fork::KeepShared;
+use model::ids::{Now, Seq, SessionId};
 use model::limits::{KEEPER_COPIES_PER_SHARD, RECORD_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use raft::Index;
 
@@ -30,6 +30,8 @@ pub(crate) struct KeeperCopies {
     running: BTreeMap<u64, (Slot, Stage)>,
     /// The last session that was looked at.
     cursor: Option<Slot>,
+    /// The `born` and the slot of a session whose last read has failed.
+    unreadable: Option<(u64, Slot)>,
 }
 
 #[derive(Debug)]
@@ -55,9 +57,11 @@ impl Shard {
             let stage = match stage {
                 Stage::Read(events) if events.is_empty() => {
                     self.facts.erasures_failed += 1;
+                    self.keeper_copies.unreadable = Some((born, slot));
                     Stage::PausedUntil(now.monotonic + RETRY_MICROS)
                 }
                 Stage::Read(events) if self.leads_leaving(slot) == Some(born) => {
+                    self.keeper_copies.unreadable.take_if(|it| it.0 == born);
                     self.propose_step(slot, &events, now)
                 }
                 Stage::Proposed(group, index)
@@ -88,6 +92,12 @@ impl Shard {
                 self.keeper_copies.running.insert(born, (slot, stage));
             }
         }
+    }
+
+    /// A session whose deletion waits because its shared events cannot be read.
+    pub(super) fn unreadable_for_keeper(&self) -> Option<&SessionId> {
+        let (born, slot) = self.keeper_copies.unreadable?;
+        (self.leads_leaving(slot) == Some(born)).then(|| self.machine.sessions.id(slot))
     }
 
     /// The `born` of a session that must go, if this node leads its group.
@@ -127,7 +137,7 @@ impl Shard {
             events.iter().take_while(fits).map(|event| event.json[..].into()).collect();
         let copies = !events.is_empty();
         let keeper = (copies && self.machine.keeper_of(slot).is_none()).then(|| {
-            let prefix = format!("{KEEPER_PREFIX}{}-{}-", now.wall.0, index.0);
+            let prefix = format!("{}{}-{}-", self.machine.keeper_mark(slot), now.wall.0, index.0);
             self.options.placement.id_beside(session.as_str(), &prefix)
         });
         let step = KeepShared { session, life, keeper, first, events, at: 0 };

@@ -56,7 +56,7 @@ impl Shard {
                 self.fetched(read.purpose, events);
             }
             Completion::ArchiveCompared { number, outcome } => self.compared(number, outcome),
-            Completion::BlocksErased { file, erased } => self.blocks_erased(file, erased, now),
+            Completion::BlocksErased { file, erased } => self.blocks_erased(file, erased),
             Completion::ArchiveForgot { number, is_done } => {
                 self.archive_forgot(number, is_done, now)
             }

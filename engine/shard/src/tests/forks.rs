@@ -9,6 +9,7 @@ use model::fence::Fence;
 use model::fork::{Fork, ForkOrigin};
 use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
 use model::ids::{Micros, Seq};
+use model::life::Life;
 use model::limits::FORK_DEPTH_MAX;
 
 use super::cluster::{Net, founders};
@@ -28,7 +29,7 @@ fn refused(code: Code) -> Reply {
 }
 
 impl World {
-    fn fork(&mut self, parent: &str, name: &str, seq: u64) -> Reply {
+    pub(super) fn fork(&mut self, parent: &str, name: &str, seq: u64) -> Reply {
         let parent = self.answer(Query::Session(id(parent)));
         self.answer(fork_of(parent, name, seq))
     }
@@ -261,4 +262,39 @@ fn a_snapshot_brings_forks_and_keepers() {
         let events = net.events(behind, name);
         assert_eq!((events.len(), events), (count, net.events(leader, name)));
     }
+}
+
+#[test]
+fn sharers_are_found_through_deleted_sessions() {
+    let (mut world, _) = with_chat();
+    let life = |reply: Reply| match reply {
+        Reply::Session(row) => row.life(),
+        other => panic!("{other:?}"),
+    };
+    let sharers = |world: &World, life: &Life| {
+        let Reply::Sessions { rows, .. } = world.shard.machine.sharers(life) else { panic!() };
+        let mut ids: Vec<String> = rows.iter().map(|row| row.id.to_string()).collect();
+        ids.sort_unstable();
+        ids
+    };
+    let chat = life(world.answer(Query::Session(id("chat"))));
+    let between = life(world.fork("chat", "between", 200));
+    world.write("between", 20);
+    world.fork("between", "long", 220);
+    world.fork("between", "short", 210);
+    world.fork("between", "early", 5);
+    world.erase("between");
+    assert_eq!(sharers(&world, &chat), ["early", "long", "short"]);
+    assert_eq!(sharers(&world, &between), ["long", "short"]);
+
+    // Another keeper replaces the one of `between`, and another session gets the id of the chat.
+    world.erase("chat");
+    world.erase("long");
+    let next = life(world.create("chat"));
+    world.write("chat", 1);
+    world.fork("chat", "other", 1);
+    let world = world.restart();
+    assert_eq!(sharers(&world, &chat), ["early", "short"]);
+    assert_eq!(sharers(&world, &between), ["short"]);
+    assert_eq!(sharers(&world, &next), ["other"]);
 }

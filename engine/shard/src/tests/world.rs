@@ -21,6 +21,7 @@ use crate::effect::{
 };
 use crate::recovery::{self, Files};
 use crate::shard::{Options, Shard};
+use crate::wal::end;
 
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
 /// Requests that wait for the archiver. It refuses more.
@@ -32,6 +33,7 @@ pub(super) struct FakeDisk {
     pub(super) segments: BTreeMap<SegmentNumber, Vec<u8>>,
     pub(super) files: BTreeMap<FileName, Vec<u8>>,
     pub(super) temporary: BTreeMap<FileName, Vec<u8>>,
+    pub(super) log_end: Vec<u8>,
     done: VecDeque<Completion>,
     /// Whether new files and segments find room.
     pub(super) full: bool,
@@ -116,6 +118,10 @@ impl Files for FakeDisk {
         bytes.map(Cow::Borrowed).ok_or_else(|| format!("{file:?} is cut short"))
     }
 
+    fn log_end(&self) -> Result<Vec<u8>, String> {
+        Ok(self.log_end.clone())
+    }
+
     fn sync_log(&self) -> Result<(), String> {
         Ok(())
     }
@@ -139,6 +145,9 @@ impl Disk for FakeDisk {
                 let segment = self.segments.get_mut(&write.segment).expect("prepared");
                 put(segment, write.offset, write.buffer.as_slice());
                 assert!(segment.len() as u64 <= SEGMENT_BYTES, "a segment does not grow");
+                if let Some(end) = end::after(&write) {
+                    self.log_end = end.as_slice().to_vec();
+                }
                 let done = Completion::LogDurable { batch: write.batch, buffer: write.buffer };
                 if self.hold_log {
                     return self.held.push(done);

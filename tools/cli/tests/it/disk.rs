@@ -291,7 +291,7 @@ fn find(directory: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
     found
 }
 
-fn flip(path: &Path, offset: usize) {
+pub(crate) fn flip(path: &Path, offset: usize) {
     let file = OpenOptions::new().read(true).write(true).open(path).expect("it can be opened");
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset as u64).expect("it can be read");
@@ -368,6 +368,54 @@ fn a_log_that_lacks_a_segment_is_not_served() {
     fs::rename(&aside, path).expect("a file can be moved back");
     server.run();
     check_marked(&server.api(), &id, 8);
+}
+
+/// Moves the segments from the one with an event on out of the log; returns both paths of each.
+fn take_away_from(server: &Server, event: u64) -> Vec<(PathBuf, PathBuf)> {
+    let found = find(server.data(), marker(event).as_bytes());
+    let [(first, _)] = found.as_slice() else { panic!("it is once in the log: {found:?}") };
+    let entries = fs::read_dir(first.parent().expect("a log")).expect("a directory can be read");
+    let paths = entries.map(|entry| entry.expect("an entry can be read").path());
+    let take_away = |path: PathBuf| {
+        let aside = server.directory().join(path.file_name().expect("a file has a name"));
+        fs::rename(&path, &aside).expect("a file can be moved");
+        (path, aside)
+    };
+    paths.filter(|path| first <= path).collect::<Vec<_>>().into_iter().map(take_away).collect()
+}
+
+#[test]
+fn a_log_that_lacks_its_newest_segments_is_not_served() {
+    let mut server = Server::start();
+    let id = server.api().session("newest");
+    for n in 1..=3 {
+        if 1 < n {
+            server.run();
+        }
+        marked(&server.api(), &id, n, n);
+        server.kill();
+    }
+    for n in 1..=3 {
+        let moved = take_away_from(&server, n);
+        let before = server.log().len();
+        assert_eq!(server.run_to_end().code(), Some(CORRUPTION), "{}", server.log());
+        assert!(server.log()[before..].contains(&format!("{n:016x}.log")), "{}", server.log());
+        for (path, aside) in moved {
+            fs::rename(aside, path).expect("a file can be moved back");
+        }
+    }
+
+    // An earlier version has left no end. The first start stores one.
+    let entries = fs::read_dir(server.data()).expect("a directory can be read");
+    let paths = entries.map(|entry| entry.expect("an entry can be read").path());
+    for path in paths.filter(|path| path.to_string_lossy().contains("/log-end-")) {
+        fs::remove_file(path).expect("a file can be removed");
+    }
+    server.run();
+    check_marked(&server.api(), &id, 3);
+    server.kill();
+    take_away_from(&server, 3);
+    assert_eq!(server.run_to_end().code(), Some(CORRUPTION), "{}", server.log());
 }
 
 /// The offset of the last block that is not all zeros, and whether it contains an event.
