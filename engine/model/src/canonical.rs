@@ -7,13 +7,22 @@
 
 use memchr::memchr2;
 
+use crate::json::quoted;
+use crate::json::surrogates::{ESCAPE_BYTES, find_unpaired};
 use crate::limits::JSON_DEPTH_MAX;
 
-/// Appends the canonical form of a JSON text to `out`. `None` if there is none: a string escapes half of a surrogate
-/// pair, the text nests deeper than [`JSON_DEPTH_MAX`], or it is not JSON. Not all invalid JSON is detected, and the
-/// result for the rest is unspecified: callers refuse such texts before.
-pub fn canonicalize(text: &str, out: &mut Vec<u8>) -> Option<()> {
+/// Appends the canonical form of a JSON text to `out`. An unpaired surrogate stays an escape, in
+/// lower case. `None` if the text nests deeper than [`JSON_DEPTH_MAX`] or is not JSON. Not all
+/// invalid JSON is detected, and the result for the rest is unspecified: callers refuse such texts
+/// before.
+pub fn write_form(text: &str, out: &mut Vec<u8>) -> Option<()> {
     Writer { text, at: 0, out, scratch: &mut Scratch::default() }.whole()
+}
+
+/// [`write_form`], but also `None` for a text with an unpaired surrogate. A session's metadata
+/// must pass this, since replicas decode it.
+pub fn canonicalize(text: &str, out: &mut Vec<u8>) -> Option<()> {
+    write_form(text, out).filter(|()| find_unpaired(text).is_none())
 }
 
 /// A JSON text of a fingerprint.
@@ -34,7 +43,7 @@ pub struct Fingerprinter {
 
 impl Fingerprinter {
     /// Digest of the canonical forms of JSON texts. Two lists of texts have the same digest only if they have the same
-    /// meaning, up to the strength of 128 bits of BLAKE3. `None` as for [`canonicalize`].
+    /// meaning, up to the strength of 128 bits of BLAKE3. `None` as for [`write_form`].
     pub fn fingerprint(&mut self, parts: &[Part<'_>]) -> Option<[u8; 16]> {
         let bytes = |part: &Part<'_>| match part {
             Part::Text(text) | Part::Form(text) => text.len() + 1,
@@ -231,11 +240,37 @@ impl Writer<'_> {
         }
         self.at = end + 1;
         let string = &self.text[start..=end];
-        if has_escape {
-            let decoded: String = serde_json::from_str(string).ok()?;
+        if !has_escape {
+            self.out.extend_from_slice(string.as_bytes());
+        } else if let Ok(decoded) = serde_json::from_str::<String>(string) {
             serde_json::to_writer(&mut *self.out, &decoded).expect("memory takes every write");
         } else {
-            self.out.extend_from_slice(string.as_bytes());
+            self.string_with_surrogates(&string[1..string.len() - 1])?;
+        }
+        Some(())
+    }
+
+    /// Writes a string from the text between its quotes. The form of a valid string never escapes
+    /// a surrogate, so it differs from all of these.
+    fn string_with_surrogates(&mut self, mut rest: &str) -> Option<()> {
+        self.out.push(b'"');
+        while let Some(at) = find_unpaired(rest) {
+            self.part_of_string(&rest[..at])?;
+            let escape = &rest.as_bytes()[at..at + ESCAPE_BYTES];
+            self.out.extend(escape.iter().map(u8::to_ascii_lowercase));
+            rest = &rest[at + ESCAPE_BYTES..];
+        }
+        self.part_of_string(rest)?;
+        self.out.push(b'"');
+        Some(())
+    }
+
+    fn part_of_string(&mut self, part: &str) -> Option<()> {
+        if part.contains('\\') {
+            let form = quoted(&serde_json::from_str::<String>(&format!("\"{part}\"")).ok()?);
+            self.out.extend_from_slice(&form.as_bytes()[1..form.len() - 1]);
+        } else {
+            self.out.extend_from_slice(part.as_bytes());
         }
         Some(())
     }

@@ -1,6 +1,8 @@
 //! Functions on JSON texts that must not be altered: the check of the depth before parsing, and merges and filters of
 //! metadata.
 
+pub mod surrogates;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -121,6 +123,14 @@ fn text_of(json: &str) -> Option<Cow<'_, str>> {
         return Some(Cow::Borrowed(inside));
     }
     serde_json::from_str(json).ok().map(Cow::Owned)
+}
+
+/// The text of a JSON string, with U+FFFD for each unpaired surrogate; `None` for any other value.
+pub fn lossy_text(json: &str) -> Option<Cow<'_, str>> {
+    text_of(json).or_else(|| {
+        let string = Some(json).filter(|json| json.starts_with('"'))?;
+        serde_json::from_str(&surrogates::replace_unpaired(string)).ok().map(Cow::Owned)
+    })
 }
 
 /// `old` with the top-level fields of `patch`, which replace those of the same name. All replicas get the same bytes:

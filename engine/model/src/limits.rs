@@ -77,11 +77,17 @@ pub const HTTP2_WINDOW_BYTES: u32 = 8 * HTTP2_STREAM_WINDOW_BYTES;
 pub const HTTP2_SMALL_FRAMES_BYTES: usize = 4 * HTTP2_WINDOW_BYTES as usize;
 /// Bytes of an answer that may wait in one stream for the socket: 8 MiB on a connection with all its streams.
 pub const HTTP2_SEND_BYTES: usize = 32 * 1024;
+/// Cookies in a request with the largest head. HTTP/2 sends each as a field of its own, and they
+/// count as one header. A browser keeps 180 for a site.
+pub const HTTP2_COOKIES_MAX: usize = 1_000;
 /// Requests that a client may reset before they are answered: four times all streams of a connection.
 pub const HTTP2_RESETS_MAX: u32 = 4 * HTTP2_STREAMS_MAX;
 /// The seconds within which they are counted.
 pub const HTTP2_RESETS_SECONDS: u64 = 10;
 
+/// Seconds of silence after which server-sent events get a comment: half of the time after which
+/// OkHttp ends a read.
+pub const SSE_COMMENT_SECONDS: u64 = 5;
 /// Seconds between pings on a tail.
 pub const PING_SECONDS: u64 = 30;
 /// Seconds without a byte from the client before a tail is closed.
@@ -152,12 +158,15 @@ pub const ERASURES_IN_ARCHIVE: usize = 16;
 pub const RUN_TTL_SECONDS_DEFAULT: u32 = 30;
 /// The most seconds that a worker may ask for.
 pub const RUN_TTL_SECONDS_MAX: u32 = 3_600;
-/// Bytes of JSON of a worker's name, of a reason, and of the key of a run.
+/// Bytes of JSON of a worker's name, of a reason, and of the key of a run. The server shortens a
+/// longer reason.
 pub const RUN_TEXT_BYTES_MAX: usize = 1_024;
 /// Bytes of JSON of the payload that is appended if a run is lost. A session keeps it as long as the run is active.
 pub const RUN_LOST_BYTES_MAX: usize = 64 * 1024;
 /// Seconds for which a stream that is piped in may bring nothing: models think, and tools take their time.
 pub const PIPE_SILENCE_SECONDS: u64 = 600;
+/// Bytes that a response quotes of what a piped stream has besides events: a provider's error fits.
+pub const PIPE_QUOTE_BYTES: usize = 512;
 /// Sessions whose time is over that a shard looks at in one tick.
 pub const TIMES_PER_TICK: usize = 256;
 /// Microseconds for which an expired session is kept, in case that the leader's clock was wrong: an hour.
@@ -351,6 +360,8 @@ pub const STREAM_ANCESTORS_MAX: usize = 100;
 pub const STREAM_POLL_SECONDS: u64 = 4;
 /// Seconds after which a client of a stream's events connects again.
 pub const STREAM_EVENTS_SECONDS: u64 = 60;
+/// Bytes of a stream's text that a live reader waits for because the last character is incomplete.
+pub const STREAM_HELD_BYTES_MAX: usize = 64 * 1024;
 /// Subscriptions in a cluster.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Streams that clients name in one subscription.

@@ -3,14 +3,29 @@
 //!
 //! What events show of a run is kept as JSON text, made where the request came in. Shards only put such texts together.
 
+use std::borrow::Cow;
+
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::{Append, AppendBatch};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::stream::StreamAppend;
 
+/// The type of the event with which a run begins.
+pub const RUN_STARTED: &str = "run.started";
 /// The type of the event with which a run ends.
 pub const RUN_ENDED: &str = "run.ended";
+/// The types of the events that the server writes about a run.
+pub const RUN_TYPES: [&str; 3] = [RUN_STARTED, "run.stop_requested", RUN_ENDED];
+/// How the metadata ends if a client appended an event of these types to a run. Fingerprints do
+/// not cover this member, since earlier releases did not write it.
+pub const CLIENT_MARK: &str = ",\"starcite_client\":true}";
+
+/// An event's stored metadata as its fingerprint covers it.
+pub fn without_client_mark(metadata: &str) -> Cow<'_, str> {
+    let unmarked = metadata.strip_suffix(CLIENT_MARK);
+    unmarked.map_or(Cow::Borrowed(metadata), |members| Cow::Owned(format!("{members}}}")))
+}
 
 /// A run's number. It is random and at most [`RunId::MAX`], so every client reads it exactly.
 #[derive(

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
-use crate::canonical::{canonicalize, fingerprint, fingerprint_of};
+use crate::canonical::{canonicalize, fingerprint, fingerprint_of, write_form};
 use crate::limits::JSON_DEPTH_MAX;
 
 fn form(text: &str) -> Option<String> {
@@ -67,6 +67,24 @@ fn what_has_no_form_is_refused() {
         &deep(JSON_DEPTH_MAX + 2),
     ] {
         assert_eq!(form(text), None, "{text}");
+    }
+}
+
+#[test]
+fn unpaired_surrogates_stay_escapes() {
+    let cases = [
+        (r#""\uD83D""#, r#""\ud83d""#),
+        (r#""\u0061\ude00\/\ud83d\ude00\uD83D\n""#, "\"a\\ude00/\u{1f600}\\ud83d\\n\""),
+        (r#"{"b":"\\ud83d\udc00", "\ud800":1}"#, r#"{"\ud800":1,"b":"\\ud83d\udc00"}"#),
+    ];
+    for (text, expected) in cases {
+        let mut out = Vec::new();
+        write_form(text, &mut out).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+        assert_eq!(fingerprint(&[text]).unwrap(), fingerprint(&[expected]).unwrap());
+    }
+    for other in [r#""\ud83e""#, r#""\ufffd""#, r#""\\ud83d""#] {
+        assert_ne!(fingerprint(&[r#""\ud83d""#]), fingerprint(&[other]));
     }
 }
 

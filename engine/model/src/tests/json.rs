@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use serde_json::value::RawValue;
 
-use crate::json::{each_text, has_members, merge, too_deep};
+use crate::json::{each_text, has_members, lossy_text, merge, too_deep};
 use crate::limits::JSON_DEPTH_MAX;
 
 /// The deepest level of a text that need not be valid.
@@ -29,6 +29,21 @@ proptest! {
     #[test]
     fn brackets_count_outside_strings_only(text in r#"([\[{]{0,9}["\\\]}a]{0,2}){0,60}"#) {
         prop_assert_eq!(too_deep(text.as_bytes()), JSON_DEPTH_MAX < depth(&text));
+    }
+}
+
+proptest! {
+    #[test]
+    fn unpaired_surrogates_are_replaced_as_in_utf_16(
+        units in prop::collection::vec(prop::sample::select(vec![0x5c_u16, 0x75, 0xd83d, 0xde00]), 0..8)
+    ) {
+        let escape = |unit: &u16| match unit {
+            0x5c => "\\\\".to_owned(),
+            0x75 => "u".to_owned(),
+            _ => format!("\\u{unit:04X}"),
+        };
+        let json = format!("\"{}\"", units.iter().map(escape).collect::<String>());
+        prop_assert_eq!(lossy_text(&json).unwrap(), String::from_utf16_lossy(&units));
     }
 }
 
