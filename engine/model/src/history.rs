@@ -1,5 +1,7 @@
 //! Imported sessions, from an export or a backup: the replicated commands that create them with their original history.
 
+mod restore;
+
 use rkyv::{Archive, Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -12,6 +14,8 @@ use crate::ids::SessionId;
 use crate::intent::is_reserved;
 use crate::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
 use crate::stream::StreamSettings;
+
+pub use restore::{ArchivedRestore, CutRun, Restore, RestoreStep, RestoredPart};
 
 /// Largest accepted value of a seq, a version or a counter. It leaves room to count on.
 const NUMBER_MAX: u64 = u64::MAX / 4;
@@ -79,9 +83,14 @@ impl ImportWith {
 
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
-        let origin = self.extras.forked_from.as_ref();
-        let stream = self.extras.stream.as_ref().map_or(0, StreamSettings::bytes);
-        self.part.bytes() + origin.map_or(0, |origin| origin.session.as_str().len()) + stream
+        self.part.bytes() + self.extras.bytes()
+    }
+}
+
+impl ImportedExtras {
+    fn bytes(&self) -> usize {
+        let origin = self.forked_from.as_ref().map_or(0, |origin| origin.session.as_str().len());
+        origin + self.stream.as_ref().map_or(0, StreamSettings::bytes)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Imports sessions with their history, records how far sessions are archived, and moves sessions to another tenant.
 
+mod restore;
+
 use bytes::Bytes;
 use model::command::{ArchivedMarkArchived, ArchivedMoveTenant};
 use model::error::Code;

@@ -1,0 +1,149 @@
+//! The command of `import` and `archive restore`. Unlike [`Import`] it names the life of the id,
+//! can continue a complete session, and does not renew an expiry.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::{Import, ImportWith, ImportedExtras, NUMBER_MAX, ensure, is_json};
+use crate::ids::{Micros, Seq, SessionId};
+use crate::limits::RUN_TTL_SECONDS_MAX;
+use crate::run::RunId;
+
+/// One step in restoring a session from an export or an archive.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Restore {
+    /// The life of the id. The step does nothing to another one.
+    pub created_at: Micros,
+    pub step: RestoreStep,
+    /// The time, in wall-clock microseconds.
+    pub at: u64,
+}
+
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum RestoreStep {
+    Part(Box<RestoredPart>),
+    EndRun(CutRun),
+}
+
+/// A part that creates a session or follows its last event. The proposer has compared the events
+/// that the session already has with those of the source.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct RestoredPart {
+    pub part: Import,
+    /// The session gets them with the last part.
+    pub extras: ImportedExtras,
+    /// A complete session of another tenant is not continued.
+    pub tenant_id: Box<str>,
+    /// When the source's session last changed. A session that changed later keeps its title,
+    /// metadata, visibility and expiry.
+    pub updated_at: Micros,
+    /// `ttl_seconds` counts from this time, or from the last event if that is later.
+    pub ttl_from: Micros,
+}
+
+/// A run whose end the restored history lacks.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct CutRun {
+    pub session: SessionId,
+    /// The run is open up to this event.
+    pub last_seq: Seq,
+    pub run: RunId,
+    /// The seq of its `run.started`.
+    pub first: Seq,
+    /// As in [`StartRun`](crate::run::StartRun), here and below.
+    pub worker: Option<Box<str>>,
+    pub on_lost: Option<Box<str>>,
+    /// Seconds after which it ends as lost. Until then another source can continue the session.
+    pub wait_seconds: u32,
+}
+
+impl Restore {
+    pub fn session(&self) -> &SessionId {
+        match &self.step {
+            RestoreStep::Part(restored) => &restored.part.session,
+            RestoreStep::EndRun(cut) => &cut.session,
+        }
+    }
+
+    pub fn part(&self) -> Option<&RestoredPart> {
+        match &self.step {
+            RestoreStep::Part(restored) => Some(restored),
+            RestoreStep::EndRun(_) => None,
+        }
+    }
+
+    /// Whether it may give its id to a new session.
+    pub fn makes_session(&self) -> bool {
+        self.part().is_some_and(|restored| restored.part.made.is_some())
+    }
+
+    /// About how many bytes of memory it uses besides its fixed part.
+    pub fn bytes(&self) -> usize {
+        match &self.step {
+            RestoreStep::Part(restored) => {
+                let RestoredPart { part, extras, tenant_id, .. } = &**restored;
+                size_of::<RestoredPart>() + part.bytes() + extras.bytes() + tenant_id.len()
+            }
+            RestoreStep::EndRun(CutRun { session, worker, on_lost, .. }) => {
+                let texts = [worker, on_lost].into_iter().flatten().map(|text| text.len());
+                session.as_str().len() + texts.sum::<usize>()
+            }
+        }
+    }
+
+    /// Checks that a state machine can apply it; see [`Import::check`].
+    ///
+    /// # Errors
+    /// What is invalid.
+    pub fn check(&self) -> Result<(), String> {
+        match &self.step {
+            RestoreStep::Part(restored) => restored.check(self.created_at),
+            RestoreStep::EndRun(cut) => cut.check(),
+        }
+    }
+}
+
+impl ArchivedRestore {
+    pub fn session(&self) -> &str {
+        match &self.step {
+            ArchivedRestoreStep::Part(restored) => restored.part.session.as_str(),
+            ArchivedRestoreStep::EndRun(cut) => cut.session.as_str(),
+        }
+    }
+
+    /// Whether it may give its id to a new session.
+    pub fn makes_session(&self) -> bool {
+        matches!(&self.step, ArchivedRestoreStep::Part(restored) if restored.part.made.is_some())
+    }
+}
+
+impl RestoredPart {
+    /// The part for groups and servers that do not know [`Restore`].
+    pub fn into_import(self) -> ImportWith {
+        ImportWith { part: self.part, extras: self.extras, at: 0 }
+    }
+
+    fn check(&self, created_at: Micros) -> Result<(), String> {
+        self.part.check()?;
+        let is_same = self.part.made.as_ref().is_none_or(|made| made.created_at == created_at.0);
+        ensure(is_same, "it has two times of creation")?;
+        let origin = self.extras.forked_from.as_ref();
+        ensure(origin.is_none_or(|it| !it.session.as_str().is_empty()), "its origin has no id")?;
+        let times = [created_at.0, self.ttl_from.0, self.part.last_at];
+        ensure(times.iter().all(|time| *time < NUMBER_MAX), "its times are too late")
+    }
+}
+
+impl CutRun {
+    fn check(&self) -> Result<(), String> {
+        ensure(!self.session.as_str().is_empty(), "its id cannot be a session's")?;
+        let is_there = (1..=self.last_seq.0).contains(&self.first.0);
+        ensure(is_there, "its run begins with an event that is not there")?;
+        ensure(self.wait_seconds <= RUN_TTL_SECONDS_MAX, "its run waits too long")?;
+        let worker = self.worker.as_deref();
+        let is_text = worker.is_none_or(|name| name.starts_with('"') && is_json(name));
+        ensure(is_text, "the worker of its run is no JSON string")?;
+        let is_event =
+            |members: &str| members.starts_with("\"type\":") && is_json(&format!("{{{members}}}"));
+        ensure(self.on_lost.as_deref().is_none_or(is_event), "`on_lost` of its run is no event")
+    }
+}
