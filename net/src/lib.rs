@@ -208,6 +208,7 @@ impl CoreListeners {
         if let Some(operator) = shared.operator.clone().filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), shared.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
+            spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
             spawn_local(operator::follow(gateway.clone(), operator));
         }

@@ -2,7 +2,7 @@
 //! commands. `commands` carries out commands, `follow` replicates them to each node, `members` shows
 //! which nodes hold which groups, `archive` the state of the archive, `notices` further warnings;
 //! `import` imports sessions, `tenants` moves them to other tenants, `zone` records where the node stands,
-//! `doubling` doubles the groups.
+//! `doubling` doubles the groups, `upgrade` records that all nodes are upgraded.
 
 mod archive;
 mod commands;
@@ -14,6 +14,7 @@ mod notices;
 mod overview;
 mod start;
 mod tenants;
+mod upgrade;
 mod zone;
 
 use std::path::PathBuf;
@@ -44,6 +45,7 @@ pub(crate) use overview::{Verdict, judge};
 pub(crate) use overview::{overview, reason, report, says_ready};
 pub(crate) use start::{start, starting_overview};
 pub(crate) use tenants::move_sessions;
+pub(crate) use upgrade::record_upgrade;
 pub(crate) use zone::record_zone;
 
 /// How long a request for the ready nodes waits for nodes that have not reported yet whether they

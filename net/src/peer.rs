@@ -26,7 +26,6 @@ pub(crate) mod listing;
 mod log_throttle;
 mod meters;
 mod other_modes;
-mod protocol3;
 mod queue;
 pub(crate) mod records;
 mod relay;

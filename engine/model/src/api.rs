@@ -5,7 +5,7 @@ use std::cmp::{Ordering, Reverse};
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{MemberId, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use crate::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
 use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
 use crate::doubling::HashRange;
@@ -121,7 +121,7 @@ impl Default for List {
 }
 
 impl List {
-    /// Whether nodes of the release before cannot answer it.
+    /// Whether it needs [`PROTOCOL_4`].
     pub(crate) fn is_later(&self) -> bool {
         let has_origin = self.forked_from.is_some() || self.descendants_of.is_some();
         self.order != ListOrder::ById || self.creators.is_some() || has_origin
@@ -431,9 +431,9 @@ impl Follow {
     /// The first peer protocol that has it.
     pub fn since(&self) -> u16 {
         match self {
-            Follow::Events(_) | Follow::Changes(Watch::Context(..)) => PEER_PROTOCOL_BEFORE,
-            Follow::Changes(Watch::Group(range)) if range.doublings == 0 => PEER_PROTOCOL_BEFORE,
-            Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => PEER_PROTOCOL,
+            Follow::Events(_) | Follow::Changes(Watch::Context(..)) => PROTOCOL_3,
+            Follow::Changes(Watch::Group(range)) if range.doublings == 0 => PROTOCOL_3,
+            Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => PROTOCOL_4,
         }
     }
 

@@ -3,15 +3,17 @@
 //! The properties of each kind are in one row of [`Command::properties`](crate::command::Command::properties) or
 //! [`Query::properties`]: a kind without a row does not compile.
 
+use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
-use crate::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use crate::cluster::{PROTOCOL_3, PROTOCOL_4};
 use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
 };
 use crate::context::{Change, Kind, NewestPage};
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
+use crate::error::Code;
 use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
 use crate::history::{Import, ImportWith};
@@ -31,6 +33,11 @@ pub struct Ask {
     pub what: What,
     /// Whether an earlier attempt of the same request may have been carried out.
     pub is_retry: bool,
+    /// The life that the request is for; `None` for whichever session has the id. If the id belongs
+    /// to another life, the shard refuses a query with `ResumeInvalidated`, and a command with
+    /// `SessionNotFound`. The archive leaves it out, since protocol 4 has this layout.
+    #[rkyv(with = Skip)]
+    pub created_at: Option<Micros>,
 }
 
 /// A command or a query.
@@ -149,23 +156,39 @@ impl Ask {
     pub fn within(self, fence: Fence) -> Ask {
         Ask { fence: Some(Box::new(fence)), ..self }
     }
+
+    /// The same request, limited to the session that was created at this time.
+    #[must_use]
+    pub fn of_life(self, created_at: Micros) -> Ask {
+        Ask { created_at: Some(created_at), ..self }
+    }
+
+    /// Checks that the request may reach a session that was created at this time.
+    ///
+    /// # Errors
+    /// The code for a request that names another life.
+    pub fn admits_life(&self, created_at: Micros) -> Result<(), Code> {
+        match self.created_at {
+            Some(named) if named != created_at && self.is_read() => Err(Code::ResumeInvalidated),
+            Some(named) if named != created_at => Err(Code::SessionNotFound),
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 impl Query {
     /// The properties of each kind of query.
     pub fn properties(&self) -> Properties<'_> {
         let (session, since) = match self {
-            Query::Session(session) => (Some(session), PEER_PROTOCOL_BEFORE),
-            Query::Events(page) => (Some(&page.session), PEER_PROTOCOL_BEFORE),
-            Query::EventsBefore(page) => (Some(&page.session), PEER_PROTOCOL),
-            Query::Context(query) => (Some(query.session()), PEER_PROTOCOL_BEFORE),
-            Query::AppendOutcome(sent) => (Some(&sent.session), PEER_PROTOCOL_BEFORE),
-            Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PEER_PROTOCOL),
-            Query::Deletion(session, _) => (Some(session), PEER_PROTOCOL),
-            Query::List(list) if list.is_later() => (None, PEER_PROTOCOL),
-            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => {
-                (None, PEER_PROTOCOL_BEFORE)
-            }
+            Query::Session(session) => (Some(session), PROTOCOL_3),
+            Query::Events(page) => (Some(&page.session), PROTOCOL_3),
+            Query::EventsBefore(page) => (Some(&page.session), PROTOCOL_4),
+            Query::Context(query) => (Some(query.session()), PROTOCOL_3),
+            Query::AppendOutcome(sent) => (Some(&sent.session), PROTOCOL_3),
+            Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_4),
+            Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
+            Query::List(list) if list.is_later() => (None, PROTOCOL_4),
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
         };
         Properties { session, retry_safety: RetrySafety::ReadOnly, needs_session: false, since }
     }
@@ -209,13 +232,13 @@ impl ContextQuery {
 
 impl From<Command> for Ask {
     fn from(command: Command) -> Ask {
-        Ask { fence: None, what: What::Do(command), is_retry: false }
+        Ask { fence: None, what: What::Do(command), is_retry: false, created_at: None }
     }
 }
 
 impl From<Query> for Ask {
     fn from(query: Query) -> Ask {
-        Ask { fence: None, what: What::See(query), is_retry: false }
+        Ask { fence: None, what: What::See(query), is_retry: false, created_at: None }
     }
 }
 

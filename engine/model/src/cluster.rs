@@ -7,12 +7,18 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{GroupId, hash};
 
-/// The peer protocol of the previous release. Its nodes serve together with those of this release during a rolling
-/// upgrade.
-pub const PEER_PROTOCOL_BEFORE: u16 = 3;
-/// The newest peer protocol. A group accepts commands that the previous release does not know once every member speaks
-/// it.
-pub const PEER_PROTOCOL: u16 = 4;
+// A check for a feature names the protocol that brought it. It never names the newest one, which
+// changes with each release.
+
+/// The last peer protocol of 0.1.0. It is no longer spoken, and every node knows what it had.
+pub const PROTOCOL_3: u16 = 3;
+/// The peer protocol of 0.2.0: runs, forks, deletion, expiry, streams, zones and doubling.
+pub const PROTOCOL_4: u16 = 4;
+/// The peer protocol of 0.3.0: requests that name a life, and command format 4. A cluster records
+/// that all its nodes speak it, and refuses older nodes from then on.
+pub const PROTOCOL_5: u16 = 5;
+/// The oldest and the newest peer protocol that this program speaks.
+pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_4, PROTOCOL_5);
 
 /// A node's name in the configuration: unique in its cluster, and the same after every restart. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,13 +7,13 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
-use crate::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::context::{ArchivedAction, ArchivedChange, Change, NumberedChange};
 use crate::doubling::Divide;
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
 use crate::expiry::{CreateExpiring, Expire, PatchExpiry};
 use crate::fork::{Fork, KeepShared};
-use crate::history::{Import, ImportWith};
+use crate::history::{Import, ImportWith, Restore};
 use crate::ids::SessionId;
 use crate::run::{AppendWith, Appends, ChangeRun};
 
@@ -26,6 +26,9 @@ pub const COMMAND_FORMAT_2: u16 = 2;
 /// The format of commands for runs and for the end of sessions. They are boxed as well, and proposed only once every member
 /// of the group can decode them. From the first of them on, the group numbers the lives of ids; see [`crate::ending`].
 pub const COMMAND_FORMAT_3: u16 = 3;
+/// The format of commands that came with [`PROTOCOL_5`]. A leader proposes them only once the
+/// cluster has recorded that all its nodes speak that protocol.
+pub const COMMAND_FORMAT_4: u16 = 4;
 
 /// A change to the sessions of one group. `at` is in wall-clock microseconds and is set by the proposing leader, so
 /// every replica stores the same time.
@@ -77,6 +80,8 @@ pub enum Command {
     KeepShared(Box<KeepShared>),
     /// Gives half of the group's sessions to a new group.
     Divide(Box<Divide>),
+    /// Restores a session from an export or an archive. Format 4.
+    Restore(Box<Restore>),
 }
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.
@@ -282,6 +287,7 @@ impl Command {
             | Command::Fork(_)
             | Command::KeepShared(_)
             | Command::Divide(_) => COMMAND_FORMAT_3,
+            Command::Restore(_) => COMMAND_FORMAT_4,
         }
     }
 
@@ -337,13 +343,17 @@ impl Command {
             Command::ImportWith(c) => (&c.part.session, false, RetrySafety::Unsafe),
             Command::Fork(c) => (&c.create.session, false, RetrySafety::Unsafe),
             Command::KeepShared(c) => (&c.session, true, RetrySafety::Unsafe),
+            Command::Restore(c) => (c.session(), false, RetrySafety::Unsafe),
             Command::Divide(_) => {
-                let (retry_safety, since) = (RetrySafety::Idempotent, PEER_PROTOCOL);
+                let (retry_safety, since) = (RetrySafety::Idempotent, PROTOCOL_4);
                 return Properties { session: None, retry_safety, needs_session: false, since };
             }
         };
-        let is_ending = self.format() == COMMAND_FORMAT_3;
-        let since = if is_ending { PEER_PROTOCOL } else { PEER_PROTOCOL_BEFORE };
+        let since = match self.format() {
+            COMMAND_FORMAT_4 => PROTOCOL_5,
+            COMMAND_FORMAT_3 => PROTOCOL_4,
+            _ => PROTOCOL_3,
+        };
         Properties { session: Some(session), retry_safety, needs_session, since }
     }
 
@@ -361,6 +371,7 @@ impl Command {
             Command::Create(_) | Command::CreateExpiring(_) | Command::Fork(_) => true,
             Command::Import(part) => part.made.is_some(),
             Command::ImportWith(with) => with.part.made.is_some(),
+            Command::Restore(restore) => restore.makes_session(),
             _ => self.context_change().is_some_and(Change::makes),
         }
     }
@@ -414,6 +425,7 @@ impl Command {
             Command::Fork(c) => c.create.chosen_bytes() + c.origin.session.as_str().len(),
             Command::KeepShared(c) => c.chosen_bytes(),
             Command::Divide(_) => 0,
+            Command::Restore(c) => c.bytes(),
         };
         FIXED_BYTES + chosen
     }
@@ -447,6 +459,7 @@ impl Command {
             Command::ImportWith(c) => c.at = micros,
             Command::Fork(c) => c.create.at = micros,
             Command::KeepShared(c) => c.at = micros,
+            Command::Restore(c) => c.at = micros,
         }
     }
 
@@ -537,6 +550,7 @@ impl ArchivedCommand {
             | C::Fork(_)
             | C::KeepShared(_)
             | C::Divide(_) => COMMAND_FORMAT_3,
+            C::Restore(_) => COMMAND_FORMAT_4,
         }
     }
 
@@ -548,6 +562,7 @@ impl ArchivedCommand {
             | ArchivedCommand::Fork(_) => Some(self.session()),
             ArchivedCommand::Import(part) if part.made.is_some() => Some(self.session()),
             ArchivedCommand::ImportWith(with) if with.part.made.is_some() => Some(self.session()),
+            ArchivedCommand::Restore(restore) if restore.makes_session() => Some(self.session()),
             _ => match self.context_change()?.action {
                 ArchivedAction::Put(_) => Some(self.session()),
                 _ => None,
@@ -589,6 +604,7 @@ impl ArchivedCommand {
             ArchivedCommand::ImportWith(c) => c.part.session.as_str(),
             ArchivedCommand::Fork(c) => c.create.session.as_str(),
             ArchivedCommand::KeepShared(c) => c.session.as_str(),
+            ArchivedCommand::Restore(c) => c.session(),
             ArchivedCommand::Divide(_) => "",
         }
     }
@@ -604,10 +620,10 @@ pub fn decode(bytes: &[u8]) -> Result<&ArchivedCommand, String> {
         return Err(format!("a command of {} bytes is too short for its format", bytes.len()));
     };
     let format = u16::from_le_bytes(*format);
-    if !(COMMAND_FORMAT..=COMMAND_FORMAT_3).contains(&format) {
+    if !(COMMAND_FORMAT..=COMMAND_FORMAT_4).contains(&format) {
         return Err(format!(
             "command format {format} is unknown; this program reads {COMMAND_FORMAT} to \
-             {COMMAND_FORMAT_3}"
+             {COMMAND_FORMAT_4}"
         ));
     }
     let command =

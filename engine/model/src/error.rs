@@ -132,14 +132,6 @@ codes! {
 }
 
 impl Code {
-    /// Whether a shard refuses with it, and nodes of the release before do not know it.
-    pub fn is_later(self) -> bool {
-        matches!(
-            self,
-            Code::SessionClosed | Code::RunActive | Code::RunEnded | Code::ProducerFenced
-        )
-    }
-
     /// Seconds after which a client may retry, for the `retry-after` header.
     pub fn retry_after_seconds(self) -> Option<u32> {
         match self.status() {

@@ -55,6 +55,8 @@ pub enum OperatorCommand {
     Double(u32),
     /// Records that all groups have divided, so that there are so many. A node says this once it sees it.
     Doubled(u32),
+    /// Records that all nodes speak this peer protocol. A node says this once it sees it.
+    Upgraded(u16),
 }
 
 impl OperatorCommand {
@@ -70,6 +72,7 @@ impl OperatorCommand {
             OperatorCommand::Zone(..) => "zone",
             OperatorCommand::Double(_) => "double",
             OperatorCommand::Doubled(_) => "doubled",
+            OperatorCommand::Upgraded(_) => "upgraded",
         }
     }
 
@@ -89,6 +92,7 @@ impl OperatorCommand {
             OperatorCommand::Double(groups) | OperatorCommand::Doubled(groups) => {
                 json!({"groups": groups})
             }
+            OperatorCommand::Upgraded(protocol) => json!({"protocol": protocol}),
         }
     }
 
@@ -109,6 +113,7 @@ impl OperatorCommand {
             "zone" => OperatorCommand::Zone(node()?, Some(payload["zone"].as_str()?.into())),
             "double" => OperatorCommand::Double(number("groups")?),
             "doubled" => OperatorCommand::Doubled(number("groups")?),
+            "upgraded" => OperatorCommand::Upgraded(number("protocol")?.try_into().ok()?),
             _ => return None,
         })
     }
@@ -130,6 +135,7 @@ pub struct Intent {
     /// The zones of nodes that have one.
     zones: BTreeMap<NodeName, Box<str>>,
     doublings: Doublings,
+    protocol: u16,
 }
 
 impl Intent {
@@ -150,6 +156,11 @@ impl Intent {
 
     pub fn doublings(&self) -> Doublings {
         self.doublings
+    }
+
+    /// The peer protocol that all nodes are recorded to speak; 0 if there is no such record.
+    pub fn protocol(&self) -> u16 {
+        self.protocol
     }
 
     /// Whether operators have removed a node, so that it holds no data whatever is configured.
@@ -231,6 +242,9 @@ impl Intent {
                 }
             }
             Some(OperatorCommand::Doubled(_)) => self.doublings.complete = self.doublings.ordered,
+            Some(OperatorCommand::Upgraded(protocol)) => {
+                self.protocol = self.protocol.max(protocol)
+            }
             None => {}
         }
     }
@@ -262,6 +276,7 @@ impl Intent {
             "removed": removed,
             "zones": zones,
             "doublings": {"ordered": self.doublings.ordered, "complete": self.doublings.complete},
+            "protocol": self.protocol,
         })
         .to_string()
     }
@@ -285,12 +300,13 @@ impl Intent {
         for item in value["removed"].as_array()? {
             intent.removed.insert(NodeName::new(item["node"].as_str()?)?, entry(item));
         }
-        // The release before stored neither zones nor doublings.
+        // 0.1.0 stored neither zones nor doublings, and 0.2.0 no protocol.
         for (node, zone) in value["zones"].as_object().into_iter().flatten() {
             intent.zones.insert(NodeName::new(node.as_str())?, zone.as_str()?.into());
         }
         let count = |name| u8::try_from(value["doublings"][name].as_u64().unwrap_or(0)).ok();
         intent.doublings = Doublings { ordered: count("ordered")?, complete: count("complete")? };
+        intent.protocol = value["protocol"].as_u64().unwrap_or(0).try_into().ok()?;
         Some(intent)
     }
 }

@@ -4,6 +4,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
+use crate::ask::Ask;
 use crate::ids::{Micros, SessionId};
 
 /// One session among all that have had its id.
@@ -11,6 +12,15 @@ use crate::ids::{Micros, SessionId};
 pub struct Life {
     pub session: SessionId,
     pub created_at: Micros,
+}
+
+impl Life {
+    /// A request that reaches this session alone.
+    pub fn ask(&self, ask: impl Into<Ask>) -> Ask {
+        let ask = ask.into();
+        assert_eq!(ask.session(), Some(&self.session), "a request is about its life's id");
+        ask.of_life(self.created_at)
+    }
 }
 
 impl SessionRow {

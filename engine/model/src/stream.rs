@@ -1,9 +1,10 @@
 //! Streams: sessions as clients of the Durable Streams protocol see them. A stream has a content type, and messages that may
 //! be any JSON value or bytes. Its producers have epochs, so that a new process fences off the one before.
 
+use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{Seq, SessionId};
+use crate::ids::{Micros, Seq, SessionId};
 
 /// The content type of a session that was not made as a stream.
 pub const JSON: &str = "application/json";
@@ -74,6 +75,10 @@ pub struct Turn {
 pub struct StreamReply {
     /// The outcome.
     pub outcome: StreamOutcome,
+    /// When the stream was created; `None` if the replying node did not say. The archive leaves it
+    /// out, since protocol 4 has this layout.
+    #[rkyv(with = Skip)]
+    pub created_at: Option<Micros>,
     /// The seq of the stream's last message.
     pub last_seq: Seq,
     /// Whether the stream takes no more messages.

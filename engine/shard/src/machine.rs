@@ -13,7 +13,7 @@ use model::context::{Change, ContextReply, Kind, NumberedChange};
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
 use model::expiry::Expire;
-use model::history::{Import, ImportWith};
+use model::history::{Import, ImportWith, Restore};
 use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::json;
 use model::limits::BODY_BYTES_MAX;
@@ -243,6 +243,10 @@ impl Machine {
             }
             ArchivedCommand::PatchExpiry(change) => {
                 self.patch_expiry(&change.patch, change.expiry.as_ref())
+            }
+            ArchivedCommand::Restore(restore) => {
+                let restore = rkyv::deserialize::<Restore, rkyv::rancor::Error>(&**restore);
+                self.restore(group, restore.expect("what is there can be copied"))
             }
             ArchivedCommand::ImportWith(with) => {
                 let with = rkyv::deserialize::<ImportWith, rkyv::rancor::Error>(&**with);

@@ -49,7 +49,7 @@ impl Opening {
                 match &entry.content {
                     Content::Command(payload) => {
                         let command = decode(payload)?;
-                        numbers_lives |= command.format() == COMMAND_FORMAT_3;
+                        numbers_lives |= COMMAND_FORMAT_3 <= command.format();
                         machine.apply(Place { group, term, index, numbers_lives }, command);
                     }
                     Content::NoOp | Content::Membership(_) => {}

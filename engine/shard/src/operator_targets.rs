@@ -1,7 +1,7 @@
 //! Operators' targets for the cluster: which nodes hold data, which are drained, and which lead which groups.
 //! `leadership` transfers leaderships accordingly, and `members` changes the members of groups.
 
-use model::cluster::{DataNode, NameTag, ZoneTag};
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag};
 use model::doubling::Doublings;
 use model::ids::GroupId;
 
@@ -26,6 +26,8 @@ pub struct OperatorTargets {
     /// The groups that operators want a certain node to lead, ascending.
     pub preferred: Vec<(GroupId, NameTag)>,
     pub doublings: Doublings,
+    /// The peer protocol that all nodes are recorded to speak; 0 if there is no such record.
+    pub protocol: u16,
 }
 
 impl OperatorTargets {
@@ -34,6 +36,7 @@ impl OperatorTargets {
         OperatorTargets {
             complete: true,
             write: cluster.write.clone(),
+            protocol: if cluster.is_alone() { PEER_PROTOCOLS.1 } else { 0 },
             ..OperatorTargets::default()
         }
     }

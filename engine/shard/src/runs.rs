@@ -197,7 +197,7 @@ impl Machine {
             return Err(Code::SessionClosed);
         }
         if let Some(active) = session.active_run() {
-            if !start.takes_over {
+            if !start.takes_over && !active.is_restored() {
                 return Ok(RunReply::Busy(active.record()));
             }
             let (active, by) = (active.id, None);
@@ -265,6 +265,8 @@ impl Machine {
                 None => RunReply::Over,
             };
         };
+        // The end of a restored run must not renew the session's ttl.
+        let at = if active.is_restored() { 0 } else { at };
         let payload = members(active, Some(end.status), end.reason);
         let on_lost = active.on_lost.clone().filter(|_| end.status == RunStatus::Lost);
         if let Some(event) = on_lost {

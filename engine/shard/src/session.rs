@@ -199,6 +199,15 @@ impl Session {
         self.extras.as_ref().is_some_and(|extras| extras.importing)
     }
 
+    /// See [`model::fork::is_unfinished_copy`].
+    pub(crate) fn is_unfinished_copy(&self) -> bool {
+        self.is_importing() && {
+            let expiry = self.expiry().map(|expiry| expiry.rule);
+            let (origin, stream) = (self.forked_from(), self.stream_settings());
+            model::fork::is_unfinished_copy(self.last_seq, expiry, origin, stream)
+        }
+    }
+
     /// The metadata as a JSON object.
     pub fn metadata(&self) -> &str {
         if self.metadata.is_empty() { "{}" } else { &self.metadata }
@@ -316,7 +325,8 @@ impl Session {
     /// # Errors
     /// `SessionClosed` or `RunEnded`.
     pub(crate) fn takes_events(&self, run: Option<RunId>) -> Result<(), Code> {
-        let is_over = |run| self.active_run().is_none_or(|active| active.id != run);
+        let is_over =
+            |run| self.active_run().is_none_or(|active| active.id != run || active.is_restored());
         match run {
             _ if self.closed => Err(Code::SessionClosed),
             Some(run) if is_over(run) => Err(Code::RunEnded),

@@ -123,6 +123,7 @@ impl Session {
             });
         StreamReply {
             outcome,
+            created_at: Some(self.created_at),
             last_seq: self.last_seq,
             closed: self.closed,
             epoch: known.map_or(0, |(epoch, _)| epoch),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::cluster::NodeName;
+use model::cluster::{NodeName, PROTOCOL_4};
 use model::error::{Code, Refusal};
 use model::ids::Placement;
 use model::intent::{INTENT_SESSION, Intent, OperatorCommand};
@@ -68,15 +68,10 @@ pub(crate) fn next_command(
 }
 
 impl Operator {
-    /// Refuses unless all nodes are connected and of this release, routers too: older ones would look for sessions in
-    /// the wrong groups.
+    /// Refuses unless all nodes are connected and know doublings, routers too: older ones would
+    /// look for sessions in the wrong groups.
     fn check_versions(&self, gateway: &Gateway) -> Result<(), Refusal> {
-        let stopper = gateway.stopper();
-        let mut nodes = self.known(stopper.status());
-        nodes.retain(|node| {
-            !self.is_gone(stopper.status(), node)
-                && !gateway.are_current(std::slice::from_ref(node))
-        });
+        let nodes = self.nodes_lacking(gateway, PROTOCOL_4);
         if nodes.is_empty() {
             return Ok(());
         }

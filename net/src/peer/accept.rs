@@ -345,9 +345,7 @@ impl Listening<'_> {
         let (from, to) = (self.remote.identity.member, self.core.common.local.own.member);
         let gateway = &self.core.gateway;
         let heard = if self.lane.is_of_clients() {
-            client_wire::decode(self.remote.version, archive, |message| {
-                gateway.receive_client(from, message)
-            })
+            client_wire::decode(archive, |message| gateway.receive_client(from, message))
         } else {
             wire::decode(archive, from, to, |message| gateway.receive(from, message))
         };

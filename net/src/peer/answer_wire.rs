@@ -1,7 +1,6 @@
-//! The format of replies from shards, as an archive that is read in place. Nodes of the release
-//! before know its first variants, and are sent no others. Rows are archived as `model` lays them out, everything
-//! else as defined here. The order of variants and fields is the layout; golden bytes in the tests
-//! detect accidental changes.
+//! The format of replies from shards, as an archive that is read in place. Rows are archived as
+//! `model` lays them out, everything else as defined here. The order of variants and fields is the
+//! layout; golden bytes in the tests detect accidental changes.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +9,34 @@ use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
     Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
 };
-use model::cluster::{MemberId, PEER_PROTOCOL_BEFORE};
-use model::command::Principal;
+use model::cluster::{MemberId, PROTOCOL_5};
 use model::context::{ContextReply, Notice};
 use model::doubling::HashRange;
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Micros, Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
 use model::limits::{
     BATCH_EVENTS_MAX, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
     PAGE_LIMIT_MAX,
 };
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
-use rkyv::with::{Inline, InlineAsBox, Map};
+use rkyv::with::{InlineAsBox, Map};
 use rkyv::{Archive, Serialize};
 
 use super::client_wire::{is_object, owned};
 
+/// The size of a session's row in protocol 3.
+const RETIRED_ROW_BYTES: usize = 82;
+
 #[derive(Debug, Archive, Serialize)]
 pub(super) enum WireReply<'a> {
-    Session(WireRow<'a>),
+    /// A reply of protocol 3. As the largest variant it sets the size of all.
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredSession([u8; RETIRED_ROW_BYTES]),
     Appended(Appended),
-    Sessions {
-        rows: Vec<WireRow<'a>>,
-        more: bool,
-        groups: Vec<GroupId>,
-    },
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredSessions,
     Events {
         events: WireEvents<'a>,
         last_seq: Seq,
@@ -48,7 +48,6 @@ pub(super) enum WireReply<'a> {
     Groups(#[rkyv(with = InlineAsBox)] &'a [GroupRow]),
     AppendedBatch(#[rkyv(with = InlineAsBox)] &'a [Appended]),
     Context(#[rkyv(with = InlineAsBox)] &'a ContextReply),
-    /// From here on only in the newest peer protocol.
     Row(#[rkyv(with = InlineAsBox)] &'a SessionRow),
     Rows {
         #[rkyv(with = InlineAsBox)]
@@ -62,32 +61,8 @@ pub(super) enum WireReply<'a> {
     Run(#[rkyv(with = InlineAsBox)] &'a RunReply),
     Lines(LinesReply),
     Stream(StreamReply),
-}
-
-/// A session as nodes of the release before read it.
-#[derive(Debug, Archive, Serialize)]
-pub(super) struct WireRow<'a> {
-    #[rkyv(with = Inline)]
-    id: &'a SessionId,
-    #[rkyv(with = Inline)]
-    title: &'a Option<Box<str>>,
-    #[rkyv(with = InlineAsBox)]
-    metadata: &'a str,
-    #[rkyv(with = Inline)]
-    creator: &'a Principal,
-    last_seq: Seq,
-    created_at: Micros,
-    updated_at: Micros,
-    version: u64,
-    hidden: bool,
-}
-
-/// A change of a session as nodes of the release before read it.
-#[derive(Debug, Archive, Serialize)]
-pub(super) enum WireChange<'a> {
-    Created(WireRow<'a>),
-    Updated(WireRow<'a>),
-    Hidden(WireRow<'a>),
+    /// Protocol 5.
+    StreamOfLife(StreamReply, Micros),
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -102,10 +77,10 @@ pub(super) enum WireTail<'a> {
         replay: bool,
     },
     Closed(TailEnd),
-    Change(Box<WireChange<'a>>),
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredChange,
     Gap(#[rkyv(with = InlineAsBox)] &'a Gap),
     Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
-    /// Only in the newest peer protocol.
     ChangedRow(#[rkyv(with = InlineAsBox)] &'a SessionChange),
 }
 
@@ -131,26 +106,13 @@ impl<'a> WireReply<'a> {
     /// A reply for a node that speaks a peer protocol.
     pub(super) fn new(protocol: u16, reply: &'a Reply) -> WireReply<'a> {
         match reply {
-            Reply::Session(row) if PEER_PROTOCOL_BEFORE < protocol => WireReply::Row(row),
-            Reply::Session(row) => WireReply::Session((&**row).into()),
+            Reply::Session(row) => WireReply::Row(row),
             Reply::Appended(appended) => WireReply::Appended(*appended),
-            Reply::Sessions { rows, more, groups } if PEER_PROTOCOL_BEFORE < protocol => {
-                WireReply::Rows { rows, more: *more, groups }
-            }
-            Reply::Sessions { rows, more, groups } => {
-                let rows = rows.iter().map(WireRow::from).collect();
-                // That release knows no divided groups. Its list stays incomplete without them, and is refused.
-                let whole = groups.iter().filter(|range| range.doublings == 0);
-                WireReply::Sessions {
-                    rows,
-                    more: *more,
-                    groups: whole.map(|it| it.group).collect(),
-                }
-            }
+            Reply::Sessions { rows, more, groups } => WireReply::Rows { rows, more: *more, groups },
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
             }
-            Reply::Refused(refusal) => WireReply::Refused(WireRefusal::new(protocol, refusal)),
+            Reply::Refused(refusal) => WireReply::Refused((&**refusal).into()),
             Reply::NotLeader { leader } => WireReply::NotLeader { leader: *leader },
             Reply::Groups(rows) => WireReply::Groups(rows),
             Reply::AppendedBatch(receipts) => WireReply::AppendedBatch(receipts),
@@ -159,65 +121,26 @@ impl<'a> WireReply<'a> {
             Reply::AppendedButStop(receipts) => WireReply::AppendedButStop(receipts),
             Reply::Run(reply) => WireReply::Run(reply),
             Reply::Lines(reply) => WireReply::Lines(*reply),
-            Reply::Stream(reply) => WireReply::Stream(*reply),
+            Reply::Stream(reply) => match reply.created_at {
+                Some(at) if PROTOCOL_5 <= protocol => WireReply::StreamOfLife(*reply, at),
+                Some(_) | None => WireReply::Stream(*reply),
+            },
             Reply::Unarchived(_) => unreachable!("no other node is answered what it cannot ask"),
         }
     }
 }
 
-impl<'a> From<&'a SessionRow> for WireRow<'a> {
-    fn from(row: &'a SessionRow) -> WireRow<'a> {
-        WireRow {
-            id: &row.id,
-            title: &row.title,
-            metadata: &row.metadata,
-            creator: &row.creator,
-            last_seq: row.last_seq,
-            created_at: row.created_at,
-            updated_at: row.updated_at,
-            version: row.version,
-            hidden: row.hidden,
-        }
-    }
-}
-
-impl<'a> From<&'a SessionChange> for WireChange<'a> {
-    fn from(change: &'a SessionChange) -> WireChange<'a> {
-        match change {
-            SessionChange::Created(row) => WireChange::Created(row.into()),
-            SessionChange::Updated(row) => WireChange::Updated(row.into()),
-            SessionChange::Hidden(row) => WireChange::Hidden(row.into()),
-            SessionChange::Active(_) | SessionChange::Closed(_) | SessionChange::Deleted(_) => {
-                unreachable!("nodes of the release before cannot watch activity")
-            }
-        }
-    }
-}
-
-impl<'a> WireTail<'a> {
-    /// A tail's message for a node that speaks a peer protocol.
-    pub(super) fn new(protocol: u16, message: &'a TailMessage) -> WireTail<'a> {
+impl<'a> From<&'a TailMessage> for WireTail<'a> {
+    fn from(message: &'a TailMessage) -> WireTail<'a> {
         match message {
             TailMessage::Opened => WireTail::Opened,
-            TailMessage::Refused(refusal) => WireTail::Refused(WireRefusal::new(protocol, refusal)),
+            TailMessage::Refused(refusal) => WireTail::Refused((&**refusal).into()),
             TailMessage::Elsewhere { leader } => WireTail::Elsewhere { leader: *leader },
             TailMessage::Events { events, replay } => {
                 WireTail::Events { events: events[..].into(), replay: *replay }
             }
-            TailMessage::Closed(end) => WireTail::Closed(match end {
-                TailEnd::TooSlow | TailEnd::Unreadable | TailEnd::Lost => *end,
-                TailEnd::SessionClosed | TailEnd::SessionDeleted
-                    if PEER_PROTOCOL_BEFORE < protocol =>
-                {
-                    *end
-                }
-                // Its client reads on, and learns there that nothing follows.
-                TailEnd::SessionClosed | TailEnd::SessionDeleted => TailEnd::Lost,
-            }),
-            TailMessage::Change(change) if PEER_PROTOCOL_BEFORE < protocol => {
-                WireTail::ChangedRow(change)
-            }
-            TailMessage::Change(change) => WireTail::Change(Box::new((&**change).into())),
+            TailMessage::Closed(end) => WireTail::Closed(*end),
+            TailMessage::Change(change) => WireTail::ChangedRow(change),
             TailMessage::Gap(gap) => WireTail::Gap(gap),
             TailMessage::Notice(notice) => WireTail::Notice(notice),
         }
@@ -235,13 +158,9 @@ impl<'a> From<&'a [Event]> for WireEvents<'a> {
     }
 }
 
-impl<'a> WireRefusal<'a> {
-    /// A refusal for a node that speaks a peer protocol. One of the release before drops a connection with a code that it
-    /// does not know.
-    fn new(protocol: u16, refusal: &'a Refusal) -> WireRefusal<'a> {
+impl<'a> From<&'a Refusal> for WireRefusal<'a> {
+    fn from(refusal: &'a Refusal) -> WireRefusal<'a> {
         let Refusal { code, message, current_version } = refusal;
-        let is_known = PEER_PROTOCOL_BEFORE < protocol || !code.is_later();
-        let code = if is_known { *code } else { Code::Conflict };
         WireRefusal { code: code.name(), message, current_version: *current_version }
     }
 }
@@ -250,7 +169,7 @@ impl<'a> WireRefusal<'a> {
 pub(super) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
     use ArchivedWireReply as W;
     Some(match wire {
-        W::Session(row) => Reply::Session(Box::new(older_row(row)?)),
+        W::RetiredSession(_) | W::RetiredSessions => return None,
         W::Row(row) => Reply::Session(Box::new(session_row(row)?)),
         W::Appended(appended) => Reply::Appended(receipt(appended)?),
         W::AppendedBatch(wire) => Reply::AppendedBatch(receipts(wire)?),
@@ -258,13 +177,8 @@ pub(super) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
         W::Run(reply) => Reply::Run(Box::new(owned(&**reply))),
         W::Lines(reply) => Reply::Lines(owned(reply)),
         W::Stream(reply) => Reply::Stream(owned(reply)),
-        W::Sessions { rows, more, groups } => {
-            if !rows.is_sorted_by(|a, b| a.id.as_str() < b.id.as_str()) {
-                return None;
-            }
-            let rows: Option<Vec<SessionRow>> = rows.iter().map(older_row).collect();
-            let groups = groups.iter().map(|group| owned::<GroupId>(group).into());
-            sessions(rows?, *more, groups.collect())?
+        W::StreamOfLife(reply, at) => {
+            Reply::Stream(StreamReply { created_at: Some(owned(at)), ..owned(reply) })
         }
         W::Rows { rows, more, groups } => {
             let rows: Option<Vec<SessionRow>> = rows.iter().map(session_row).collect();
@@ -318,29 +232,6 @@ fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<HashRange>) -> Option
     is_sound.then_some(Reply::Sessions { rows, more, groups })
 }
 
-fn older_row(wire: &ArchivedWireRow<'_>) -> Option<SessionRow> {
-    let sound = !wire.id.as_str().is_empty() && is_object(&wire.metadata);
-    sound.then(|| SessionRow {
-        id: owned(&wire.id),
-        title: owned(&wire.title),
-        metadata: owned(&wire.metadata),
-        creator: owned(&wire.creator),
-        last_seq: owned(&wire.last_seq),
-        created_at: owned(&wire.created_at),
-        updated_at: owned(&wire.updated_at),
-        version: wire.version.to_native(),
-        hidden: wire.hidden,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        ttl_seconds: None,
-        run: None,
-        forked_from: None,
-        stream: None,
-    })
-}
-
 fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {
     let sound = !wire.id.as_str().is_empty() && is_object(&wire.metadata);
     sound.then(|| owned(wire))
@@ -360,14 +251,7 @@ pub(super) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
             TailMessage::Events { events, replay: *replay }
         }
         W::Closed(end) => TailMessage::Closed(owned(end)),
-        W::Change(change) => {
-            use ArchivedWireChange as C;
-            TailMessage::Change(Box::new(match &**change {
-                C::Created(row) => SessionChange::Created(older_row(row)?),
-                C::Updated(row) => SessionChange::Updated(older_row(row)?),
-                C::Hidden(row) => SessionChange::Hidden(older_row(row)?),
-            }))
-        }
+        W::RetiredChange => return None,
         W::ChangedRow(change) => {
             use ArchivedSessionChange as C;
             match &**change {

@@ -3,12 +3,13 @@
 //!
 //! Requests are archived as `model` lays them out, replies as in `answer_wire`. Golden bytes in the
 //! tests detect accidental changes of the layout: another layout needs another version of the peer
-//! protocol. Nodes of the previous release get the format in `protocol3`.
+//! protocol. Protocol 5 only adds variants, and nodes of protocol 4 are not sent those.
 
 use model::api::Follow;
 use model::ask::Ask;
-use model::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::PROTOCOL_5;
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
+use model::ids::Micros;
 use model::limits::{
     LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
     TAIL_WINDOW_BYTES,
@@ -16,11 +17,11 @@ use model::limits::{
 use node::ClientMessage;
 use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
-use rkyv::with::Inline;
+use rkyv::with::{Inline, InlineAsBox};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::answer_wire::{self, WireReply, WireTail};
-use super::{protocol3, sound_ask};
+use super::sound_ask;
 
 /// More bytes than an event, or a row without its texts, adds to an archive, and than a message
 /// adds to its batch.
@@ -70,6 +71,13 @@ enum WireMessage<'a> {
         tail: u64,
         message: WireTail<'a>,
     },
+    /// Protocol 5.
+    AskOfLife {
+        ticket: u64,
+        #[rkyv(with = InlineAsBox)]
+        ask: &'a Ask,
+        created_at: Micros,
+    },
 }
 
 /// Appends messages to a vector, as one archive in the format of a peer protocol.
@@ -78,10 +86,8 @@ enum WireMessage<'a> {
 /// If there are no messages, or if the seqs of events are not consecutive.
 pub(crate) fn encode(protocol: u16, messages: &[ClientMessage], out: &mut Vec<u8>) {
     assert!(!messages.is_empty(), "a batch says something");
-    if protocol <= PEER_PROTOCOL_BEFORE {
-        return protocol3::encode(messages, out);
-    }
-    let batch = WireBatch { messages: messages.iter().map(WireMessage::from).collect() };
+    let wire = |message| WireMessage::new(protocol, message);
+    let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
         .expect("messages hold nothing that cannot be archived in memory");
@@ -95,7 +101,6 @@ pub(super) const DAMAGED: &str = "its messages about clients cannot be read";
 /// # Errors
 /// What is wrong with it: the sender runs another program, or violates the protocol.
 pub(crate) fn decode(
-    protocol: u16,
     archive: &[u8],
     mut each: impl FnMut(ClientMessage),
 ) -> Result<(), &'static str> {
@@ -103,9 +108,6 @@ pub(crate) fn decode(
         each(read.filter(is_sound).ok_or("it asks or answers what makes no sense")?);
         Ok(())
     };
-    if protocol <= PEER_PROTOCOL_BEFORE {
-        return protocol3::decode(archive, checked);
-    }
     let batch = rkyv::access::<ArchivedWireBatch<'_>, Error>(archive).map_err(|_| DAMAGED)?;
     if batch.messages.is_empty() {
         return Err(DAMAGED);
@@ -126,12 +128,16 @@ fn is_sound(message: &ClientMessage) -> bool {
     }
 }
 
-impl<'a> From<&'a ClientMessage> for WireMessage<'a> {
-    fn from(message: &'a ClientMessage) -> WireMessage<'a> {
+impl<'a> WireMessage<'a> {
+    fn new(protocol: u16, message: &'a ClientMessage) -> WireMessage<'a> {
         match message {
-            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => {
-                WireMessage::Ask { ticket: ticket.0, ask }
-            }
+            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => match ask.created_at {
+                Some(created_at) if PROTOCOL_5 <= protocol => {
+                    WireMessage::AskOfLife { ticket: ticket.0, ask, created_at }
+                }
+                // The gateway checks the life in place of an older node.
+                Some(_) | None => WireMessage::Ask { ticket: ticket.0, ask },
+            },
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 WireMessage::Open { tail: tail.0, what }
             }
@@ -140,10 +146,10 @@ impl<'a> From<&'a ClientMessage> for WireMessage<'a> {
             }
             ClientMessage::ToShard(ToShard::Close { tail }) => WireMessage::Close { tail: tail.0 },
             ClientMessage::FromShard(FromShard::Reply { ticket, reply }) => {
-                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(PEER_PROTOCOL, reply) }
+                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(protocol, reply) }
             }
             ClientMessage::FromShard(FromShard::Tail { tail, message }) => {
-                WireMessage::Tail { tail: tail.0, message: WireTail::new(PEER_PROTOCOL, message) }
+                WireMessage::Tail { tail: tail.0, message: message.into() }
             }
         }
     }
@@ -153,6 +159,9 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
     use ArchivedWireMessage as W;
     Some(match wire {
         W::Ask { ticket, ask } => asked(ticket.to_native(), owned(ask)),
+        W::AskOfLife { ticket, ask, created_at } => {
+            asked(ticket.to_native(), owned::<Ask>(&**ask).of_life(owned(created_at)))
+        }
         W::Open { tail, what } => opened(tail.to_native(), owned(what)),
         W::Credit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),
         W::Close { tail } => closed(tail.to_native()),

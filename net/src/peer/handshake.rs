@@ -17,14 +17,14 @@
 
 use std::fmt;
 
-use model::cluster::{MemberId, NodeName, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
 use model::config::NUM_GROUPS;
 
 use super::frame::Lane;
 use super::keys::{Key, Nonce, PROOF_BYTES, Seal, Side};
 
 /// The versions of the peer protocol that this program supports, the first and the last.
-pub(crate) const VERSIONS: (u16, u16) = (PEER_PROTOCOL_BEFORE, PEER_PROTOCOL);
+pub(crate) const VERSIONS: (u16, u16) = PEER_PROTOCOLS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {

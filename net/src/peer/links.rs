@@ -163,13 +163,11 @@ impl CoreLinks {
 }
 
 impl Core {
-    /// This node for a handshake. After a doubling it refuses the release before, whose nodes would look for sessions
-    /// in the wrong groups.
+    /// This node for a handshake. It refuses nodes that are older than the protocol that the
+    /// cluster has recorded: they could not read what has been written since.
     pub(super) fn local(&self) -> LocalNode {
         let mut local = self.common.local.clone();
-        if 0 < self.gateway.doublings().ordered {
-            local.versions.0 = local.versions.1;
-        }
+        local.versions.0 = local.versions.0.max(self.gateway.stopper().status().protocol());
         local
     }
 }

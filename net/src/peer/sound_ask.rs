@@ -26,7 +26,7 @@ pub(super) fn is_sound(ask: &Ask) -> bool {
         return false;
     }
     let session = ask.session();
-    let is_fenced_well = ask.fence.is_none() || session.is_some();
+    let is_fenced_well = (ask.fence.is_none() && ask.created_at.is_none()) || session.is_some();
     is_fenced_well
         && session.is_none_or(is_named)
         && match &ask.what {
@@ -78,6 +78,7 @@ fn is_command(command: &Command) -> bool {
         }
         Command::Close(_) | Command::Delete(_) => true,
         Command::Import(part) => part.check().is_ok(),
+        Command::Restore(restore) => restore.check().is_ok(),
         Command::ImportWith(with) => {
             let origin = with.extras.forked_from.as_ref();
             with.part.check().is_ok() && origin.is_none_or(|origin| is_named(&origin.session))

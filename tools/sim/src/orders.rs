@@ -133,6 +133,7 @@ impl World {
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
             doublings: self.doubler.doublings,
+            protocol: model::cluster::PROTOCOL_5,
         };
         for shard in 0..self.nodes[node].shards {
             self.input(node, shard, Input::Targets(targets.clone()));

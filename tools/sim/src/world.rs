@@ -308,7 +308,7 @@ impl World {
 
     fn link(&mut self, to: usize, node: NodeId, up: bool) {
         for shard in 0..self.nodes[to].shards {
-            let protocol = up.then_some(model::cluster::PEER_PROTOCOL);
+            let protocol = up.then_some(model::cluster::PROTOCOL_5);
             self.input(to, shard, Input::Link { node, protocol });
         }
     }

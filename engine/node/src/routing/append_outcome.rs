@@ -131,6 +131,7 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
     {
         return Some(Reply::Stream(StreamReply {
             outcome: StreamOutcome::Taken,
+            created_at: ask.created_at,
             last_seq: as_answered(*first, append.messages.len()).last_seq,
             closed: with.closes,
             epoch: 0,
@@ -176,6 +177,7 @@ impl Gateway {
             Some(run) => Query::RunAppendOutcome(run, Box::new(sent)),
             None => Query::AppendOutcome(Box::new(sent)),
         });
+        let outcome = Ask { created_at: ask.created_at, ..outcome };
         let mut pause = FATE_PAUSE_MS_MIN;
         while began.elapsed() < Duration::from_secs(ANSWER_SECONDS) {
             rt::sleep(Duration::from_millis(pause)).await;

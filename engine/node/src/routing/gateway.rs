@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use model::api::{Follow, Reply, TailMessage};
 use model::ask::{Ask, Query, RetrySafety, What};
-use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS, PROTOCOL_5};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
@@ -131,7 +131,8 @@ impl Gateway {
                     StepOutcome::Unknown
                 }
                 Ok(Reply::Refused(refusal))
-                    if refusal.code == Code::ClusterUpgrading && self.awaits_news(began) =>
+                    if refusal.code == Code::ClusterUpgrading
+                        && self.awaits_news(began, ask.properties().since) =>
                 {
                     rt::sleep(NEWS_PAUSE).await;
                     StepOutcome::Waited
@@ -160,9 +161,8 @@ impl Gateway {
 
     /// Whether a node may only seem to run an older version because it has not connected yet. Connections take a moment
     /// after a start.
-    pub(crate) fn awaits_news(&self, began: Instant) -> bool {
-        micros_since(began) < TIMEOUT_WITHOUT_QUORUM_MICROS
-            && !self.0.heard.any_of_protocol_before()
+    pub(crate) fn awaits_news(&self, began: Instant, protocol: u16) -> bool {
+        micros_since(began) < TIMEOUT_WITHOUT_QUORUM_MICROS && !self.0.heard.any_lacks(protocol)
     }
 
     /// Sends a request to this node's own shards.
@@ -190,20 +190,20 @@ impl Gateway {
         self.call_member(member, ask).await
     }
 
-    /// Whether another node speaks a peer protocol. Every connected node speaks [`PEER_PROTOCOL_BEFORE`] at least.
+    /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of [`PEER_PROTOCOLS`].
     fn speaks(&self, member: MemberId, protocol: u16) -> bool {
-        protocol <= PEER_PROTOCOL_BEFORE
+        protocol <= PEER_PROTOCOLS.0
             || self.0.heard.protocol(member).is_some_and(|known| protocol <= known)
     }
 
-    /// Whether all of these nodes are connected and of this release.
-    pub fn are_current(&self, nodes: &[NodeName]) -> bool {
+    /// Whether all of these nodes are connected and speak a peer protocol.
+    pub fn all_speak(&self, nodes: &[NodeName], protocol: u16) -> bool {
         let own = MemberId(self.0.cluster.own.0).tag();
-        let is_current = |member| self.speaks(member, PEER_PROTOCOL);
+        let speaks = |member| self.speaks(member, protocol);
         nodes
             .iter()
             .map(NodeName::tag)
-            .all(|node| node == own || self.0.clients.member(node).is_some_and(is_current))
+            .all(|node| node == own || self.0.clients.member(node).is_some_and(speaks))
     }
 
     pub(crate) async fn call_member(
@@ -215,6 +215,14 @@ impl Gateway {
         if !self.speaks(member, ask.properties().since) {
             return Ok(Refusal::from(Code::ClusterUpgrading).into());
         }
+        if ask.created_at.is_some() && !self.speaks(member, PROTOCOL_5) {
+            return Box::pin(self.call_and_check_life(member, ask)).await;
+        }
+        self.exchange(member, ask).await
+    }
+
+    /// Sends one request to another node, and waits for the reply.
+    pub(super) async fn exchange(&self, member: MemberId, ask: Ask) -> Result<Reply, StepOutcome> {
         let timeout = timeout_for(&ask);
         let clients = &self.0.clients;
         let call = Away { clients, number: clients.begin_call(member) };

@@ -52,7 +52,8 @@ impl Gateway {
             if parts.is_complete() {
                 return parts.page();
             }
-            if is_too_old && !self.awaits_news(began) {
+            if is_too_old && !self.awaits_news(began, Query::List(list.clone()).properties().since)
+            {
                 return Refusal::from(Code::ClusterUpgrading).into();
             }
             let lacks = parts.missing().any(|group| !self.hub().reaches_quorum(group));

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use metrics::{Counter, counter};
-use model::cluster::{MemberId, PEER_PROTOCOL_BEFORE};
+use model::cluster::MemberId;
 use model::limits::{PEER_QUEUE_BYTES, PEER_QUEUE_MESSAGES};
 use model::metric::Metric;
 use shard::NodeId;
@@ -132,9 +132,9 @@ impl Heard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&member).copied()
     }
 
-    /// Whether a connected node runs the previous release.
-    pub(crate) fn any_of_protocol_before(&self) -> bool {
+    /// Whether a connected node does not speak a peer protocol.
+    pub(crate) fn any_lacks(&self, protocol: u16) -> bool {
         let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.values().any(|protocol| *protocol <= PEER_PROTOCOL_BEFORE)
+        heard.values().any(|spoken| *spoken < protocol)
     }
 }

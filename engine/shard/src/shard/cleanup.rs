@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use model::api::TailEnd;
-use model::cluster::{DataNode, PEER_PROTOCOL};
+use model::cluster::{DataNode, PROTOCOL_4};
 use model::doubling::HashRange;
 use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
@@ -96,7 +96,7 @@ impl Shard {
         let own = self.options.cluster.own;
         let is_current = |node: &DataNode| {
             let mut linked = self.neighbours.linked().filter(|id| tag(*id) == node.name);
-            node.name == tag(own) || linked.any(|id| self.neighbours.speaks(id, PEER_PROTOCOL))
+            node.name == tag(own) || linked.any(|id| self.neighbours.speaks(id, PROTOCOL_4))
         };
         self.groups[slot].numbers_lives || self.targets.write.iter().all(is_current)
     }
@@ -162,7 +162,7 @@ impl Shard {
 
     /// Answers a leader that sends entries of a dropped group.
     pub(super) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
-        if self.neighbours.speaks(leader, PEER_PROTOCOL) {
+        if self.neighbours.speaks(leader, PROTOCOL_4) {
             let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
             self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
         }

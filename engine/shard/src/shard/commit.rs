@@ -324,7 +324,7 @@ impl Shard {
         let command = decode(payload)
             .expect("encoded by this program, or decoded when it came from elsewhere");
         self.groups[slot].has_later_commands |= !command.is_first_format();
-        self.groups[slot].numbers_lives |= command.format() == COMMAND_FORMAT_3;
+        self.groups[slot].numbers_lives |= COMMAND_FORMAT_3 <= command.format();
         let Group { id: group, numbers_lives, .. } = self.groups[slot];
         let change = if self.tails.is_watched(group) { self.change_of(command) } else { None };
         if matches!(command, ArchivedCommand::Divide(_)) {
@@ -354,7 +354,9 @@ impl Shard {
             }
             (
                 Applied::Session(slot),
-                ArchivedCommand::Import(_) | ArchivedCommand::ImportWith(_),
+                ArchivedCommand::Import(_)
+                | ArchivedCommand::ImportWith(_)
+                | ArchivedCommand::Restore(_),
             ) => {
                 self.tails.wake(*slot);
             }
@@ -480,6 +482,7 @@ impl Shard {
             | ArchivedCommand::NumberedContext(_)
             | ArchivedCommand::MarkArchived(_)
             | ArchivedCommand::Import(_)
+            | ArchivedCommand::Restore(_)
             | ArchivedCommand::MoveTenant(_)
             | ArchivedCommand::Close(_)
             | ArchivedCommand::AppendWith(_)

@@ -78,6 +78,7 @@ impl Shard {
     pub(crate) fn refuses_to_grow(&self, command: &Command) -> bool {
         let grows = match command {
             Command::Import(part) => part.kind.is_some(),
+            Command::Restore(restore) => restore.part().is_some_and(|it| it.part.kind.is_some()),
             command => command.context_change().is_some_and(|change| self.may_grow(change)),
         };
         grows && self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes

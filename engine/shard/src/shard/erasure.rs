@@ -22,7 +22,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::cluster::{MemberId, PEER_PROTOCOL};
+use model::cluster::{MemberId, PROTOCOL_4};
 use model::command::Command;
 use model::ending::{ErasedSession, Holder, MarkErased};
 use model::fork::is_keeper;
@@ -409,7 +409,7 @@ impl Shard {
                 self.complete_deletions(slot, now);
             } else if let Some(leader) = self.groups[slot].node.status().leader
                 && let Some(index) = self.machine.unerased.erased_up_to(group)
-                && self.neighbours.speaks(leader, PEER_PROTOCOL)
+                && self.neighbours.speaks(leader, PROTOCOL_4)
             {
                 self.turn.sends.push((leader, PeerMessage::Erased { group, index }));
             }

@@ -45,6 +45,10 @@ impl Shard {
                 _ => 0,
             },
             Command::Import(part) => self.growth_by_import(part),
+            Command::Restore(restore) => restore.part().map_or(0, |restored| {
+                let stream = restored.extras.stream.as_ref().map_or(0, StreamSettings::bytes);
+                self.growth_by_import(&restored.part) + stream as u64
+            }),
             Command::ImportWith(with) => {
                 let stream = with.extras.stream.as_ref().map_or(0, StreamSettings::bytes);
                 self.growth_by_import(&with.part) + stream as u64

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use model::cluster::PEER_PROTOCOL;
+use model::cluster::PROTOCOL_4;
 use model::command::decode;
 use model::ids::{GroupId, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
@@ -431,7 +431,7 @@ impl Shard {
         let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
             // The previous release expects every pulse.
-            let slow_rounds = if PEER_PROTOCOL <= neighbour.protocol { slow_rounds } else { 1 };
+            let slow_rounds = if PROTOCOL_4 <= neighbour.protocol { slow_rounds } else { 1 };
             if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
                 self.turn.sends.push((*node, PeerMessage::Pulse(Pulse { rounds, ..pulse })));
             }

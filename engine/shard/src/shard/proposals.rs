@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use model::api::Reply;
-use model::cluster::{MemberId, PEER_PROTOCOL_BEFORE};
+use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
 use model::command::Command;
 use model::error::{Code, Refusal};
-use model::ids::Now;
+use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
 use raft::NodeId;
 use rkyv::util::AlignedVec;
@@ -59,9 +59,6 @@ impl Shard {
         if self.refuses_to_grow(&command) {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
-        if matches!(&command, Command::Import(part) if self.machine.is_complete(&part.session)) {
-            return self.refuse(ticket, Code::SessionExists);
-        }
         let Some(growth) = self.growth(&command) else { return self.refuse_growth(ticket) };
         if !self.all_members_speak(slot, since) {
             return self.refuse(ticket, Code::ClusterUpgrading);
@@ -76,7 +73,8 @@ impl Shard {
         {
             delete.life = self.machine.sessions.get(slot).life;
         }
-        command.set_at(now.wall.0);
+        let at = if command.makes_session() { self.birth(slot, &command, now) } else { now.wall };
+        command.set_at(at.0);
         let encoded = &mut self.proposals.encoded;
         command.encode(encoded);
         if RECORD_BYTES_MAX < encoded.len() {
@@ -108,14 +106,32 @@ impl Shard {
         }
     }
 
-    /// Whether every member of a group speaks a peer protocol, and so knows the commands that came with it: replicas
-    /// must agree on what an entry does. Who numbers the lives of ids has found that out before, so a member may be away.
+    /// The time of a command that may create a session. It names the life, so it differs from that
+    /// of earlier lives even if the clock stands still or was set back.
+    fn birth(&self, slot: usize, command: &Command, now: Now) -> Micros {
+        let (group, id, sessions) =
+            (self.groups[slot].id, command.session(), &self.machine.sessions);
+        let holder = sessions.find(id.as_str()).map(|slot| sessions.get(slot).created_at);
+        let mut at = now.wall;
+        while holder == Some(at) || self.machine.deletion(group, id, Some(at)).is_some() {
+            at.0 += 1;
+        }
+        at
+    }
+
+    /// Whether every member of a group knows the commands that came with a peer protocol: replicas
+    /// must agree on what an entry does. Each answer is durable, so a member may be unavailable.
     pub(crate) fn all_members_speak(&self, slot: usize, protocol: u16) -> bool {
         let own = self.options.cluster.own;
-        let speaks = |id: NodeId| id == own || self.neighbours.speaks(id, protocol);
-        protocol <= PEER_PROTOCOL_BEFORE
-            || self.groups[slot].numbers_lives
-            || self.groups[slot].node.membership().members().all(speaks)
+        let speaks = |id: NodeId| id == own || self.neighbours.speaks(id, PROTOCOL_4);
+        let group = &self.groups[slot];
+        match protocol {
+            ..=PROTOCOL_3 => true,
+            _ if protocol <= self.targets.protocol => true,
+            PROTOCOL_4 => group.numbers_lives || group.node.membership().members().all(speaks),
+            // The present members are not enough: an older node could join the group later.
+            _ => false,
+        }
     }
 
     pub(super) fn has_room(&self, bytes: usize) -> bool {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, Watch};
-use model::ask::{Ask, Query, What};
+use model::ask::{Ask, Properties, Query, What};
 use model::cluster::MemberId;
 use model::command::{Command, Principal};
 use model::doubling::HashRange;
@@ -25,6 +25,7 @@ use crate::group::{Group, Read, UNKNOWN};
 use crate::pages::{Lists, Pages};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
+use crate::session::Session;
 use crate::sessions::Slot;
 use crate::shard::Shard;
 
@@ -217,7 +218,7 @@ impl Shard {
         if self.options.sabotage == Some(Sabotage::RefuseWithoutRound) && !self.is_possible(&ask) {
             return self.refuse(ticket, Code::SessionNotFound);
         }
-        if ask.is_retry && self.may_hit_another(slot, &ask, now) {
+        if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {
             return self.refuse(ticket, UNKNOWN);
         }
         if self.holder_of_id(&ask).is_some() {
@@ -235,18 +236,32 @@ impl Shard {
         }
     }
 
-    /// Whether the session that a command needs exists.
+    /// Whether the session that a command needs exists, in the life that the request names.
     fn is_possible(&self, ask: &Ask) -> bool {
         if let What::Do(Command::Delete(delete)) = &ask.what {
             return self.to_delete(delete, ask.fence.is_some()).is_some();
         }
-        let properties = ask.properties();
-        // The next session with the id of an expired one may be in the log already.
+        if let What::Do(Command::Import(part)) = &ask.what
+            && self.machine.is_complete(&part.session)
+        {
+            return false;
+        }
+        let Properties { session, needs_session, .. } = ask.properties();
+        if !needs_session && ask.created_at.is_none() {
+            return true;
+        }
+        session.is_none_or(|id| {
+            self.living(id).is_some_and(|session| {
+                ask.admits_life(session.created_at).is_ok()
+                    && !(needs_session && session.is_unfinished_copy())
+            })
+        })
+    }
+
+    /// The session with an id, unless it has ended: its successor may be in the log already.
+    fn living(&self, id: &SessionId) -> Option<&Session> {
         let sessions = &self.machine.sessions;
-        let is_there = |id: &SessionId| {
-            sessions.find(id.as_str()).is_some_and(|it| !sessions.get(it).has_ended())
-        };
-        !properties.needs_session || properties.session.is_none_or(is_there)
+        sessions.find(id.as_str()).map(|slot| sessions.get(slot)).filter(|it| !it.has_ended())
     }
 
     /// Whether a session with the same id was deleted so lately that an earlier attempt may have been for that one.
@@ -357,12 +372,16 @@ impl Shard {
         if let Err(code) = self.is_admitted(&ask) {
             return self.refuse(ticket, code);
         }
-        let is_possible = self.is_possible(&ask);
-        let Ask { fence, what, .. } = ask;
+        let living = ask.created_at.and(ask.session()).and_then(|id| self.living(id));
+        if let Some(Err(code)) = living.map(|session| ask.admits_life(session.created_at)) {
+            return self.refuse(ticket, code);
+        }
+        let is_possible = !ask.is_read() && self.is_possible(&ask);
+        let Ask { fence, what, created_at, .. } = ask;
         let query = match what {
             What::See(query) => query,
             What::Do(command) if is_possible => {
-                let ask = Ask { fence, ..command.into() };
+                let ask = Ask { fence, created_at, ..command.into() };
                 return self.command(slot, ticket, ask, now);
             }
             What::Do(Command::Delete(delete)) => {
@@ -370,6 +389,9 @@ impl Shard {
                 let about = (&delete.session, created_at);
                 let reply = self.receipt(slot, about, fence.as_deref(), now);
                 return self.turn.replies.push((ticket, reply));
+            }
+            What::Do(Command::Import(part)) if self.machine.is_complete(&part.session) => {
+                return self.refuse(ticket, Code::SessionExists);
             }
             What::Do(command) => {
                 let change = command.context_change();

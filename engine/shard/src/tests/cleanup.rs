@@ -2,7 +2,7 @@
 
 use model::api::Reply;
 use model::ask::Query;
-use model::cluster::{NameTag, PEER_PROTOCOL_BEFORE, replicas};
+use model::cluster::{NameTag, PROTOCOL_3, replicas};
 use model::ids::GroupId;
 use raft::{Body, Index, Message, NodeId, Term};
 
@@ -154,7 +154,7 @@ fn a_node_that_has_dropped_a_group_refuses_candidates_from_before_it_left() {
 #[test]
 fn nothing_is_dropped_beside_a_node_of_the_release_before() {
     let (mut net, left) = moved();
-    net.give(left, Input::Link { node: node(4, 1), protocol: Some(PEER_PROTOCOL_BEFORE) });
+    net.give(left, Input::Link { node: node(4, 1), protocol: Some(PROTOCOL_3) });
     net.pass(4 * PAUSE_MS);
     assert_eq!(net.gauges(left).sessions, 1);
 }

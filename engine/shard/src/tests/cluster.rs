@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 use model::api::{Appended, Reply, TailMessage, TailOpen};
 use model::ask::{Ask, Query};
-use model::cluster::{MemberId, NameTag, PEER_PROTOCOL};
+use model::cluster::{MemberId, NameTag, PROTOCOL_5};
 use model::command::Command;
 use model::ids::{Micros, Now, Placement, Seq, ShardId};
 use raft::{Body, NodeId, Role};
@@ -97,8 +97,8 @@ impl Net {
         self.nodes.insert(own, machine);
         let up: Vec<NodeId> = self.alive().filter(|other| *other != own).collect();
         for other in up {
-            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOL) });
-            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOL) });
+            self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
+            self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
         }
     }
 

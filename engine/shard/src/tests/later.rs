@@ -3,7 +3,7 @@
 
 use model::api::{Appended, Reply, TailEnd, TailMessage};
 use model::ask::{Ask, Query};
-use model::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use model::command::{
     AppendBatch, ArchivedMark, BatchEvent, Command, Dedupe, MarkArchived, MoveTenant, Principal,
     Producer,
@@ -19,6 +19,7 @@ use super::cluster::{Net, founders};
 use super::world::{World, append, create, id};
 use crate::effect::Input;
 use crate::machine::Place;
+use crate::operator_targets::OperatorTargets;
 
 fn event(producer: Option<(&str, u64)>, text: &str) -> BatchEvent {
     let single = append("s", producer, text);
@@ -243,15 +244,26 @@ fn nothing_new_is_proposed_before_all_members_know_it() {
     let mut all_speak = |protocol| {
         net.give(leader, Input::Link { node: old, protocol });
         let shard = net.nodes[&leader].shard.as_ref().unwrap();
-        [PEER_PROTOCOL_BEFORE, PEER_PROTOCOL].map(|it| shard.all_members_speak(0, it))
+        [PROTOCOL_3, PROTOCOL_4, PROTOCOL_5].map(|it| shard.all_members_speak(0, it))
     };
-    assert_eq!(all_speak(Some(PEER_PROTOCOL_BEFORE)), [true, false]);
-    assert_eq!(all_speak(Some(PEER_PROTOCOL)), [true, true]);
+    assert_eq!(all_speak(Some(PROTOCOL_3)), [true, false, false]);
+    assert_eq!(all_speak(Some(PROTOCOL_4)), [true, true, false]);
+    assert_eq!(all_speak(Some(PROTOCOL_5)), [true, true, false], "an older node could join");
     assert_eq!(
         all_speak(None),
-        [true, true],
+        [true, true, false],
         "a node that is away comes back with no older version"
     );
+    net.call(&model::ending::Close { session: model::ids::SessionId::new("s").unwrap(), at: 0 });
+    let speaks_5 = |net: &Net| {
+        let shard = net.nodes[&leader].shard.as_ref().unwrap();
+        assert!(shard.groups[0].numbers_lives);
+        shard.all_members_speak(0, PROTOCOL_5)
+    };
+    assert!(!speaks_5(&net), "the flag of protocol 4 says nothing of protocol 5");
+    let targets = OperatorTargets::of(&net.nodes[&leader].options.cluster);
+    net.give(leader, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
+    assert!(speaks_5(&net));
 }
 
 #[test]

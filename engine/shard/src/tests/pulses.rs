@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::cluster::PEER_PROTOCOL_BEFORE;
+use model::cluster::PROTOCOL_3;
 use raft::NodeId;
 
 use super::cluster::{Net, founders, node, options};
@@ -54,7 +54,7 @@ fn sees_alive(net: &Net, own: NodeId, other: NodeId) -> bool {
 fn only_a_leader_its_members_and_the_previous_release_get_every_pulse() {
     let (mut net, leader) = at_rest();
     let old = router(1);
-    net.give(leader, Input::Link { node: old, protocol: Some(PEER_PROTOCOL_BEFORE) });
+    net.give(leader, Input::Link { node: old, protocol: Some(PROTOCOL_3) });
     net.pass(3_000);
     let followers: Vec<_> = founders().into_iter().filter(|node| *node != leader).collect();
     let sent = pulses(&mut net, leader, 1_200);

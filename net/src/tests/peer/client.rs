@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::{Event, EventsPage, List, Reply, TailEnd, TailMessage, TailOpen, Visibility};
 use model::ask::{Query, What};
-use model::cluster::{PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::{PROTOCOL_4, PROTOCOL_5};
 use model::error::{Code, Refusal};
 use model::exchange::{TailId, Ticket};
 use model::ids::{Seq, SessionId};
@@ -67,9 +67,7 @@ impl Both {
             let (label, body) = wire.receive().expect("the connection stands");
             let content = session.receiving.open(label, &body).expect("its seal fits");
             if label.kind == Kind::Batch {
-                let read = client_wire::decode(session.version, content, |message| {
-                    self.heard.push(message)
-                });
+                let read = client_wire::decode(content, |message| self.heard.push(message));
                 assert_eq!(read, Ok(()));
             }
             for (wire, session) in [&mut self.theirs, &mut self.ours] {
@@ -250,8 +248,7 @@ fn a_client_learns_that_the_node_that_serves_it_is_lost() {
 #[test]
 fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
     let node = Node::start();
-    let first =
-        LocalNode { versions: (PEER_PROTOCOL_BEFORE, PEER_PROTOCOL_BEFORE), ..node.local() };
+    let first = LocalNode { versions: (PROTOCOL_4, PROTOCOL_4), ..node.local() };
     assert!(node.connect(first, Lane::Client).is_ok(), "the release before is served");
     let refused = node.connect(node.local(), Lane::ProvenClient).err();
     assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::AuthMode)));
@@ -262,9 +259,9 @@ fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
 fn a_node_that_breaks_the_protocol_on_the_client_lane_is_disconnected() {
     let node = Node::start();
     let mut archive = Vec::new();
-    client_wire::encode(PEER_PROTOCOL, &[closed(1)], &mut archive);
+    client_wire::encode(PROTOCOL_5, &[closed(1)], &mut archive);
     let mut absurd = Vec::new();
-    client_wire::encode(PEER_PROTOCOL, &[credited(1, 0)], &mut absurd);
+    client_wire::encode(PROTOCOL_5, &[credited(1, 0)], &mut absurd);
     for (label, content) in [
         (Label { lane: Lane::Log, ..BATCH }, &archive[..]),
         (BATCH, b"no archive"),

@@ -1,11 +1,11 @@
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
-    Appended, Event, EventsBefore, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List,
-    ListOrder, Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
+    Appended, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Reply, SessionChange,
+    SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
 };
 use model::ask::{Ask, Query};
-use model::cluster::{MemberId, PEER_PROTOCOL, PEER_PROTOCOL_BEFORE};
+use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
 use model::command::{
     Append, Command, Create, Dedupe, Patch, Principal, Producer, SetHidden, TitleChange,
 };
@@ -17,6 +17,7 @@ use model::limits::{
     GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX,
     PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
+use model::stream::{StreamOutcome, StreamReply};
 use node::ClientMessage;
 use proptest::collection::vec;
 use proptest::option;
@@ -213,11 +214,13 @@ fn later_samples() -> Vec<ClientMessage> {
 
 /// Encodes messages for nodes of the previous release.
 pub(super) fn encoded(messages: &[ClientMessage]) -> Vec<u8> {
-    encoded_as(PEER_PROTOCOL_BEFORE, messages)
+    encoded_as(PROTOCOL_4, messages)
 }
 
 pub(super) fn decoded(archive: &[u8]) -> Result<Vec<ClientMessage>, &'static str> {
-    decoded_as(PEER_PROTOCOL_BEFORE, archive)
+    let mut messages = Vec::new();
+    decode(archive, |message| messages.push(message))?;
+    Ok(messages)
 }
 
 fn encoded_as(protocol: u16, messages: &[ClientMessage]) -> Vec<u8> {
@@ -226,21 +229,15 @@ fn encoded_as(protocol: u16, messages: &[ClientMessage]) -> Vec<u8> {
     out
 }
 
-fn decoded_as(protocol: u16, archive: &[u8]) -> Result<Vec<ClientMessage>, &'static str> {
-    let mut messages = Vec::new();
-    decode(protocol, archive, |message| messages.push(message))?;
-    Ok(messages)
-}
-
 #[test]
 fn messages_come_back_as_they_were() {
     for message in samples() {
         let one = [message];
         assert_eq!(decoded(&encoded(&one)).as_deref(), Ok(&one[..]));
     }
-    for protocol in [PEER_PROTOCOL_BEFORE, PEER_PROTOCOL] {
+    for protocol in [PROTOCOL_4, PROTOCOL_5] {
         for samples in [samples(), later_samples()] {
-            assert_eq!(decoded_as(protocol, &encoded_as(protocol, &samples)), Ok(samples));
+            assert_eq!(decoded(&encoded_as(protocol, &samples)), Ok(samples));
         }
     }
 }
@@ -249,7 +246,7 @@ fn messages_come_back_as_they_were() {
 fn an_archive_is_read_wherever_it_lies() {
     for place in 0..16 {
         let mut out = vec![0xee; place];
-        encode(PEER_PROTOCOL_BEFORE, &samples(), &mut out);
+        encode(PROTOCOL_4, &samples(), &mut out);
         assert_eq!(out[..place], vec![0xee; place]);
         assert_eq!(decoded(&out[place..]), Ok(samples()), "at {place}");
     }
@@ -265,10 +262,10 @@ fn every_code_goes_by_its_name() {
         };
         for message in [code.message(), "", "another text"] {
             let reply = replied(1, refusal(message).into());
-            let archive = encoded_as(PEER_PROTOCOL, std::slice::from_ref(&reply));
+            let archive = encoded_as(PROTOCOL_5, std::slice::from_ref(&reply));
             let name = code.name().as_bytes();
             assert!(archive.windows(name.len()).any(|window| window == name));
-            assert_eq!(decoded_as(PEER_PROTOCOL, &archive), Ok(vec![reply]));
+            assert_eq!(decoded(&archive), Ok(vec![reply]));
         }
     }
 }
@@ -330,7 +327,6 @@ fn what_makes_no_sense_is_refused() {
             groups: groups.into_iter().map(Into::into).collect(),
         });
     };
-    rows(vec![row("b"), row("a")], Vec::new());
     rows(vec![row("a"), row("a")], Vec::new());
     rows(vec![SessionRow { metadata: "".into(), ..row("a") }], Vec::new());
     rows(Vec::new(), vec![GroupId(GROUPS_MAX)]);
@@ -351,27 +347,17 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn requests_that_an_older_node_lacks_are_left_out() {
-    let query = Query::Session(session("ses_1"));
-    let known = asked(2, query.into());
-    let before = EventsBefore { session: session("ses_1"), before: None, limit: 1 };
-    let recent = List { order: ListOrder::Recent(None), limit: 1, ..List::default() };
-    let later = [Query::EventsBefore(before), Query::List(recent)];
-    for query in later {
-        let messages = [asked(1, query.into()), known.clone()];
-        assert_eq!(encoded(&messages), encoded(std::slice::from_ref(&known)));
-    }
-}
-
-/// It would drop the connection, and with it what others wait for.
-#[test]
-fn an_older_node_gets_refusals_and_ends_that_it_knows() {
-    let older = |message: ClientMessage| decoded(&encoded(&[message])).expect("it is sound");
-    let refusal = Refusal::from(Code::SessionClosed);
-    let known = Refusal { code: Code::Conflict, ..refusal.clone() };
-    assert_eq!(older(replied(1, refusal.into())), [replied(1, known.into())]);
-    let end = |end| delivered(2, TailMessage::Closed(end));
-    assert_eq!(older(end(TailEnd::SessionClosed)), [end(TailEnd::Lost)]);
+fn a_life_is_named_to_nodes_of_protocol_5_alone() {
+    let get = || Ask::from(Query::Session(session("ses_1")));
+    let reply = |created_at| Reply::Stream(StreamReply { created_at, ..stream_reply() });
+    let with = [asked(1, get().of_life(Micros(7))), replied(2, reply(Some(Micros(7))))];
+    let without = [asked(1, get()), replied(2, reply(None))];
+    assert_eq!(encoded_as(PROTOCOL_4, &with), encoded_as(PROTOCOL_4, &without));
+    let archive = encoded_as(PROTOCOL_5, &with);
+    assert_eq!(decoded(&archive).as_deref(), Ok(&with[..]));
+    expect!["81ad1b29cb645b06"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    let list = Ask::from(Query::List(List::default())).of_life(Micros(7));
+    assert!(decoded(&encoded_as(PROTOCOL_5, &[asked(1, list)])).is_err(), "a list has no life");
 }
 
 #[test]
@@ -440,31 +426,41 @@ fn the_largest_messages_fit_a_frame() {
 #[test]
 fn the_layout_does_not_change() {
     let digest = blake3::hash(&encoded(&samples())).to_hex();
-    expect!["e66d0081fdd33bdef35d7951e58c9a5bd7c7e90e9775f663dd35e93af90c4778"].assert_eq(&digest);
+    expect!["8548d2287f782d73b18046e6756d4f9ba15b677de05b02c2fc55a363a52eda50"].assert_eq(&digest);
     let hex = |message: ClientMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
     };
     let digest = |message| blake3::hash(&encoded(&[message])).to_hex()[..16].to_owned();
     let digests: Vec<String> = later_samples().into_iter().map(digest).collect();
     expect![[r#"
-        2e6299b67d10970e
-        6b5d33b88e9efaad
-        ea0801ad6c256973
-        b02c5a9275f44fa6
-        d58b5110dbda44db
-        305a481fc3e6dfe3
-        a358d6073868cd21
-        8aa6b0f2b5141c1b
-        55b98a01d3178de5
-        5008d592600eafdf"#]]
+        0c91c8e952386ae2
+        84d1b08836b2438f
+        78fe196f679d54df
+        bded49e922d308fe
+        c3116d1c6ed3bebd
+        f3804bc581a58370
+        b77a67cbeda7a18c
+        17c6e14b74379411
+        e8a7d617eb94b418
+        2e80a2c949807a6b"#]]
     .assert_eq(&digests.join("\n"));
     let request = Query::Session(session("ses_1")).into();
-    expect!["7365735f3100050000000000000004f1ffffff050000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(asked(5, request)));
+    expect!["7365735f3100050000000000000000000000000100ebffffff050000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(asked(5, request)));
     let message = TailMessage::Events { events: events(7, &["{}"]), replay: false };
-    expect!["7b7dfeffffff02000000030600000000000000030700000000000000e6ffffff01000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(delivered(6, message)));
+    expect!["7b7dfeffffff02000000050600000000000000030700000000000000e6ffffff01000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(delivered(6, message)));
 }
 
-/// The requests that were added with protocol 3.
+#[test]
+fn the_layout_of_a_streams_reply_does_not_change() {
+    let digest = blake3::hash(&encoded(&[replied(1, Reply::Stream(stream_reply()))])).to_hex();
+    expect!["5a58a9c28907a9db"].assert_eq(&digest[..16]);
+}
+
+fn stream_reply() -> StreamReply {
+    let (outcome, last_seq) = (StreamOutcome::Taken, Seq(7));
+    StreamReply { outcome, created_at: None, last_seq, closed: true, epoch: 2, number: Some(3) }
+}
+
 #[test]
 fn the_layout_of_later_requests_does_not_change() {
     let list = List {
@@ -481,7 +477,7 @@ fn the_layout_of_later_requests_does_not_change() {
     let message = tenant_list("acme", &list);
     let bytes = encoded(std::slice::from_ref(&message));
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    expect!["61636d657365735f307465616d626c7565f8ffffff04000000f4ffffff04000000dfffffff0400000001daffffff050000006400000002daffffff010000000005000000000000000fd8ffffff000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex);
+    expect!["7365735f307465616d626c7565f8ffffff04000000f4ffffff0400000061636d650005000000000000000000000000010601ceffffff050000006400000002ceffffff0100000001d5ffffff04000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex);
     assert_eq!(decoded(&bytes), Ok(vec![message]));
     for unsound in [tenant_list("", &list), tenant_list("acme", &List { limit: 0, ..list.clone() })]
     {
@@ -503,7 +499,7 @@ fn a_fence_goes_with_what_is_about_one_session() {
     let good = [get(), append(Dedupe::Nothing).into()].map(fenced);
     assert_eq!(decoded(&encoded(&good)).as_deref(), Ok(&good[..]));
     let hex: String = encoded(&[fenced(get())]).iter().map(|byte| format!("{byte:02x}")).collect();
-    expect!["61636d657573657275316167656e742d37f9ffffff070000007365735f31e2ffffff0400000001ddffffff04000000d9ffffff02000000daffffff0100000004d9ffffff05000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000005000000000000001092ffffff000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex);
+    expect!["61636d657573657275316167656e742d37f9ffffff07000000e7ffffff0400000001e2ffffff04000000deffffff02000000dfffffff010000007365735f3100050000000000000001d0ffffff0100ebffffff050000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex);
     let all = fenced(Query::Groups(GroupsPage { first: GroupId(3), count: 2 }).into());
     let nothing = fenced(Append { fragment: "".into(), ..append(Dedupe::Nothing) }.into());
     for bad in [all, nothing] {
@@ -641,8 +637,7 @@ fn any_events(least: usize) -> impl Strategy<Value = Vec<Event>> {
 }
 
 fn any_refusal() -> impl Strategy<Value = Refusal> {
-    let known = Code::ALL.iter().copied().filter(|code| !code.is_later());
-    let code = prop::sample::select(known.collect::<Vec<_>>());
+    let code = prop::sample::select(Code::ALL);
     let given = (code, option::of(text()), any::<Option<u64>>());
     given.prop_map(|(code, message, version)| {
         let usual = Refusal::from(code);
@@ -718,9 +713,9 @@ proptest! {
 
     #[test]
     fn any_messages_come_back(messages in vec(any_message(), 1..8)) {
-        for protocol in [PEER_PROTOCOL_BEFORE, PEER_PROTOCOL] {
+        for protocol in [PROTOCOL_4, PROTOCOL_5] {
             let archive = encoded_as(protocol, &messages);
-            let read = decoded_as(protocol, &archive);
+            let read = decoded(&archive);
             prop_assert_eq!(read.as_deref(), Ok(&messages[..]));
         }
     }
@@ -728,9 +723,7 @@ proptest! {
     /// An authenticated node that runs another program might send any bytes.
     #[test]
     fn any_bytes_are_read_or_refused(bytes in vec(any::<u8>(), 0..300)) {
-        for protocol in [PEER_PROTOCOL_BEFORE, PEER_PROTOCOL] {
-            let _ = decoded_as(protocol, &bytes);
-        }
+        let _ = decoded(&bytes);
     }
 
     #[test]
@@ -738,13 +731,13 @@ proptest! {
         messages in vec(any_message(), 1..4),
         bends in vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
     ) {
-        for protocol in [PEER_PROTOCOL_BEFORE, PEER_PROTOCOL] {
+        for protocol in [PROTOCOL_4, PROTOCOL_5] {
             let mut bytes = encoded_as(protocol, &messages);
             for (at, to) in &bends {
                 let at = at.index(bytes.len());
                 bytes[at] = *to;
             }
-            let _ = decoded_as(protocol, &bytes);
+            let _ = decoded(&bytes);
         }
     }
 }

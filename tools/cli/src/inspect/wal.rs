@@ -215,6 +215,7 @@ fn command(command: &ArchivedCommand) -> String {
             format!("keep {} events of {:?} for forks", c.events.len(), c.session.as_str())
         }
         ArchivedCommand::Divide(c) => format!("divide the group for doubling {}", c.doubling),
+        ArchivedCommand::Restore(c) => format!("restore {}", c.session()),
         ArchivedCommand::ImportWith(c) => {
             let origin = c.extras.forked_from.as_ref().map(|origin| origin.session.as_str());
             let origin = origin.map_or_else(String::new, |origin| format!(" from {origin}"));

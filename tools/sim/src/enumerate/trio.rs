@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Reply, TailMessage};
 use model::ask::Ask;
-use model::cluster::{MemberId, NameTag, PEER_PROTOCOL};
+use model::cluster::{MemberId, NameTag, PROTOCOL_5};
 use model::ids::{Micros, Now, Placement, ShardId};
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
@@ -213,8 +213,8 @@ impl<W: Watch> Trio<W> {
             Err(what) => return self.findings.push(format!("{own} cannot open: {what}")),
         }
         for other in self.alive().into_iter().filter(|other| *other != own) {
-            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOL) });
-            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOL) });
+            self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
+            self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
         }
     }
 

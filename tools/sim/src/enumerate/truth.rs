@@ -130,6 +130,7 @@ impl Truth {
                     | ArchivedCommand::PatchExpiry(_)
                     | ArchivedCommand::Expire(_)
                     | ArchivedCommand::ImportWith(_)
+                    | ArchivedCommand::Restore(_)
                     | ArchivedCommand::Fork(_)
                     | ArchivedCommand::Divide(_)
                     | ArchivedCommand::KeepShared(_) => {
