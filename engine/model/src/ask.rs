@@ -7,7 +7,7 @@ use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
-use crate::cluster::{PROTOCOL_3, PROTOCOL_4};
+use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
 };
@@ -18,6 +18,7 @@ use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
 use crate::history::{Import, ImportWith};
 use crate::ids::{Micros, SessionId};
+use crate::life::Life;
 use crate::run::{AppendWith, ChangeRun, RunId};
 
 /// Bytes of memory for a request, besides the parts whose length a client chooses.
@@ -77,6 +78,9 @@ pub enum Query {
     /// The newest deletion of a session with this id, or that of the session that was created then; answered by
     /// [`Reply::Deletion`](crate::api::Reply::Deletion).
     Deletion(SessionId, Option<Micros>),
+    /// The sessions that show events of this one, also through forks that were deleted or have
+    /// expired; answered by [`Reply::Sessions`](crate::api::Reply::Sessions).
+    Sharers(Life),
 }
 
 /// A query about a context or a conversation.
@@ -187,6 +191,7 @@ impl Query {
             Query::AppendOutcome(sent) => (Some(&sent.session), PROTOCOL_3),
             Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_4),
             Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
+            Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
             Query::List(list) if list.is_later() => (None, PROTOCOL_4),
             Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
         };
@@ -203,7 +208,7 @@ impl Query {
                 }
                 Query::List(list) => list.bytes(),
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
-                Query::Context(_) => 0,
+                Query::Context(_) | Query::Sharers(_) => 0,
                 Query::Groups(_) | Query::Unarchived(_) | Query::Deletion(..) => 0,
             }
     }

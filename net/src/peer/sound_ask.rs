@@ -129,7 +129,7 @@ fn is_batch(batch: &AppendBatch) -> bool {
 fn is_query(query: &Query) -> bool {
     let is_page = |limit: u32| (1..=PAGE_LIMIT_MAX).contains(&limit);
     match query {
-        Query::Session(_) | Query::Deletion(..) => true,
+        Query::Session(_) | Query::Deletion(..) | Query::Sharers(_) => true,
         Query::Events(EventsPage { limit, .. }) => is_page(*limit),
         Query::EventsBefore(page) => is_page(page.limit),
         Query::Context(ContextQuery::Record(..) | ContextQuery::Window(_)) => true,

@@ -434,6 +434,7 @@ impl Shard {
             Query::RunAppendOutcome(run, sent) => {
                 Some(self.machine.append_outcome(&sent, Some(run)))
             }
+            Query::Sharers(life) => Some(self.machine.sharers(&life)),
             // The leader alone knows what a deletion waits for.
             Query::Deletion(..) if !self.groups[slot].is_serving() => {
                 Some(Reply::NotLeader { leader: self.groups[slot].leader() })
