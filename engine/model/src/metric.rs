@@ -76,6 +76,7 @@ pub const OLDER_NAMES: &[(Metric, &str)] = &[
     (Metric::ArchiveBatchRows, "fastpaca_archive_batch_rows"),
     (Metric::ArchiveBatchBytes, "fastpaca_archive_batch_bytes"),
     (Metric::ArchiveEventBytes, "fastpaca_archive_message_bytes"),
+    (Metric::LearnerWaits, "starcite_newcomer_waits_total"),
 ];
 
 macro_rules! metrics {
