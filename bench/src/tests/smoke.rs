@@ -101,7 +101,7 @@ fn nothing_of_a_run_is_left_behind() {
 fn memory_is_no_place_to_measure() {
     let memory = Path::new("/dev/shm");
     if !memory.is_dir() {
-        println!("not run: there is no file system in memory");
+        println!("skipped: there is no file system in memory");
         return;
     }
     let common = Common { dir: memory.to_owned(), ..common(None) };

@@ -20,8 +20,8 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts a pooler without prepared statements; `None` if it cannot be installed, which needs
-    /// root.
+    /// Starts a pooler without prepared statements; `None` if it is missing and cannot be
+    /// installed.
     ///
     /// # Panics
     /// If it does not start.

@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::directory::Directory;
+use crate::gate::needs;
 use crate::install::{apt, python_package, run};
 use crate::ports::free_port;
 use crate::process::{Process, listens};
@@ -41,6 +42,7 @@ impl Postgres {
     /// # Panics
     /// If it cannot be installed or started.
     pub fn start() -> Postgres {
+        needs("PostgreSQL");
         let directory = Directory::new();
         let is_root = fs::metadata(directory.path()).expect("it was just made").uid() == 0;
         let programs = programs(is_root);

@@ -1,9 +1,9 @@
-//! The long version of the drills with real processes. The gate runs a short one with the tests.
+//! The long version of the drills with real processes. `cargo xtask full` runs a short one.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::cargo::cargo_with;
+use crate::released::{self, Profile};
 
 /// The options, the variables that the drills read, and the defaults.
 const SIZES: [(&str, &str, u64); 10] = [
@@ -19,15 +19,11 @@ const SIZES: [(&str, &str, u64); 10] = [
     ("--per-zone", "DRILL_PER_ZONE", 3),
 ];
 
-/// The commit of the version that nodes of today work together with.
-const RELEASED: &str = "dd296e7";
-/// The drills that need its binary.
+/// The drills that need the released server.
 const UPGRADES: [&str; 2] = [
     "upgrades::an_older_cluster_is_upgraded_node_by_node",
     "upgrades_then_archive::an_upgraded_cluster_is_given_an_archive",
 ];
-/// The working tree in which it is built.
-const RELEASED_TREE: &str = "target/released";
 
 /// Runs the drills whose names contain one of the words, or all of them.
 ///
@@ -41,7 +37,7 @@ pub(crate) fn run(root: &Path, words: &[&str]) -> Result<(), String> {
         let binary = old.map_or_else(|| released(root), Ok)?;
         sizes.push(("DRILL_OLD_BINARY", binary.display().to_string()));
     }
-    let test = ["test", "--release", "--package", "starcite-cli", "--test", "faults", "--"];
+    let test = ["test", "--release", "--workspace", "--test", "faults", "--"];
     let words: Vec<&str> = [&test[..], &["--nocapture"], &names].concat();
     cargo_with(root, &words, &sizes)
 }
@@ -62,24 +58,11 @@ pub(crate) fn old_binary<'a>(words: &[&'a str]) -> Result<(Option<PathBuf>, Vec<
     Ok((Some(path), [&words[..place], &words[place + 2..]].concat()))
 }
 
-/// The binary of the released version, built once.
+/// The released server, optimized as the drills' other nodes are.
 fn released(root: &Path) -> Result<PathBuf, String> {
-    let tree = root.join(RELEASED_TREE);
-    if !tree.is_dir() {
-        println!("building {RELEASED}, the released version, in {RELEASED_TREE}");
-        let mut git = Command::new("git");
-        // With force, because git still knows a working tree that `cargo clean` has deleted.
-        let add = ["worktree", "add", "--force", "--detach"];
-        git.current_dir(root).args(add).args([RELEASED_TREE, RELEASED]);
-        if !git.status().is_ok_and(|status| status.success()) {
-            return Err(format!("{RELEASED} cannot be checked out; name its binary with --old"));
-        }
-    }
-    // Both versions have the same binary name, so this one gets its own target directory.
-    let target = tree.join("target");
-    let place = [("CARGO_TARGET_DIR", target.display().to_string())];
-    cargo_with(&tree, &["build", "--release", "--package", "starcite-cli"], &place)?;
-    Ok(target.join("release/starcite"))
+    let binary = released::binary(root, Profile::Release)?;
+    binary
+        .ok_or_else(|| format!("{} cannot be built; name its binary with --old", released::COMMIT))
 }
 
 /// Variables with their values, and names.

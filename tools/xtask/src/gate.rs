@@ -1,16 +1,14 @@
-//! The stages of the gate, in order. The first failure ends it.
+//! The stages of the gate that run no tests, and the commands that consist of them.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::cargo::{cargo, cargo_aside, cargo_heard};
-use crate::{documents, tidy, tree, unsteady};
+use crate::{cargo, documents, tidy, tree};
 
 #[derive(Debug)]
 pub(crate) struct Stage {
-    name: &'static str,
+    pub(crate) name: &'static str,
     work: Work,
 }
 
@@ -21,9 +19,6 @@ enum Work {
     Programs,
     /// Runs cargo with these arguments.
     Cargo(&'static [&'static str]),
-    /// Runs the black-box tests, and at the same time everything that does not need a core of its
-    /// own.
-    Tests,
     /// Checks the code rules, and that generated documents are current.
     Tidy,
     /// Generates these documents.
@@ -38,13 +33,10 @@ const CLIPPY: Stage = Stage {
     work: Work::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
 };
 const HOUSE: Stage = Stage { name: "tidy", work: Work::Tidy };
-/// Clippy replaces the compiler here (see `cargo`), so the code is analysed only once.
-const BUILD: Stage = Stage { name: "build", work: Work::Cargo(&["test", "--no-run", "--quiet"]) };
-const TESTS: Stage = Stage { name: "tests", work: Work::Tests };
 const DOCUMENTS: Stage = Stage { name: "documents", work: Work::Documents };
 
-/// The checks that every change must pass.
-pub(crate) const FULL: &[Stage] = &[PROGRAMS, FORMAT, HOUSE, BUILD, TESTS];
+/// The checks before the build of the tests, which lints the code.
+pub(crate) const STYLE: &[Stage] = &[FORMAT, HOUSE];
 /// The checks that are fast enough for a commit hook.
 pub(crate) const FAST: &[Stage] = &[PROGRAMS, FORMAT, CLIPPY, HOUSE];
 /// Only the code rules.
@@ -96,11 +88,12 @@ fn print_times(times: &[(&str, Duration)]) {
 }
 
 impl Stage {
-    fn run(&self, root: &Path) -> Result<(), String> {
+    /// # Errors
+    /// If it fails.
+    pub(crate) fn run(&self, root: &Path) -> Result<(), String> {
         match self.work {
             Work::Programs => programs(),
-            Work::Cargo(words) => cargo(root, words),
-            Work::Tests => tests(root),
+            Work::Cargo(words) => cargo::run(&mut cargo::command(root, words)),
             Work::Tidy => house(root),
             Work::Documents => documents::write(root),
         }
@@ -108,7 +101,10 @@ impl Stage {
 }
 
 /// The build needs more than Rust. Without these programs it fails late, with an unclear message.
-fn programs() -> Result<(), String> {
+///
+/// # Errors
+/// The first one that is missing.
+pub(crate) fn programs() -> Result<(), String> {
     let needed: [(&[&str], &str); 5] = [
         (&["git"], "git is missing: glommio's build script calls it and panics without"),
         (&["cc"], "a C compiler is missing: the bundled liburing is compiled with it"),
@@ -128,34 +124,6 @@ fn programs() -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn joined(thread: ScopedJoinHandle<'_, Result<(), String>>) -> Result<(), String> {
-    thread.join().map_err(|_| "a thread of this program panicked".to_owned()).flatten()
-}
-
-/// Runs the black-box tests with visible output. They wait for servers most of the time, so the
-/// other tests run at the same time, and CPU-bound ones at the lowest priority. Their output is
-/// shown when they have ended.
-fn tests(root: &Path) -> Result<(), String> {
-    let aside = |words: &[&str]| cargo_aside(root, words, false);
-    let others = || {
-        // The drills run one at a time and mostly wait, so they do not come last.
-        unsteady::run(aside, &["test", "--no-fail-fast", "--test", "faults", "--test", "stores"])?;
-        unsteady::run(
-            aside,
-            &["test", "--no-fail-fast", "--lib", "--bins", "--exclude", "starcite-sim"],
-        )
-    };
-    let computations = || {
-        cargo_aside(root, &["test", "--doc"], true)?.result?;
-        cargo_aside(root, &["test", "--bin", "starcite-sim"], true)?.result
-    };
-    thread::scope(|scope| {
-        let beside = [scope.spawn(others), scope.spawn(computations)];
-        let result = unsteady::run(|words| cargo_heard(root, words), &["test", "--test", "it"]);
-        beside.into_iter().fold(result, |result, thread| result.and(joined(thread)))
-    })
 }
 
 fn house(root: &Path) -> Result<(), String> {

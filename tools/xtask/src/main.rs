@@ -1,10 +1,12 @@
-//! The gate. `cargo xtask ci` runs all checks that a change must pass; only `cargo xtask fix` and
-//! `cargo xtask docs` change files.
+//! The gate. `cargo xtask ci` and `cargo xtask full` run all checks that a change must pass; only
+//! `cargo xtask fix` and `cargo xtask docs` change files.
 //!
-//! In reading order: [`gate`] runs the stages, [`cargo`] runs cargo, [`tidy`] checks the code
-//! rules, [`source`] separates code from strings and comments, [`manifest`] reads the dependencies
-//! between crates, [`tree`] reads the files, [`documents`] generates documents from tables,
-//! [`drill`] runs long drills, [`package`] builds the packages.
+//! In reading order: [`tier`] chooses the tests, [`suites`] builds and lists them, [`runner`] runs
+//! them, [`report`] and [`record`] keep the results, [`released`] and [`sabotage`] build what `full`
+//! needs. [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code rules,
+//! [`source`] separates code from strings and comments, [`manifest`] reads the dependencies between
+//! crates, [`tree`] reads the files, [`documents`] generates documents from tables, [`drill`] runs
+//! long drills, [`package`] builds the packages.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -19,11 +21,18 @@ mod gate;
 mod manifest;
 mod monitoring;
 mod package;
+mod process;
 mod profile_guided;
+mod record;
+mod released;
+mod report;
+mod runner;
+mod sabotage;
 mod source;
+mod suites;
 mod tidy;
+mod tier;
 mod tree;
-mod unsteady;
 
 #[cfg(test)]
 mod tests;
@@ -32,8 +41,15 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use crate::tier::Tier;
+
 const USAGE: &str = "\
-cargo xtask ci          format, clippy, tidy, tests, documentation; changes no files
+cargo xtask check       format, clippy, tidy and the quick tests, while you work
+cargo xtask ci          the same, documentation, and all tests that need only Rust; installs nothing
+cargo xtask full        the tests that `ci` has not run on these files: browsers, other languages,
+                        PostgreSQL, S3, drills, upgrades and sabotage; --install lets it install
+                        system packages, --old BINARY names the released server
+                        All three take --seed N, --jobs N, and parts of the names of tests.
 cargo xtask ci --fast   format, clippy, tidy
 cargo xtask tidy        the code rules only
 cargo xtask docs        generates documents from tables
@@ -47,23 +63,31 @@ cargo xtask fix         applies clippy's fixes, formats the code, and generates 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let result = root().and_then(|root| match words.as_slice() {
-        ["ci"] => gate::run(&root, gate::FULL),
-        ["ci", "--fast"] => gate::run(&root, gate::FAST),
-        ["tidy"] => gate::run(&root, gate::TIDY),
-        ["docs"] => gate::run(&root, gate::DOCS),
-        ["drill", rest @ ..] => drill::run(&root, rest),
-        ["package", rest @ ..] => package::run(&root, rest),
-        ["fix"] => gate::run(&root, gate::FIX),
-        _ => Err(format!("unknown command\n{USAGE}")),
-    });
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
+    match root().and_then(|root| run(&root, &words)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(message) => {
             eprintln!("xtask: {message}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// Runs a command. A tier has printed its own failures when it returns `false`.
+fn run(root: &Path, words: &[&str]) -> Result<bool, String> {
+    match words {
+        ["ci", "--fast"] => gate::run(root, gate::FAST)?,
+        ["check", rest @ ..] => return tier::run(root, Tier::Check, rest),
+        ["ci", rest @ ..] => return tier::run(root, Tier::Ci, rest),
+        ["full", rest @ ..] => return tier::run(root, Tier::Full, rest),
+        ["tidy"] => gate::run(root, gate::TIDY)?,
+        ["docs"] => gate::run(root, gate::DOCS)?,
+        ["drill", rest @ ..] => drill::run(root, rest)?,
+        ["package", rest @ ..] => package::run(root, rest)?,
+        ["fix"] => gate::run(root, gate::FIX)?,
+        _ => return Err(format!("unknown command\n{USAGE}")),
+    }
+    Ok(true)
 }
 
 /// The root of the working tree. Cargo sets the path of this package; without cargo it is the

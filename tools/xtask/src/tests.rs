@@ -4,6 +4,7 @@ mod installation;
 mod manifest;
 mod monitoring;
 mod package;
+mod runner;
 mod source;
 mod tidy;
-mod unsteady;
+mod tier;

@@ -212,6 +212,7 @@ fn a_full_disk_is_reported_until_it_has_room() {
     let namespace = ["--user", "--map-root-user", "--mount"];
     let allowed = Command::new("unshare").args(namespace).arg("true").output();
     if !allowed.is_ok_and(|output| output.status.success()) {
+        println!("skipped: this machine forbids user namespaces");
         return;
     }
     let output = Command::new("unshare").args(namespace).args(["sh", "-c", &script]).output();

@@ -2,7 +2,7 @@
 
 use histories::dice::{Dice, Salt};
 
-use crate::ground::{rest, size, until};
+use crate::ground::{rest, seed, size, until};
 use crate::node::GROUPS;
 use crate::stage::Stage;
 use crate::switch::NODES;
@@ -30,7 +30,7 @@ pub(crate) fn double(stage: &mut Stage, groups: u32) {
 }
 
 fn doublings(mut stage: Stage) {
-    let mut dice = Dice::new(size("DRILL_SEED", 1), Salt(17));
+    let mut dice = Dice::new(seed(), Salt(17));
     stage.phase("before", |_| rest(size("DRILL_SECONDS", 1) * 1_000));
     let mut groups = GROUPS;
     for _ in 0..size("DRILL_DOUBLINGS", 1) {

@@ -1,7 +1,6 @@
 //! Requirements on the machine, sizes of the drills, and timeouts.
 
-use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::fs::File;
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
@@ -9,14 +8,20 @@ use std::{fmt, thread};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Runs one drill at a time: each uses both cores.
-pub(crate) fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn alone() -> File {
+    services::lock("drill")
 }
 
-/// Reports what the machine does not allow, bypassing the captured output of tests.
+/// Reports what the machine does not allow.
 pub(crate) fn skipped(what: &str, why: impl fmt::Display) {
-    let _ = writeln!(io::stderr(), "skipped: {what}: {why}");
+    services::skipped(&format!("{what}: {why}"));
+}
+
+/// The seed of a drill's choices. It is printed, so that a failed drill can be repeated.
+pub(crate) fn seed() -> u64 {
+    let seed = size("DRILL_SEED", 1);
+    println!("DRILL_SEED={seed}");
+    seed
 }
 
 /// A size of a drill: the value of the variable, or the default that every change is tested with.

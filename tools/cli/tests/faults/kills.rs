@@ -2,7 +2,7 @@
 
 use histories::dice::{Dice, Salt};
 
-use crate::ground::{rest, size};
+use crate::ground::{rest, seed, size};
 use crate::node::NAMES;
 use crate::stage::Stage;
 use crate::switch::NODES;
@@ -28,7 +28,7 @@ fn kill_follower(stage: &mut Stage, node: usize, dice: &mut Dice) {
 #[test]
 fn killed_nodes_lose_and_repeat_nothing() {
     let Some(mut stage) = Stage::up("kills") else { return };
-    let mut dice = Dice::new(size("DRILL_SEED", 1), Salt(13));
+    let mut dice = Dice::new(seed(), Salt(13));
     let kills = size("DRILL_KILLS", 3);
     for kill in 0..kills {
         let node = dice.index(NODES);

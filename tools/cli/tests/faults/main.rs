@@ -4,13 +4,15 @@
 //!
 //! In reading order: `ground` has the requirements on the machine; `namespace`, `switch` and
 //! `throttle` simulate faults; `node` and `fleet` run the real cluster; `client` and `balancer`
-//! connect to it; `record` and `load` are the clients; `judge` and `figures` evaluate the records;
-//! `stage` combines all of them. The other modules are tests.
+//! connect to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the
+//! records; `stage` combines all of them. The other modules are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
 
 #[cfg(test)]
 mod balancer;
+#[cfg(test)]
+mod chats;
 #[cfg(test)]
 mod client;
 #[cfg(test)]

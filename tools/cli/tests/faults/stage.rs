@@ -1,7 +1,8 @@
 //! The test environment: a cluster under load, with phases of faults and a final check.
 
+use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use histories::time::Time;
@@ -27,7 +28,7 @@ pub(crate) struct Stage {
     phases: Vec<Phase>,
     /// The faults and their times.
     hits: Vec<(&'static str, Time)>,
-    _alone: MutexGuard<'static, ()>,
+    _alone: File,
 }
 
 impl Stage {
@@ -59,6 +60,7 @@ impl Stage {
         binary: Option<&Path>,
         load: impl FnOnce(&Arc<Record>) -> Vec<JoinHandle<()>>,
     ) -> Option<Stage> {
+        services::needs("network namespaces");
         let alone = alone();
         let switch = match Switch::new() {
             Ok(switch) => switch,

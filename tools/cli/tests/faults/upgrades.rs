@@ -1,9 +1,10 @@
-//! A rolling upgrade under load, from an older version to the current one.
+//! A rolling upgrade under load, from the last release to the current one.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use crate::chats::Chats;
 use crate::doubling::double;
-use crate::ground::{rest, skipped, until};
+use crate::ground::{rest, until};
 use crate::node::{GROUPS, NAMES};
 use crate::stage::Stage;
 use crate::switch::NODES;
@@ -23,31 +24,34 @@ fn replace(stage: &mut Stage, node: usize, binary: Option<&Path>) {
     rest(TOGETHER_MS);
 }
 
+/// Upgrades a node. Then the next one crashes, whichever version it has and whatever it leads.
+fn upgrade(stage: &mut Stage, node: usize) {
+    let phase = format!("{} is upgraded", NAMES[node]);
+    stage.phase_and_ready(phase, |stage| replace(stage, node, None));
+    let other = (node + 1) % NODES;
+    stage.phase_and_ready(format!("{} dies beside it", NAMES[other]), |stage| {
+        let at = stage.record.now();
+        stage.kill("a node died during the upgrade", &[other]);
+        stage.record.await_progress(at);
+        stage.fleet.spawn(other);
+    });
+}
+
 #[test]
 fn an_older_cluster_is_upgraded_node_by_node() {
-    let Some(old) = std::env::var_os("DRILL_OLD_BINARY").map(PathBuf::from) else {
-        skipped("the upgrade of an older version", "DRILL_OLD_BINARY names none");
-        return;
-    };
+    let Some(old) = services::released_binary() else { return };
     let Some(mut stage) = Stage::of_binary("upgrade", &old) else { return };
+    let chats = Chats::start();
     stage.phase("all are old", |_| rest(TOGETHER_MS));
-    let name = NAMES[0];
-    stage.phase_and_ready(format!("{name} is upgraded"), |stage| replace(stage, 0, None));
-    let (is_doubled, text) = stage.fleet.run(0, &["ops", "groups", "double"]);
-    assert!(!is_doubled && text.contains("cluster_upgrading"), "{text}");
-    stage.phase_and_ready(format!("{name} goes back"), |stage| replace(stage, 0, Some(&old)));
-    for (node, name) in NAMES.iter().enumerate() {
-        stage.phase_and_ready(format!("{name} is upgraded"), |stage| replace(stage, node, None));
-        // Between two steps another node may crash, whichever version it has and whatever it leads.
-        let other = (node + 1) % NODES;
-        stage.phase_and_ready(format!("{} dies beside it", NAMES[other]), |stage| {
-            let at = stage.record.now();
-            stage.kill("a node died among both versions", &[other]);
-            stage.record.await_progress(at);
-            stage.fleet.spawn(other);
-        });
-    }
+    upgrade(&mut stage, 0);
+    upgrade(&mut stage, 1);
+    // The new nodes are a quorum now. They must still write only what the release reads.
     double(&mut stage, GROUPS);
+    let name = NAMES[0];
+    stage.phase_and_ready(format!("{name} goes back"), |stage| replace(stage, 0, Some(&old)));
+    upgrade(&mut stage, 2);
+    upgrade(&mut stage, 0);
+    double(&mut stage, 2 * GROUPS);
     stage.phase_and_ready("all die".to_owned(), |stage| {
         stage.kill("all died after the doubling", &[0, 1, 2]);
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
@@ -62,5 +66,6 @@ fn an_older_cluster_is_upgraded_node_by_node() {
         stage.fleet.nodes[0].install(None);
         stage.fleet.spawn(0);
     });
+    chats.finish();
     stage.finish();
 }

@@ -1,11 +1,11 @@
-//! A cluster of an older version is upgraded under load. When its last node is new, an archive is
+//! A cluster of the last release is upgraded under load. When its last node is new, an archive is
 //! configured.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::ground::{skipped, until};
+use crate::ground::until;
 use crate::node::NAMES;
 use crate::record::SESSIONS;
 use crate::stage::Stage;
@@ -42,10 +42,7 @@ fn archived(folder: &Path) -> usize {
 
 #[test]
 fn an_upgraded_cluster_is_given_an_archive() {
-    let Some(old) = std::env::var_os("DRILL_OLD_BINARY").map(PathBuf::from) else {
-        skipped("an archive after an upgrade", "DRILL_OLD_BINARY names none");
-        return;
-    };
+    let Some(old) = services::released_binary() else { return };
     let Some(mut stage) = Stage::of_binary("upgrade, then archive", &old) else { return };
     // Next to the nodes' directories, so that it is deleted with them.
     let folder = stage.fleet.nodes[0].data().join("../..");

@@ -1,13 +1,14 @@
 //! The real server as a child process: started on a new directory and port, killed, restarted, and
 //! ended with its handle.
 
-use std::fs;
+use std::collections::VecDeque;
+use std::fs::{self, File};
 use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -21,9 +22,8 @@ use crate::session::Api;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serializes tests that use both cores or measure memory.
-pub(crate) fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn alone() -> File {
+    services::lock("alone")
 }
 
 /// A directory that is deleted with its handle.
@@ -70,11 +70,21 @@ impl Drop for Directory {
 /// the kernel's range for clients.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
+    /// A port is unbound before its server starts and while that is down. The UDP port of the same
+    /// number reserves it against tests in other processes.
+    static CLAIMS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+    /// More than the running tests use, and far below the usual limit on open files.
+    const CLAIMS_MAX: usize = 256;
     let base = std::process::id() % 100 * 100;
     for _ in 0..10_000 {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
         let port = u16::try_from(20_000 + (base + step) % 10_000).expect("below 30000");
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+        if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
+            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+        {
+            let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+            claims.push_front(claim);
+            claims.truncate(CLAIMS_MAX);
             return port;
         }
     }

@@ -10,13 +10,14 @@ use crate::monitoring::rules;
 
 #[test]
 fn prometheus_takes_the_alert_rules() {
+    services::needs("promtool");
     let folder = env::temp_dir().join(format!("starcite-rules-{}", std::process::id()));
     fs::create_dir_all(&folder).expect("a folder for the test");
     let mut promtool = PathBuf::from("promtool");
     if Command::new(&promtool).arg("--version").output().is_err() {
         // Unpacked, not installed: the package would start a server.
         let fetched = apt(&folder, &["download", "prometheus"], || false);
-        fetched.expect("promtool is missing, and can be fetched");
+        fetched.expect("promtool is there, or can be fetched");
         let unpack = ["-c", "dpkg -x prometheus_*.deb ."];
         let unpacked = Command::new("sh").args(unpack).current_dir(&folder).status();
         assert!(unpacked.is_ok_and(|status| status.success()), "dpkg unpacks it");

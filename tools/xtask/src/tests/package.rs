@@ -9,16 +9,16 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use crate::cargo::cargo;
 use crate::package::{MAINTAINER, changelog_text};
-use crate::{package, root};
+use crate::{cargo, package, root};
 
 /// The debug build of the server, which the other tests use too, so that it is built once.
 fn binary(root: &Path) -> PathBuf {
-    let build = ["test", "--quiet", "--no-run"];
-    cargo(root, &build).expect("it builds");
-    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    target.join("debug/starcite")
+    // The gate has built it, and other tests are running it.
+    if env::var_os("TEST_TIER").is_none() {
+        cargo::run(&mut cargo::test_command(root, &["--quiet", "--no-run"])).expect("it builds");
+    }
+    cargo::target(root).join("debug/starcite")
 }
 
 /// A folder that is deleted with its handle.

@@ -1,0 +1,58 @@
+//! The server of the last release, built from its commit for the upgrade drills.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::cargo;
+
+/// The commit of 0.2.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "48183e1d";
+/// The test profile optimizes these crates. That takes longer than it saves in two drills.
+const UNOPTIMIZED: [&str; 2] = [
+    "--config=profile.dev.package.starcite-model.opt-level=0",
+    "--config=profile.dev.package.starcite-shard.opt-level=0",
+];
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Profile {
+    Debug,
+    Release,
+}
+
+/// The server, which is built once; `None` if this clone lacks the commit.
+///
+/// # Errors
+/// If it cannot be built.
+pub(crate) fn binary(root: &Path, profile: Profile) -> Result<Option<PathBuf>, String> {
+    let place = cargo::target(root).join(format!("released-{COMMIT}"));
+    let (directory, flags) = match profile {
+        Profile::Debug => ("debug", &UNOPTIMIZED[..]),
+        Profile::Release => ("release", &["--release"][..]),
+    };
+    let binary = place.join(directory).join("starcite");
+    if binary.is_file() {
+        return Ok(Some(binary));
+    }
+    if !succeeds(Command::new("git").current_dir(root).args(["cat-file", "-e", COMMIT])) {
+        println!("this clone lacks the commit {COMMIT} of the last release");
+        return Ok(None);
+    }
+    let source = place.join("source");
+    fs::create_dir_all(&source).map_err(|error| format!("{}: {error}", source.display()))?;
+    let mut unpack = Command::new("sh");
+    unpack.current_dir(root).args(["-c", r#"git archive "$0" | tar -x -C "$1""#, COMMIT]);
+    if !succeeds(unpack.arg(&source)) {
+        return Err(format!("{COMMIT} cannot be unpacked into {}", source.display()));
+    }
+    let mut build = cargo::variant_command(root, "starcite", &place);
+    // A wrapper is part of the names of compiled crates. This one changes nothing else, and keeps
+    // the release's crates apart from today's even if both have the same version.
+    build.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    cargo::run(build.current_dir(&source).arg("--locked").args(flags))?;
+    Ok(Some(binary))
+}
+
+fn succeeds(command: &mut Command) -> bool {
+    command.stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+}

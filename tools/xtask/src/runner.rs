@@ -1,0 +1,277 @@
+//! Runs each test once, in a process of its own, with a time limit.
+//!
+//! A test talks to the runner through a file of notes (`tools/services/src/gate.rs`): `needs WHAT`
+//! moves it to the tier `full`, and between `waits` and `runs` it waits for a lock.
+
+use std::collections::VecDeque;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, io, thread};
+
+use crate::process::kill_tree;
+
+/// How often running tests are checked.
+const POLL: Duration = Duration::from_millis(15);
+/// How long a test may take to stop its servers once it has asked for more than its tier has.
+const UNWIND: Duration = Duration::from_secs(10);
+
+/// Programs that a machine with only Rust lacks, or that need root. Below the tier `full`, a stub
+/// of each comes first on the `PATH`, so a test that calls one is recognized without a mark.
+const FOREIGN_PROGRAMS: &str = "apt-get chromium curl dpkg go ip java javac jq mkfs.ext4 node npm \
+                                npx openssl pgbouncer pip promtool psql python python3 \
+                                systemd-analyze";
+/// It finds the notes by its own path, since tests clear the environment except for `PATH`.
+const STUB: &str = "#!/bin/sh\necho \"needs ${0##*/}\" >> \"${0%/bin/*}/notes\"\nexit 127\n";
+
+#[derive(Debug)]
+pub(crate) struct Test {
+    pub(crate) name: String,
+    pub(crate) command: Command,
+    pub(crate) lane: Lane,
+    /// Whether the command is Rust's test harness, which must report one passed test.
+    pub(crate) has_harness: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Normal,
+    /// Long computations. They have the lowest priority, and get the time in which others wait.
+    Idle,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Passed,
+    /// With the cause.
+    Failed(String),
+    /// The test, or a part of it, cannot run on this machine; with its reasons.
+    Skipped(Vec<String>),
+    /// The test belongs to a larger tier, because it needs this.
+    Needs(String),
+}
+
+/// A test that has ended.
+#[derive(Debug)]
+pub(crate) struct Ended {
+    pub(crate) name: String,
+    pub(crate) outcome: Outcome,
+    /// Without its waits for locks.
+    pub(crate) time: Duration,
+    /// The file with its output.
+    pub(crate) output: PathBuf,
+}
+
+#[derive(Debug)]
+pub(crate) struct Runner {
+    /// It gets a directory for each test. A run empties it first.
+    pub(crate) directory: PathBuf,
+    /// Where tests create directories with their process id in the name.
+    pub(crate) scratch: Vec<PathBuf>,
+    /// The variables of every test.
+    pub(crate) variables: Vec<(&'static str, String)>,
+    /// Whether stubs hide the programs of the tier `full`.
+    pub(crate) hides_programs: bool,
+    pub(crate) normal: Limits,
+    pub(crate) idle: Limits,
+}
+
+/// The limits of a lane.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) at_once: usize,
+    /// The time of one test.
+    pub(crate) time: Duration,
+}
+
+#[derive(Debug)]
+struct Running {
+    test: Test,
+    child: Child,
+    directory: PathBuf,
+    time: Duration,
+    checked: Instant,
+    is_waiting: bool,
+    /// What it needs beyond its tier, and since when.
+    need: Option<(String, Instant)>,
+}
+
+impl Test {
+    /// A test that passes if a command succeeds.
+    pub(crate) fn of_command(name: &str, command: Command, lane: Lane) -> Test {
+        Test { name: name.to_owned(), command, lane, has_harness: false }
+    }
+}
+
+impl Runner {
+    /// Starts the tests in their order, and reports each when it ends. A failure stops no other.
+    ///
+    /// # Errors
+    /// If its directory cannot be prepared.
+    pub(crate) fn run(
+        &self,
+        tests: Vec<Test>,
+        mut report: impl FnMut(Ended),
+    ) -> Result<(), String> {
+        self.prepare().map_err(|error| format!("{}: {error}", self.directory.display()))?;
+        let (normal, idle): (VecDeque<_>, VecDeque<_>) =
+            tests.into_iter().enumerate().partition(|(_, test)| test.lane == Lane::Normal);
+        let mut queues = [(Lane::Normal, normal), (Lane::Idle, idle)];
+        let mut running: Vec<Running> = Vec::new();
+        while !running.is_empty() || queues.iter().any(|(_, queue)| !queue.is_empty()) {
+            for (lane, queue) in &mut queues {
+                let is_busy = |other: &&Running| other.test.lane == *lane && !other.is_waiting;
+                let busy = running.iter().filter(is_busy).count();
+                let free = self.limits(*lane).at_once.saturating_sub(busy).min(queue.len());
+                for (number, test) in queue.drain(..free) {
+                    let (name, directory) = (test.name.clone(), self.place(number));
+                    match self.start(test, &directory) {
+                        Ok(started) => running.push(started),
+                        Err(error) => {
+                            let outcome = Outcome::Failed(format!("it does not start: {error}"));
+                            let output = directory.join("output");
+                            report(Ended { name, outcome, time: Duration::ZERO, output });
+                        }
+                    }
+                }
+            }
+            thread::sleep(POLL);
+            running.retain_mut(|test| {
+                let Some(ended) = test.check(self.limits(test.test.lane).time) else { return true };
+                self.remove_scratch(test.child.id());
+                report(ended);
+                false
+            });
+        }
+        Ok(())
+    }
+
+    fn limits(&self, lane: Lane) -> Limits {
+        match lane {
+            Lane::Normal => self.normal,
+            Lane::Idle => self.idle,
+        }
+    }
+
+    /// A test's directory has a number: its name has colons, which a `PATH` cannot hold.
+    fn place(&self, number: usize) -> PathBuf {
+        self.directory.join(number.to_string())
+    }
+
+    fn prepare(&self) -> io::Result<()> {
+        if self.directory.exists() {
+            fs::remove_dir_all(&self.directory)?;
+        }
+        let stubs = self.directory.join("stubs");
+        fs::create_dir_all(&stubs)?;
+        for program in FOREIGN_PROGRAMS.split(' ') {
+            fs::write(stubs.join(program), STUB)?;
+            fs::set_permissions(stubs.join(program), Permissions::from_mode(0o755))?;
+        }
+        Ok(())
+    }
+
+    fn start(&self, test: Test, directory: &Path) -> io::Result<Running> {
+        fs::create_dir(directory)?;
+        let output = File::options().create(true).append(true).open(directory.join("output"))?;
+        let niceness = if test.lane == Lane::Idle { "19" } else { "0" };
+        let mut command = niced(&test.command, niceness);
+        command.envs(self.variables.iter().map(|(name, value)| (name, value)));
+        command.env("TEST_NOTES", directory.join("notes"));
+        if self.hides_programs && test.has_harness {
+            symlink("../stubs", directory.join("bin"))?;
+            let mut path = directory.join("bin").into_os_string();
+            path.extend([":".into(), env::var_os("PATH").unwrap_or_default()]);
+            command.env("PATH", path);
+        }
+        let child =
+            command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).spawn()?;
+        Ok(Running {
+            test,
+            child,
+            directory: directory.to_owned(),
+            time: Duration::ZERO,
+            checked: Instant::now(),
+            is_waiting: false,
+            need: None,
+        })
+    }
+
+    /// Removes what a test has left: a killed one leaves everything, and a passed one the data of
+    /// servers that it keeps in statics. Much of that is in memory.
+    fn remove_scratch(&self, pid: u32) {
+        let prefixes = ["starcite", "starcite-services", "faults"].map(|it| format!("{it}-{pid}-"));
+        for entry in self.scratch.iter().flat_map(fs::read_dir).flatten().flatten() {
+            let name = entry.file_name();
+            if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                let _ = fs::remove_dir_all(entry.path());
+            }
+        }
+    }
+}
+
+impl Running {
+    /// Its result, once it has ended. Kills it when its time is over.
+    fn check(&mut self, time_max: Duration) -> Option<Ended> {
+        let status = self.child.try_wait().ok().flatten();
+        if !self.is_waiting {
+            self.time += self.checked.elapsed();
+        }
+        self.checked = Instant::now();
+        self.read_notes();
+        if status.is_none() {
+            let is_stuck = self.need.as_ref().is_some_and(|(_, since)| UNWIND < since.elapsed());
+            if self.time <= time_max && !is_stuck {
+                return None;
+            }
+            kill_tree(&mut self.child);
+        }
+        let output = self.directory.join("output");
+        let outcome = match (self.need.take(), status) {
+            (Some((what, _)), _) => Outcome::Needs(what),
+            (None, Some(status)) => self.judge(status, &output),
+            (None, None) => Outcome::Failed(format!("no end within {} s", time_max.as_secs())),
+        };
+        Some(Ended { name: self.test.name.clone(), outcome, time: self.time, output })
+    }
+
+    fn read_notes(&mut self) {
+        let notes = fs::read_to_string(self.directory.join("notes")).unwrap_or_default();
+        let count = |note: &str| notes.lines().filter(|line| *line == note).count();
+        self.is_waiting = count("runs") < count("waits");
+        if self.need.is_none() {
+            let need = notes.lines().find_map(|line| line.strip_prefix("needs "));
+            self.need = need.map(|what| (what.to_owned(), Instant::now()));
+        }
+    }
+
+    fn judge(&self, status: ExitStatus, output: &Path) -> Outcome {
+        if !status.success() {
+            return Outcome::Failed(status.to_string());
+        }
+        let output = fs::read(output).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        if self.test.has_harness && !output.contains("test result: ok. 1 passed;") {
+            return Outcome::Failed("the harness reports no passed test".to_owned());
+        }
+        let reasons = output.lines().filter_map(|line| line.strip_prefix("skipped: "));
+        let reasons: Vec<String> = reasons.map(str::to_owned).collect();
+        if reasons.is_empty() { Outcome::Passed } else { Outcome::Skipped(reasons) }
+    }
+}
+
+/// The same command under `nice`, which keeps its process id.
+fn niced(command: &Command, niceness: &str) -> Command {
+    let mut niced = Command::new("nice");
+    niced.args(["-n", niceness]).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => niced.env(name, value),
+            None => niced.env_remove(name),
+        };
+    }
+    niced.current_dir(command.get_current_dir().unwrap_or(Path::new(".")));
+    niced
+}

@@ -1,0 +1,49 @@
+//! Tests of the checkers: with a rule broken on purpose, the simulator must find a violation.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::cargo;
+use crate::runner::{Lane, Test};
+
+/// The beginning of these tests' names.
+pub(crate) const PREFIX: &str = "sabotage::";
+/// The bugs that most seeds reveal. `cargo sabotage all` also looks for the rare ones, which take
+/// hundreds of seeds.
+const BUGS: [&str; 10] = [
+    "VoteBeforeDurable",
+    "AcceptBeforeDurable",
+    "CountOwnBeforeDurable",
+    "VoteTwice",
+    "CutBehindAppend",
+    "ReadBeforeOwnCommit",
+    "SayBeforeDurable",
+    "BelieveBeforeDurable",
+    "AnswerWithoutRound",
+    "ForgetProducers",
+];
+/// A search ends at the first seed that reveals its bug.
+const SEEDS: &str = "0..100";
+
+/// A test for each bug. They run once [`build`] has succeeded.
+pub(crate) fn tests(root: &Path) -> Vec<Test> {
+    let test = |bug: &&str| {
+        let mut command = Command::new(place(root).join("debug/starcite-sim"));
+        command.args(["--sabotage", bug, "--seeds", SEEDS]).current_dir(root);
+        Test::of_command(&format!("{PREFIX}{bug}"), command, Lane::Idle)
+    };
+    BUGS.iter().map(test).collect()
+}
+
+/// Builds the simulator with the feature `sabotage`.
+///
+/// # Errors
+/// If the build fails.
+pub(crate) fn build(root: &Path) -> Result<(), String> {
+    let mut build = cargo::variant_command(root, "starcite-sim", &place(root));
+    cargo::run(build.args(["--features", "starcite-sim/sabotage"]))
+}
+
+fn place(root: &Path) -> PathBuf {
+    cargo::target(root).join("sabotage")
+}

@@ -1,0 +1,269 @@
+//! The three tiers of the gate: `check`, `ci` and `full`. No tier runs a test twice.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, thread};
+
+use crate::record::Record;
+use crate::released::{self, Profile};
+use crate::report::Report;
+use crate::runner::{Ended, Limits, Outcome, Runner, Test};
+use crate::{cargo, drill, gate, sabotage, suites, tree};
+
+/// The suites that `check` leaves out, except for the tests in [`CHECKED`].
+const UNCHECKED: [&str; 6] = ["it::", "faults::", "stores::", "sim::", "bench::", "doc::"];
+const CHECKED: [&str; 5] =
+    ["it::rest_", "it::tail::", "it::runs::", "it::release", "stores::events::local::"];
+/// `check` skips a test that has taken longer.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The skips that `full` accepts: a part of the test's name, and a part of its reason.
+const SKIPS_ALLOWED: [(&str, &str); 4] = [
+    ("it::openapi::clients::in_go", "there is no Go"),
+    // Only a clone without the commit has no such server. A failed build is a failure.
+    ("upgrade", "names no released server"),
+    // Most distributions have control groups of version 2 alone.
+    ("faults::sick::", "of version 1"),
+    ("faults::upkeep::a_slow_disk", "of version 1"),
+];
+
+/// The time limits of a test in the normal and the idle lane.
+const TIME_MAX: Duration = Duration::from_secs(12 * 60);
+const IDLE_TIME_MAX: Duration = Duration::from_secs(40 * 60);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tier {
+    Check,
+    Ci,
+    Full,
+}
+
+/// A run of a tier, as the command line describes it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Plan {
+    tier: Tier,
+    /// Parts of the names of the tests to run; none for the whole tier.
+    names: Vec<String>,
+    seed: Option<u64>,
+    jobs: Option<NonZeroUsize>,
+    may_install: bool,
+    /// The released server, if it need not be built.
+    old: Option<PathBuf>,
+}
+
+/// Runs a tier and prints its report. Returns whether nothing has failed.
+///
+/// # Errors
+/// If the arguments are wrong, or the working tree cannot be read.
+pub(crate) fn run(root: &Path, tier: Tier, words: &[&str]) -> Result<bool, String> {
+    let plan = Plan::parse(tier, words)?;
+    let state = state(root)?;
+    // The same files get the same seed, so a second run is no second chance.
+    let seed = plan.seed.unwrap_or(state % 1_000_000_000);
+    let mut report = Report::default();
+    plan.run(root, state, seed, &mut report);
+    report.print(&format!("cargo xtask {} --seed {seed}", tier.name()));
+    Ok(!report.has_failed())
+}
+
+impl Tier {
+    fn name(self) -> &'static str {
+        match self {
+            Tier::Check => "check",
+            Tier::Ci => "ci",
+            Tier::Full => "full",
+        }
+    }
+
+    /// The name of a run of this tier in the record.
+    pub(crate) fn run_name(self, state: u64) -> String {
+        format!("{}-{state:016x}", self.name())
+    }
+
+    /// In `full` a skip is a failure, unless it is allowed.
+    pub(crate) fn judge(self, ended: Ended) -> Ended {
+        let is_allowed = |reason: &&String| {
+            SKIPS_ALLOWED
+                .iter()
+                .any(|(test, why)| ended.name.contains(test) && reason.contains(why))
+        };
+        let refused = match &ended.outcome {
+            Outcome::Skipped(reasons) => reasons.iter().find(|reason| !is_allowed(reason)),
+            Outcome::Needs(what) => Some(what),
+            Outcome::Passed | Outcome::Failed(_) => None,
+        };
+        let Some(reason) = refused.filter(|_| self == Tier::Full) else { return ended };
+        let outcome = Outcome::Failed(format!("`full` does not allow this skip: {reason}"));
+        Ended { outcome, ..ended }
+    }
+}
+
+impl Plan {
+    /// # Errors
+    /// If a flag is unknown in this tier, or lacks its value.
+    pub(crate) fn parse(tier: Tier, words: &[&str]) -> Result<Plan, String> {
+        let (old, words) =
+            if tier == Tier::Full { drill::old_binary(words)? } else { (None, words.to_vec()) };
+        let mut plan =
+            Plan { tier, names: Vec::new(), seed: None, jobs: None, may_install: false, old };
+        let mut words = words.into_iter();
+        while let Some(word) = words.next() {
+            let mut value = || words.next().unwrap_or_default();
+            let no_number = |_| format!("`{word}` needs a number");
+            match word {
+                "--seed" => plan.seed = Some(value().parse().map_err(no_number)?),
+                "--jobs" => plan.jobs = Some(value().parse().map_err(no_number)?),
+                "--install" if tier == Tier::Full => plan.may_install = true,
+                _ if word.starts_with('-') => {
+                    return Err(format!("`{}` has no flag `{word}`", tier.name()));
+                }
+                _ => plan.names.push(word.to_owned()),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Runs the stages. Only a failure that leaves no tests to run ends them early.
+    fn run(&self, root: &Path, state: u64, seed: u64, report: &mut Report) {
+        let Some(()) = report.stage("programs", |_| gate::programs()) else { return };
+        if self.tier != Tier::Full && self.names.is_empty() {
+            for stage in gate::STYLE {
+                report.stage(stage.name, |_| stage.run(root));
+            }
+        }
+        let Some(mut tests) = report.stage("build", |_| suites::all_tests(root)) else { return };
+        tests.extend(sabotage::tests(root));
+        let file = cargo::target(root).join("gate/times.tsv");
+        let mut record = Record::read(&file);
+        let existing: BTreeSet<&str> = tests.iter().map(|test| test.name.as_str()).collect();
+        record.retain(|name| existing.contains(name));
+        let mut tests = self.select(tests, &record, state, report);
+        let mut runner = self.runner(root, seed);
+        if self.tier == Tier::Full {
+            self.build_variants(root, &mut tests, &mut runner, report);
+        }
+        report.stage("tests", |report| {
+            println!("{} tests with the seed {seed}; times go to {}", tests.len(), file.display());
+            runner.run(tests, |ended| {
+                let ended = self.tier.judge(ended);
+                record.add(&ended, &self.tier.run_name(state));
+                report.add(&ended);
+            })?;
+            record.write(&file)
+        });
+    }
+
+    /// The tests to run, the longest first.
+    pub(crate) fn select(
+        &self,
+        mut tests: Vec<Test>,
+        record: &Record,
+        state: u64,
+        report: &mut Report,
+    ) -> Vec<Test> {
+        if self.tier != Tier::Full {
+            tests.retain(|test| !test.name.starts_with(sabotage::PREFIX));
+        }
+        for name in &self.names {
+            if !tests.iter().any(|test| test.name.contains(name)) {
+                report.fail(name, "no test of this tier has that in its name");
+            }
+        }
+        let all = tests.len();
+        tests.retain(|test| self.includes(&test.name, record, state, report));
+        if self.tier == Tier::Full && self.names.is_empty() {
+            println!("`ci` has run {} of {all} tests on these files already", all - tests.len());
+        }
+        let time = |name: &str| record.time(name).unwrap_or_else(|| estimate(name));
+        tests.sort_by_key(|test| Reverse(time(&test.name)));
+        tests
+    }
+
+    /// Whether a test is run. Reports one that counts although it is not run.
+    fn includes(&self, test: &str, record: &Record, state: u64, report: &mut Report) -> bool {
+        if !self.names.is_empty() {
+            return self.names.iter().any(|name| test.contains(name));
+        }
+        let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| test.starts_with(prefix));
+        match self.tier {
+            Tier::Check if is_in(&UNCHECKED) && !is_in(&CHECKED) => false,
+            Tier::Check if record.time(test).is_some_and(|time| CHECK_TIME_MAX < time) => {
+                let seconds = CHECK_TIME_MAX.as_secs();
+                report.leave(format!("they took over {seconds} s; `cargo xtask ci` runs them"));
+                false
+            }
+            Tier::Check | Tier::Ci => true,
+            Tier::Full => {
+                let has_passed = record.has_passed(test, &Tier::Ci.run_name(state));
+                if has_passed == Some(false) {
+                    report.fail(test, "it has failed in `ci`, and is not repeated");
+                }
+                has_passed.is_none()
+            }
+        }
+    }
+
+    /// Builds the released server and the sabotaged simulator, if the tests need them.
+    fn build_variants(
+        &self,
+        root: &Path,
+        tests: &mut Vec<Test>,
+        runner: &mut Runner,
+        report: &mut Report,
+    ) {
+        let mut old = self.old.clone();
+        if old.is_none() && tests.iter().any(|test| test.name.contains("upgrade")) {
+            old = report.stage("released", |_| released::binary(root, Profile::Debug)).flatten();
+        }
+        runner.variables.extend(old.map(|old| ("DRILL_OLD_BINARY", old.display().to_string())));
+        let is_sabotage = |test: &Test| test.name.starts_with(sabotage::PREFIX);
+        if tests.iter().any(is_sabotage)
+            && report.stage("sabotage", |_| sabotage::build(root)).is_none()
+        {
+            tests.retain(|test| !is_sabotage(test));
+        }
+    }
+
+    fn runner(&self, root: &Path, seed: u64) -> Runner {
+        let seeds = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"];
+        let mut variables = seeds.map(|name| (name, seed.to_string())).to_vec();
+        variables.push(("TEST_TIER", self.tier.name().to_owned()));
+        if self.may_install {
+            variables.push(("TEST_INSTALL", "1".to_owned()));
+        }
+        let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        // Tests wait for their servers much of the time. Those of `full` start heavier programs.
+        let usual = if self.tier == Tier::Full { cores + 1 } else { cores + 2 };
+        let target = cargo::target(root);
+        Runner {
+            directory: target.join("gate").join(self.tier.name()),
+            scratch: vec!["/dev/shm".into(), env::temp_dir(), target.join("tmp")],
+            variables,
+            hides_programs: self.tier != Tier::Full,
+            normal: Limits { at_once: self.jobs.map_or(usual, NonZeroUsize::get), time: TIME_MAX },
+            idle: Limits { at_once: cores, time: IDLE_TIME_MAX },
+        }
+    }
+}
+
+/// The time of a test that has not run yet. Drills run one after another, so they must begin first.
+fn estimate(test: &str) -> Duration {
+    Duration::from_secs(match test.split("::").next() {
+        Some("faults") => 60,
+        Some("it" | "bench") => 5,
+        Some(_) | None => 0,
+    })
+}
+
+/// A hash of all files of the working tree. Tests read documents and clients too, not only code.
+fn state(root: &Path) -> Result<u64, String> {
+    let mut hasher = DefaultHasher::new();
+    for file in tree::read(root)? {
+        (file.path, file.bytes, file.text).hash(&mut hasher);
+    }
+    Ok(hasher.finish())
+}
