@@ -38,11 +38,6 @@ fn texts(page: &mut Browser) -> Vec<String> {
     texts.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-fn reload(page: &mut Browser) {
-    page.value("window.isOld = true, location.reload()");
-    page.await_true("!window.isOld");
-}
-
 fn send(page: &mut Browser) {
     page.await_true("window.chat?.status === 'ready'");
     page.value("void chat.sendMessage({ text: 'Count!' })");
@@ -58,7 +53,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     send(&mut page);
     page.await_true("2 < (texts[1] ?? '').length");
     // The page is reloaded in the middle, and another one is opened.
-    reload(&mut page);
+    page.reload();
     let mut second = Browser::open(&app.url);
     ask(&app, "/go-on");
     for page in [&mut page, &mut second] {
@@ -69,7 +64,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     // The server is killed in the middle. The app sends its answer again.
     send(&mut page);
     page.await_true("2 < (texts[3] ?? '').length");
-    reload(&mut page);
+    page.reload();
     page.await_true("window.chat?.status === 'streaming' && 2 < (texts[3] ?? '').length");
     server.kill();
     page.await_true("chat.status === 'error'");

@@ -44,11 +44,11 @@ impl Browser {
         Browser::start(url, &["--ignore-certificate-errors"])
     }
 
-    /// Opens a page; installs Debian's Chromium if it is missing.
+    /// Opens a page; installs Debian's Chromium if it is missing and the gate allows that.
     fn start(url: &str, flags: &[&str]) -> Browser {
         let is_there = || Command::new("chromium").arg("--version").output().is_ok();
         let install = ["install", "-y", "--no-install-recommends", "chromium"];
-        apt(Path::new("/"), &install, is_there).expect("chromium can be installed");
+        apt(Path::new("/"), &install, is_there).expect("there is Chromium");
         let folder = Directory::new();
         let profile = folder.path().join("profile");
         // Chromium's sandbox does not work as root.
@@ -85,6 +85,13 @@ impl Browser {
         let target = format!("ws://{address}/devtools/page/{}", id.as_str().expect("a name"));
         let (socket, _) = connect(target).expect("it speaks");
         Browser { process, socket, calls: 0, _folder: folder }
+    }
+
+    /// Reloads the page, and waits until the new document has replaced the old one. The old one
+    /// goes on for a while after `location.reload()`, and would answer checks and take clicks.
+    pub(crate) fn reload(&mut self) {
+        self.value("window.isBeforeReload = true; location.reload()");
+        self.await_true("!window.isBeforeReload && document.readyState !== 'loading'");
     }
 
     /// Evaluates an expression in the page.

@@ -67,7 +67,7 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     page.picture("demo");
     // The answer goes on after a reload, and in a second page.
     let address = page.value("location.href");
-    page.value("location.reload()");
+    page.reload();
     let mut second = Browser::open(address.as_str().expect("a text"));
     for page in [&mut page, &mut second] {
         page.await_true(&format!("({LAST}).trim().endsWith('survives its servers.')"));

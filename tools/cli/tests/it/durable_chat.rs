@@ -27,7 +27,7 @@ fn a_reloaded_page_and_a_second_one_show_the_whole_answer() {
     page.await_true("window.chat?.status === 'ready'");
     page.value("void chat.sendMessage({ text: 'Count!' })");
     page.await_true("2 < (texts[1] ?? '').length");
-    page.value("location.reload()");
+    page.reload();
     page.await_true("window.chat?.status === 'streaming' && 2 < (texts[1] ?? '').length");
     let mut second = Browser::open(&app.url);
     for page in [&mut page, &mut second] {

@@ -138,6 +138,12 @@ impl Reader {
         assert!(self.start(file).has_succeeded(), "{file}");
     }
 
+    /// Slows the model down to a word a second, or lets it go on at its usual pace. At that pace an
+    /// answer takes three seconds, and may end before a test on a busy machine has interrupted it.
+    fn set_pace(&self, pace: &str) {
+        Api::new(self.model).get(&format!("/pace/{pace}")).expect(200);
+    }
+
     /// What the model was asked, and how many answers no client has read to their end.
     fn asked(&self) -> Value {
         Api::new(self.model).get("/").expect(200)
@@ -186,6 +192,7 @@ fn each_provider_answers_into_a_session() {
         ["responses.ts", "responses.py", "completions.ts", "claude.ts", "ai-sdk.ts", "claude.py"];
     let mut stopped = 0;
     for (n, file) in programs.into_iter().enumerate() {
+        reader.set_pace("slow");
         let mut program = reader.start(file);
         until("it writes", || {
             let current = server.api().get("/v1/sessions/ses_sky/runs/current");
@@ -201,6 +208,7 @@ fn each_provider_answers_into_a_session() {
             server.kill();
             server.run();
         }
+        reader.set_pace("usual");
         assert!(program.has_succeeded(), "{file}");
         let mut parts = answer(&server);
         let end = parts.pop().expect("the run has ended");
@@ -252,19 +260,24 @@ fn a_chat_of_the_ai_sdk_resumes() {
         page.await_true(&format!("!!{button}"));
         page.value(&format!("{button}.click()"));
     };
+    reader.set_pace("slow");
     press(&mut page, "Ask");
     page.await_true(&format!("2 < {}.length", text(1)));
-    page.value("location.reload()");
+    page.reload();
+    page.await_true(&format!("2 < {}.length", text(1)));
+    reader.set_pace("usual");
     page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
     // Also when no client writes any more.
-    page.value("location.reload()");
+    until("the run has ended", || server.api().get("/v1/sessions/chat/runs/current").status == 204);
+    page.reload();
     page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
 
+    reader.set_pace("slow");
     press(&mut page, "Ask");
     page.await_true(&format!("2 < {}.length", text(3)));
     press(&mut page, "Stop");
     until("the model's call is aborted", || reader.asked()["aborted"] == 1);
-    page.value("location.reload()");
+    page.reload();
     page.await_true(&format!("2 < {}.length", text(3)));
     let shown = page.value(&text(3));
     assert!(counted(WORDS - 1).starts_with(shown.as_str().expect("a text")), "{shown}");

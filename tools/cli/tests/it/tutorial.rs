@@ -119,7 +119,7 @@ fn the_tutorial_leads_to_a_chat() {
     let tsx: PathBuf = node_packages(&["tsx@4.23.16"]).join("tsx/dist/loader.mjs");
     let agent = tutorial.spawn(Command::new("node").arg("--import").arg(tsx).arg("agent.ts"));
     page.await_true(&format!("{LAST}.startsWith('You wrote \u{201c}Hello\u{201d}')"));
-    page.value("location.reload()");
+    page.reload();
     for page in [&mut page, &mut second] {
         page.await_true(&format!("{LAST}.trim().endsWith('or press Stop.')"));
         assert_eq!(page.value("document.querySelectorAll('#messages li').length"), 2);
@@ -135,7 +135,7 @@ fn the_tutorial_leads_to_a_chat() {
     let _agent = tutorial.spawn(agent.arg("agent.py").env("PYTHONPATH", packages.expect("paths")));
     // The list is added, and a question edited.
     tutorial.write("chat.js", &blocks("js").join("\n\n"));
-    page.value("location.reload()");
+    page.reload();
     page.await_true("document.querySelectorAll('#chats li').length === 1");
     page.value("document.querySelector('.user button').click()");
     say(&mut page, "Bye");

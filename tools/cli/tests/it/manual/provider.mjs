@@ -4,6 +4,8 @@ import { createServer } from 'node:http'
 const [words, pause] = [Number(process.env.WORDS ?? 12), Number(process.env.PAUSE ?? 80)]
 /** The requests so far, and how many of them the client has left. */
 const [requests, seen] = [[], { aborted: 0 }]
+/** `GET /pace/slow` stretches the pauses after the second word to a second, until `GET /pace/usual`. */
+let isSlow = false
 
 const formats = {
   '/v1/responses': {
@@ -53,12 +55,13 @@ function step(input) {
 
 createServer(async (request, response) => {
   const json = { 'content-type': 'application/json; charset=utf-8' }
+  if (request.url.startsWith('/pace/')) isSlow = request.url === '/pace/slow'
   if (request.method === 'GET') return response.writeHead(200, json).end(JSON.stringify({ ...seen, requests }))
   let text = ''
   for await (const part of request) text += part
   const body = JSON.parse(text)
   requests.push(body)
-  const [format, wait] = [formats[request.url], () => new Promise(resolve => setTimeout(resolve, pause))]
+  const [format, wait] = [formats[request.url], (ms = pause) => new Promise(resolve => setTimeout(resolve, ms))]
   if (!body.stream) {
     await wait()
     return response.writeHead(200, json).end(JSON.stringify({ id: 'resp_1', object: 'response', status: 'completed', output: [step(body.input)] }))
@@ -72,7 +75,7 @@ createServer(async (request, response) => {
   }
   format.start.forEach(send)
   for (let word = 1; word <= words && !response.destroyed; word++) {
-    await wait()
+    await wait(isSlow && word > 2 ? 1000 : pause)
     send(format.word(`${word} `))
   }
   format.end.forEach(send)
