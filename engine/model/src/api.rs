@@ -41,6 +41,8 @@ pub enum Visibility {
     Hidden,
     /// Both.
     All,
+    /// Both, and sessions that have expired but are not deleted yet: they still hold their events.
+    WithExpired,
 }
 
 /// In which order a list shows sessions.

@@ -6,7 +6,7 @@
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::api::{EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
+use crate::api::{EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived, Visibility};
 use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
@@ -192,6 +192,7 @@ impl Query {
             Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_4),
             Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
+            Query::List(list) if list.visibility == Visibility::WithExpired => (None, PROTOCOL_5),
             Query::List(list) if list.is_later() => (None, PROTOCOL_4),
             Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
         };

@@ -177,7 +177,7 @@ impl ListFilter {
         let hidden: &[bool] = match list.visibility {
             Visibility::Active => &[false],
             Visibility::Hidden => &[true],
-            Visibility::All => &[false, true],
+            Visibility::All | Visibility::WithExpired => &[false, true],
         };
         let keys = |property: Property<'_>| -> Vec<Key> {
             hidden.iter().map(|hidden| key(*hidden, property)).collect()
@@ -223,7 +223,7 @@ impl ListFilter {
         match self.visibility {
             Visibility::Active => shown == Shown::Active,
             Visibility::Hidden => shown == Shown::Hidden,
-            Visibility::All => shown != Shown::Never,
+            Visibility::All | Visibility::WithExpired => shown != Shown::Never,
         }
     }
 }

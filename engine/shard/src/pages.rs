@@ -271,7 +271,7 @@ impl Scan {
         let visible = match self.list.visibility {
             Visibility::Active => !session.hidden,
             Visibility::Hidden => session.hidden,
-            Visibility::All => true,
+            Visibility::All | Visibility::WithExpired => true,
         };
         visible
             && session.kind().is_none()

@@ -83,7 +83,7 @@ fn shows(list: &List, row: &SessionRow) -> bool {
     let visible = match list.visibility {
         Visibility::Active => !row.hidden,
         Visibility::Hidden => row.hidden,
-        Visibility::All => true,
+        Visibility::All | Visibility::WithExpired => true,
     };
     let is_behind = match &list.order {
         ListOrder::Recent(Some(place)) => place.is_before(row.active_at(), row.id.as_str()),

@@ -139,7 +139,7 @@ impl Client {
         let hides = |row: &SessionRow| match visibility {
             Visibility::Active => row.hidden,
             Visibility::Hidden => !row.hidden,
-            Visibility::All => false,
+            Visibility::All | Visibility::WithExpired => false,
         };
         if rows.iter().any(hides) {
             wrong.push(format!("a list of {visibility:?} shows others"));
