@@ -46,7 +46,7 @@ SCHEMAS: dict[str, set[str]] = {
     "Deleted": set(),
     "IssuedToken": set(),
     "TokenRequest": set(),
-    "SessionInput": {"id", "fork"},
+    "SessionInput": {"id", "fork", "idempotency_key"},
     "SessionChange": set(),
     "EventInput": {"type", "payload", "producer_id", "producer_seq", "idempotency_key", "expected_seq", "run", "close"},
     "RunInput": {"worker", "idempotency_key"},
@@ -54,9 +54,9 @@ SCHEMAS: dict[str, set[str]] = {
 #: Parameters of a path that functions take as they are.
 PARAMETERS = {
     "SessionFilters": ("/v1/sessions", {"limit", "cursor", "metadata", "metadata.user"}),
-    "PageParameters": ("/v1/sessions/{id}/events", {"id", "types"}),
+    "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at"}),
 }
-NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None"}
+NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None", "mapping": "Mapping[str, Any]"}
 
 
 def sync_client() -> str:
@@ -72,8 +72,11 @@ def types(server: str) -> str:
     with urllib.request.urlopen(f"{server}/openapi.json") as answer:
         description = json.load(answer)
     schemas = description["components"]["schemas"]
+    # The client adds the session's `created_at` to each page.
+    schemas["EventPage"]["properties"]["created_at"] = {"type": "string"}
+    schemas["EventPage"]["required"].append("created_at")
     text = '"""What the server takes and sends. `generate.py` makes this file of its `/openapi.json`."""\n\n'
-    text += "from typing import Any, Literal, Optional, TypedDict\n\n"
+    text += "from collections.abc import Mapping\nfrom typing import Any, Literal, Optional, TypedDict\n\n"
     for name, without in SCHEMAS.items():
         required = set(schemas[name].get("required", [])) - without
         fields = {field: schema for field, schema in schemas[name]["properties"].items() if field not in without}
@@ -86,6 +89,8 @@ def types(server: str) -> str:
             )
         else:
             text += typed_dict(name, "TypedDict" if required else "TypedDict, total=False", fields)
+    text += typed_dict("_BatchEvent", "TypedDict", {"type": {"type": "string"}, "payload": {"type": "mapping"}})
+    text += "class BatchEvent(_BatchEvent, EventInput):\n    pass\n\n"
     for name, (path, without) in PARAMETERS.items():
         parameters = description["paths"][path]["get"]["parameters"]
         fields = {one["name"]: one["schema"] for one in parameters if one["name"] not in without}

@@ -2,9 +2,10 @@
  * A `ResumableStreamStore` of `assistant-stream`, the package beneath assistant-ui, that keeps streams in Starcite. A stream is
  * a session, and its producer a run, whose number is the lease.
  * @import { ResumableStreamStore } from "assistant-stream/resumable"
- * @import { Run, Starcite } from "./starcite.js"
+ * @import { Run, Session, Starcite } from "./starcite.js"
  */
 import { ResumableStreamError } from "assistant-stream/resumable"
+import { isRunEvent } from "./starcite.js"
 
 /**
  * @param {Starcite} starcite @param {{ prefix?: string }} [options] a stream is the session with this before its id
@@ -33,11 +34,16 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
   /** @type {ResumableStreamStore["status"]} */
   const status = async streamId => {
     try {
-      const { run, last_seq } = await session(streamId).get()
+      const { run, last_seq, created_at: createdAt } = await session(streamId).get()
       // Its first event is that of the run, which follows at once.
       if (run || last_seq === 0) return "streaming"
-      const { events } = await session(streamId).events({ last: 1, types: ["run.ended"] })
-      return events[0]?.payload.status === "done" ? "done" : "error"
+      for (let before = /** @type {number | null} */ (last_seq + 1); before !== null; ) {
+        const page = await session(streamId).events({ before, limit: 1, types: ["run.started", "run.ended"], createdAt })
+        const newest = page.events.find(isRunEvent)
+        if (newest) return newest.payload.status === "done" ? "done" : "error"
+        before = page.previous_cursor
+      }
+      return "error"
     } catch (/** @type {any} */ error) {
       if (error.code === "session_not_found") return "missing"
       throw error
@@ -77,12 +83,24 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
 
     async *read(streamId, cursor, signal) {
       try {
-        const events = session(streamId).follow({ cursor: Number(cursor), types: ["chunk", "run.ended"], signal })
-        for await (const { seq, type, payload } of events) {
-          if (type === "run.ended" && payload.status === "done") return
-          if (type === "run.ended") throw new Error(String(payload.reason ?? `The stream was ended as ${payload.status}`))
-          yield { cursor: String(seq), chunk: Uint8Array.from(atob(String(payload.base64)), byte => byte.charCodeAt(0)) }
+        // A cursor is a seq, and after `@` the life of the stream's id.
+        const [seq, life] = cursor.split("@")
+        const { run, last_seq, forked_from, created_at } = await session(streamId).get({ signal })
+        const createdAt = life ?? created_at
+        const wanted = { cursor: Number(seq), types: ["chunk", "run.ended"], createdAt, signal }
+        // A run that a fork cut through has ended, and no event will say so.
+        const isComplete = forked_from && !run && 0 < last_seq
+        for await (const event of isComplete ? stored(session(streamId), wanted) : session(streamId).follow(wanted)) {
+          const { seq, type, payload } = event
+          if (type === "chunk") {
+            const chunk = Uint8Array.from(atob(String(payload.base64)), byte => byte.charCodeAt(0))
+            yield { cursor: `${seq}@${createdAt}`, chunk }
+          } else if (isRunEvent(event)) {
+            if (payload.status === "done") return
+            throw new Error(String(payload.reason ?? `The stream was ended as ${payload.status}`))
+          }
         }
+        if (isComplete) throw new Error("The stream was ended by a fork")
       } catch (/** @type {any} */ error) {
         // Readers of a deleted stream just end.
         if (!signal.aborted && error.code !== "session_deleted") throw error
@@ -94,5 +112,17 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
         if (error.code !== "session_not_found") throw error
       })
     },
+  }
+}
+
+/**
+ * The events after a cursor that a session has now.
+ * @param {Session} session @param {import("./options.js").FollowOptions} wanted
+ */
+async function* stored(session, wanted) {
+  for (let cursor = wanted.cursor; cursor !== undefined; ) {
+    const page = await session.events({ ...wanted, cursor })
+    yield* page.events
+    cursor = page.next_cursor ?? undefined
   }
 }

@@ -14,30 +14,38 @@
  */
 export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400 } = {}) {
   const id = `mcp:${sessionId}`
-  /** @type {Promise<Session> | undefined} */
+  /** @type {Promise<{ session: Session, createdAt: string }> | undefined} */
   let opened
   /** @param {string} streamId */
   const typeOf = streamId => `mcp.${encodeURIComponent(streamId)}`
-  /** The stream and the seq that an event's id names. @param {string} eventId */
+  const open = async () => {
+    const session = await starcite.open(id, { ttlSeconds })
+    return { session, createdAt: (await session.get()).created_at }
+  }
+  /**
+   * An event's id names the life of the session too, since seqs begin again after it has expired.
+   * @param {number} seq @param {string} stream @param {string} createdAt
+   */
+  const idOf = (seq, stream, createdAt) => [sessionId, seq, stream, createdAt].map(encodeURIComponent).join("/")
+  /** @param {string} eventId */
   const place = eventId => {
-    const [owner, seq, stream] = eventId.split("/").map(decodeURIComponent)
-    return owner === sessionId && stream !== undefined ? { stream, seq: Number(seq) } : undefined
+    const [owner, seq, stream, createdAt] = eventId.split("/").map(decodeURIComponent)
+    return owner === sessionId && stream !== undefined ? { stream, seq: Number(seq), createdAt } : undefined
   }
 
   return {
     /** @param {string} streamId @param {object} message */
     async storeEvent(streamId, message) {
       const store = async () => {
-        opened ??= starcite.open(id, { ttlSeconds })
-        return (await opened).append(typeOf(streamId), { ...message })
+        const { session, createdAt } = await (opened ??= open())
+        return idOf((await session.append(typeOf(streamId), message)).seq, streamId, createdAt)
       }
-      const { seq } = await store().catch(error => {
+      return store().catch(error => {
         opened = undefined
         // It may have expired since the last message.
         if (error.code !== "session_not_found") throw error
         return store()
       })
-      return [sessionId, String(seq), streamId].map(encodeURIComponent).join("/")
     },
 
     /** @param {string} eventId */
@@ -52,12 +60,13 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400 } = 
     async replayEventsAfter(lastEventId, { send }) {
       const last = place(lastEventId)
       if (!last) return ""
+      const session = starcite.session(id)
       for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null; ) {
-        const page = await starcite.session(id).events({ cursor, types: [typeOf(last.stream)] })
+        const page = await session.events({ cursor, types: [typeOf(last.stream)], createdAt: last.createdAt })
+        last.createdAt = page.created_at
         for (const { seq, payload } of page.events) {
-          const eventId = [sessionId, String(seq), last.stream].map(encodeURIComponent).join("/")
           // A stream begins with an empty message, which only has an id.
-          if ("jsonrpc" in payload) await send(eventId, payload)
+          if ("jsonrpc" in payload) await send(idOf(seq, last.stream, page.created_at), payload)
         }
         cursor = page.next_cursor
       }

@@ -1,6 +1,9 @@
 // What the functions of starcite.js take.
 import type { Principal } from "./api.js"
 
+/** A JSON object. With `unknown` in place of `any`, TypeScript would reject interfaces. */
+export type Members = Record<string, any>
+
 export interface Cancel {
   signal?: AbortSignal
 }
@@ -10,16 +13,16 @@ export interface ClientOptions {
   token?: string | (() => string | Promise<string>)
   /** For how long a request is repeated while the server is away; 30,000 if absent. */
   retryMs?: number
-  /** After how long without a sign a connection is taken for dead; 15,000 if absent. Live streams have one every 10,000. */
+  /** After how long without a sign a connection is taken for dead; 15,000 if absent. Live streams have one every 5,000. */
   silenceMs?: number
-  /** In place of the runtime's own. */
+  /** In place of the runtime's own. `follow`, `answer` and `changes` need `response.body`. */
   fetch?: typeof fetch
 }
 
 /** What describes a session. `null` takes a value away. */
 export interface About extends Cancel {
   title?: string | null
-  metadata?: Record<string, unknown>
+  metadata?: Members
   /** It is deleted so long after its last event. */
   ttlSeconds?: number | null
   /** It is deleted at this time, such as `2027-01-31T00:00:00Z`. */
@@ -51,11 +54,11 @@ export interface DeleteOptions extends Cancel {
 export interface ListOptions extends Cancel {
   /** `recent` begins with the newest activity; `id` if absent. */
   order?: "id" | "recent"
-  /** Only sessions whose metadata has these texts. */
+  /** Only sessions whose metadata has these texts. `undefined` or `null` as a value is an error. */
   metadata?: Record<string, string>
   /** Hidden sessions, or `all`; those that are not hidden if absent. */
   archived?: boolean | "all"
-  /** Only forks of this session. */
+  /** Only forks of this session. `undefined` or `null` is an error. */
   forkedFrom?: string
   /** `last_event` gives each session its newest event. */
   include?: "last_event"
@@ -76,12 +79,26 @@ export interface AppendOptions extends Cancel {
   actor?: string
   /** Several callers that append the same content with the same key append one event; with a token, in one run or outside runs. */
   key?: string
-  metadata?: Record<string, unknown>
-  refs?: Record<string, unknown>
+  metadata?: Members
+  refs?: Members
   source?: string
   /** The `last_seq` that the session must have. */
   expectedSeq?: number
   /** Whether the session takes no more events after this one. */
+  close?: boolean
+}
+
+export interface BatchEvent extends Pick<AppendOptions, "actor" | "metadata" | "refs" | "source"> {
+  type: string
+  payload?: Members
+}
+
+export interface BatchOptions extends Cancel {
+  /** Several callers that append the same batch with the same key append it once; in one run or outside runs. */
+  key?: string
+  /** The `last_seq` that the session must have before the first event. */
+  expectedSeq?: number
+  /** Whether the session takes no more events after these. */
   close?: boolean
 }
 
@@ -90,6 +107,10 @@ export interface ShowOptions extends Cancel {
   types?: string[]
   /** The path of a text, such as `text`: events that differ in nothing else are one. */
   join?: string
+  /** More names or paths of members in which joined events may differ. */
+  joinIgnore?: string[] | string
+  /** The `created_at` of the session that a cursor came from. Another session with its id is `resume_invalidated`. */
+  createdAt?: string
 }
 
 export interface FollowOptions extends ShowOptions {
@@ -102,7 +123,7 @@ export interface FollowOptions extends ShowOptions {
 export interface PageOptions extends FollowOptions {
   /** The events just before this seq. */
   before?: number
-  /** 1 to 1,000; 100 if absent. */
+  /** Events at most; 100 if absent, or `last`. With `cursor` 1 to 1,000. */
   limit?: number
 }
 
@@ -119,8 +140,8 @@ export interface RunOptions extends Cancel {
   /** Whether another active run is ended. */
   takeover?: boolean
   /** A payload that the session appends if the run is lost. */
-  onLost?: Record<string, unknown>
-  metadata?: Record<string, unknown>
+  onLost?: Members
+  metadata?: Members
   /** The same key again gives the same run. */
   key?: string
 }

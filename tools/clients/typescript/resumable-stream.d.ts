@@ -1,9 +1,3 @@
-/**
- * What the package `resumable-stream` offers, with Starcite in the place of Redis: an answer of a model goes on when its
- * reader has left, and can be read again from its beginning.
- *
- * @import { Starcite } from "./starcite.js"
- */
 import type { Starcite } from "./starcite.js";
 /**
  * @param {Starcite} starcite

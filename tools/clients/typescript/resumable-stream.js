@@ -4,6 +4,7 @@
  *
  * @import { Starcite } from "./starcite.js"
  */
+import { isRunEvent } from "./starcite.js"
 
 const DAY_SECONDS = 86_400
 
@@ -35,12 +36,15 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
     if (state !== true) return state === null ? undefined : null
     const reader = new AbortController()
     const session = starcite.session(idOf(streamId))
-    const { run } = await session.get()
-    const events = session.follow({ cursor: run?.seq, types: ["token", "run.ended"], join: "text", signal: reader.signal })
+    const { run, created_at: createdAt } = await session.get()
+    const types = ["token", "run.ended"]
+    const events = session.follow({ cursor: run?.seq, types, join: "text", createdAt, signal: reader.signal })
     let left = skipCharacters
     return new ReadableStream({
       async pull(controller) {
-        const { done, value } = await events.next()
+        let next = await events.next()
+        while (!next.done && next.value.type === "run.ended" && !isRunEvent(next.value)) next = await events.next()
+        const { done, value } = next
         if (done || value.type === "run.ended") {
           await events.return()
           return controller.close()

@@ -5,15 +5,22 @@
  */
 /**
  * @import * as options from "./options.js"
- * @import { EventPage, IssuedToken, Receipt } from "./api.js"
- * @typedef {import("./api.js").Event} Event
+ * @import { IssuedToken, JsonObject, Receipt } from "./api.js"
  * @typedef {import("./api.js").Session} SessionRecord
  * @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change
  */
+/**
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
+ */
+/**
+ * `created_at` is that of the session that the page was read from.
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
+ */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type * as options from "./options.js";
-import type { EventPage, IssuedToken, Receipt } from "./api.js";
-export type Event = import("./api.js").Event;
+import type { IssuedToken, JsonObject, Receipt } from "./api.js";
 export type SessionRecord = import("./api.js").Session;
 export type Change = {
     kind: string;
@@ -21,9 +28,19 @@ export type Change = {
     last_seq?: number;
     [member: string]: unknown;
 };
+export type Event<Payload = JsonObject> = Omit<import("./api.js").Event, "payload"> & {
+    payload: Payload;
+};
+export type Page<Payload = JsonObject> = Omit<import("./api.js").EventPage, "events"> & {
+    events: Event<Payload>[];
+    created_at: string;
+};
 /** Why something failed. Programs branch on `code`; `message` is for people. */
 export declare class StarciteError extends Error {
-    /** One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's function failed. */
+    /**
+     * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
+     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     */
     code: string;
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
     request: string;
@@ -39,6 +56,12 @@ export declare class StarciteError extends Error {
     /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
     constructor(code: string, message: string, request: string, { cause, ...more }?: Partial<StarciteError>);
 }
+/**
+ * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
+ * of the same type, which means nothing for the run.
+ * @param {Pick<Event, "type" | "metadata">} event
+ */
+export declare function isRunEvent({ type, metadata }: Pick<Event, "type" | "metadata">): boolean;
 /** A server, or a cluster. */
 export declare class Starcite {
     #private;
@@ -50,15 +73,21 @@ export declare class Starcite {
     create(options?: options.CreateOptions): Promise<Session>;
     /** Makes a session unless it is there. @param {string} id @param {options.About} [options] */
     open(id: string, options?: options.About): Promise<Session>;
-    /** All sessions. @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>} */
-    list({ metadata, forkedFrom, signal, ...rest }?: options.ListOptions): AsyncGenerator<SessionRecord, void, void>;
+    /**
+     * All sessions. A filter that cannot be used, such as `undefined`, is an error.
+     * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
+     */
+    list({ order, archived, include, limit, signal, ...filters }?: options.ListOptions): AsyncGenerator<SessionRecord, void, void>;
     /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
     changes({ signal }?: options.Cancel): AsyncGenerator<Change, void, unknown>;
     /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
     issueToken({ signal, ...wanted }: options.TokenOptions): Promise<IssuedToken>;
 }
-export type Waiting = options.AppendOptions & {
-    json: string;
+export type Call = options.BatchOptions & {
+    events: string[];
+    isBatch?: boolean;
+};
+export type Waiting = Call & {
     isAlone: boolean;
     resolve: Function;
     reject: Function;
@@ -69,11 +98,16 @@ declare class Writer {
     /**
      * Appends an event, once, however often its request must be repeated. Appends are stored in the order of the calls; those
      * that are made while a request is under way are the next batch.
-     * @typedef {options.AppendOptions & { json: string, isAlone: boolean, resolve: Function, reject: Function }} Waiting
-     * @param {string} type @param {Record<string, unknown>} [payload] @param {options.AppendOptions} [options]
+     * @param {string} type @param {options.Members} [payload] @param {options.AppendOptions} [options]
      * @returns {Promise<Receipt>}
      */
-    append(type: string, payload?: Record<string, unknown>, { key, expectedSeq, close, signal, ...rest }?: options.AppendOptions): Promise<Receipt>;
+    append(type: string, payload?: options.Members, { key, expectedSeq, close, signal, ...rest }?: options.AppendOptions): Promise<Receipt>;
+    /**
+     * Appends 1 to 1,000 events, once. The server stores all of them in a row, or none.
+     * @param {readonly options.BatchEvent[]} batch @param {options.BatchOptions} [options]
+     * @returns {Promise<Receipt[]>}
+     */
+    appendBatch(batch: readonly options.BatchEvent[], { key, expectedSeq, close, signal }?: options.BatchOptions): Promise<Receipt[]>;
 }
 /** One session. */
 export declare class Session extends Writer {
@@ -93,10 +127,18 @@ export declare class Session extends Writer {
     delete({ forks, signal }?: options.DeleteOptions): Promise<void>;
     /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
     fork({ seq, ...options }?: options.ForkOptions): Promise<Session>;
-    /** A page of events. @param {options.PageOptions} [options] @returns {Promise<EventPage>} */
-    events({ signal, ...query }?: options.PageOptions): Promise<EventPage>;
-    /** Past events, then new ones. @param {options.FollowOptions} [options] @returns {AsyncGenerator<Event, void, void>} */
-    follow({ signal, ...query }?: options.FollowOptions): AsyncGenerator<Event, void, void>;
+    /**
+     * A page of events. With `last` or `before` it takes as many requests as the page needs.
+     * @template [Payload=JsonObject] @param {options.PageOptions} [options]
+     * @returns {Promise<Page<Payload>>}
+     */
+    events<Payload = JsonObject>(options?: options.PageOptions): Promise<Page<Payload>>;
+    /**
+     * Past events, then new ones, all of one life of the id.
+     * @template [Payload=JsonObject] @param {options.FollowOptions} [options]
+     * @returns {AsyncGenerator<Event<Payload>, void, void>}
+     */
+    follow<Payload = JsonObject>(options?: options.FollowOptions): AsyncGenerator<Event<Payload>, void, void>;
     /**
      * Begins a run, has `work` write the answer, and ends the run: as `failed` if `work` throws, as `stopped` if a reader has
      * asked for that.
@@ -111,11 +153,10 @@ export declare class Session extends Writer {
     /**
      * The payloads of the active run, from its first one to its end. With `since` those of runs that have ended behind that
      * event come first: a page that has read the events up to there misses nothing.
-     * @param {options.AnswerOptions} [options]
+     * @template [Payload=JsonObject] @param {options.AnswerOptions} [options]
+     * @returns {AsyncGenerator<Payload, void, unknown>}
      */
-    answer({ since, types, join, signal }?: options.AnswerOptions): AsyncGenerator<{
-        [key: string]: unknown;
-    }, void, unknown>;
+    answer<Payload = JsonObject>({ since, ...options }?: options.AnswerOptions): AsyncGenerator<Payload, void, unknown>;
 }
 /** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
 export declare class Run extends Writer {
@@ -126,8 +167,8 @@ export declare class Run extends Writer {
     /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
     signal: AbortSignal;
     /**
-     * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`. Ends with the stream,
-     * or when a reader stops the run.
+     * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
+     * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
      * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
      * @returns the texts, put together
      */
@@ -146,6 +187,10 @@ export type Asked = {
     accept?: string;
     signal?: AbortSignal;
     silenceMs?: number;
+    /**
+     * gets the life that a response names
+     */
+    onLife?: (createdAt?: string) => void;
 };
 export type Tries = {
     count: number;

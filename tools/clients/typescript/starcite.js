@@ -6,14 +6,26 @@
  */
 /**
  * @import * as options from "./options.js"
- * @import { EventPage, IssuedToken, Receipt } from "./api.js"
- * @typedef {import("./api.js").Event} Event
+ * @import { IssuedToken, JsonObject, Receipt } from "./api.js"
  * @typedef {import("./api.js").Session} SessionRecord
  * @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change
+ */
+/**
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
+ */
+/**
+ * `created_at` is that of the session that the page was read from.
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
  */
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
 const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
+/** The server's default and limit for the events of a page. */
+const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
+/** How long a stream may take to open before the client checks whether `fetch` can stream. */
+const STREAM_CHECK_MS = 1000
 
 /** Why something failed. Programs branch on `code`; `message` is for people. */
 export class StarciteError extends Error {
@@ -30,12 +42,25 @@ export class StarciteError extends Error {
   /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
   constructor(code, message, request, { cause, ...more } = {}) {
     super(message, { cause })
-    /** One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's function failed. */
+    /**
+     * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
+     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
     this.request = request
     Object.assign(this, more)
   }
+}
+
+/**
+ * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
+ * of the same type, which means nothing for the run.
+ * @param {Pick<Event, "type" | "metadata">} event
+ */
+export function isRunEvent({ type, metadata }) {
+  const hasType = ["run.started", "run.stop_requested", "run.ended"].includes(type)
+  return hasType && "starcite_run" in metadata && !("starcite_client" in metadata)
 }
 
 /** A server, or a cluster. */
@@ -65,18 +90,21 @@ export class Starcite {
     })
   }
 
-  /** All sessions. @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>} */
-  async *list({ metadata = {}, forkedFrom, signal, ...rest } = {}) {
-    const wanted = Object.fromEntries(Object.entries(metadata).map(([key, value]) => [`metadata.${key}`, value]))
+  /**
+   * All sessions. A filter that cannot be used, such as `undefined`, is an error.
+   * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
+   */
+  async *list({ order, archived, include, limit, signal, ...filters } = {}) {
+    const wanted = { order, archived, include, limit, ...listFilters(filters) }
     for (let page; page?.next_cursor !== null; yield* page.sessions) {
-      const query = { ...rest, ...wanted, forked_from: forkedFrom, cursor: page?.next_cursor }
+      const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
     }
   }
 
   /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
   async *changes({ signal } = {}) {
-    for await (const { retry, data } of this.#connection.listen("/v1/changes", {}, signal)) {
+    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
       if (retry) yield /** @type {Change} */ ({ kind: "open" })
       if (data) yield /** @type {Change} */ (JSON.parse(data))
     }
@@ -88,21 +116,55 @@ export class Starcite {
   }
 }
 
+/**
+ * The query parameters for the filters of a list. Leaving one out would list the sessions of other
+ * users, so each that cannot be sent is an error.
+ * @param {Record<string, unknown>} filters
+ */
+function listFilters({ metadata = {}, ...others }) {
+  /** @type {(name: string, cause: string) => StarciteError} */
+  const invalid = (name, cause) => {
+    const code = name.startsWith("metadata") ? "invalid_metadata" : "invalid_list_query"
+    return new StarciteError(code, `The filter \`${name}\` ${cause}`, "GET /v1/sessions")
+  }
+  if (kindOf(metadata) !== "Object") {
+    throw invalid("metadata", `must be a plain object, not ${kindOf(metadata)}`)
+  }
+  const named = Object.entries(Object(metadata)).map(([key, value]) => [`metadata.${key}`, value])
+  /** @type {Record<string, string>} */ const query = {}
+  for (const [name, value] of [...named, ...Object.entries(others)]) {
+    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
+    // The server reads such a name as a nested parameter.
+    if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
+    const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)
+    if (!hasText) throw invalid(name, `must be a string, not ${kindOf(value)}`)
+    query[name === "forkedFrom" ? "forked_from" : name] = String(value)
+  }
+  return query
+}
+
 /** @param {Connection} connection @param {options.CreateOptions} [options] */
-async function create(connection, { id = `ses_${randomId()}`, signal, ...about } = {}) {
-  const session = new Session(connection, id)
-  // The server may copy the events of a fork for ten minutes before it answers.
-  const asked = { body: { id, ...snake(about) }, signal, silenceMs: about.fork && 600_000 }
-  await connection.request("POST", "/v1/sessions", asked).catch(async error => {
+async function create(connection, { id, fork, signal, ...about } = {}) {
+  const session = new Session(connection, id === undefined ? `ses_${randomId()}` : id)
+  // A fork shares events only under an id that the server chooses, and the key makes a retry find
+  // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
+  const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
+  const body = { id: session.id, fork, ...snake(about), ...shared }
+  try {
+    // The server may copy the events of a fork for ten minutes before it responds.
+    const silenceMs = fork && 600_000
+    const created = await connection.request("POST", "/v1/sessions", { body, signal, silenceMs })
+    return shared ? new Session(connection, created.id) : session
+  } catch (/** @type {any} */ error) {
     // If the response to an earlier attempt was lost, an unchanged session is the one that this attempt created.
-    if (error.code !== "session_exists" || !error.isUnknown) throw error
+    if (error?.code !== "session_exists" || !error.isUnknown) throw error
     let made = await session.get({ signal })
     const seq = made.forked_from?.seq ?? 0
     if (made.version !== 1 || seq < made.last_seq) throw error
     // It may still be getting the events of a fork.
     for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
-  })
-  return session
+    return session
+  }
 }
 
 /** What takes events: a session, or a run of one. */
@@ -130,27 +192,52 @@ class Writer {
   /**
    * Appends an event, once, however often its request must be repeated. Appends are stored in the order of the calls; those
    * that are made while a request is under way are the next batch.
-   * @typedef {options.AppendOptions & { json: string, isAlone: boolean, resolve: Function, reject: Function }} Waiting
-   * @param {string} type @param {Record<string, unknown>} [payload] @param {options.AppendOptions} [options]
+   * @param {string} type @param {options.Members} [payload] @param {options.AppendOptions} [options]
    * @returns {Promise<Receipt>}
    */
   async append(type, payload = {}, { key, expectedSeq, close, signal, ...rest } = {}) {
-    const json = JSON.stringify({ type, payload, ...rest, idempotency_key: key, close }).slice(1, -1)
-    // These stand for a whole batch, or are not numbered.
-    const isAlone = key !== undefined || expectedSeq !== undefined || close === true
-    const receipt = new Promise((resolve, reject) => {
-      this.#queue.push({ json, key, expectedSeq, signal, isAlone, resolve, reject })
+    const events = [members({ type, payload, ...rest, idempotency_key: key })]
+    const [receipt] = await this.#enqueue({ events, key, expectedSeq, close, signal })
+    return receipt
+  }
+
+  /**
+   * Appends 1 to 1,000 events, once. The server stores all of them in a row, or none.
+   * @param {readonly options.BatchEvent[]} batch @param {options.BatchOptions} [options]
+   * @returns {Promise<Receipt[]>}
+   */
+  async appendBatch(batch, { key, expectedSeq, close, signal } = {}) {
+    const events = batch.map(({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
+      const [other] = Object.keys(rest)
+      if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
+      const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
+      throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
+    })
+    return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
+  }
+
+  /**
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean }} Call
+   * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
+   * @param {Call} call @returns {Promise<Receipt[]>}
+   */
+  #enqueue(call) {
+    const { key, expectedSeq, close, isBatch, signal } = call
+    // Each of these applies to a whole request, so the call cannot share one.
+    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close)
+    const receipts = new Promise((resolve, reject) => {
+      this.#queue.push({ ...call, isAlone, resolve, reject })
     })
     // By its turn, the event may have gone with an earlier one.
     this._idle = this._idle.then(() => this.#sendNext())
-    return unless(signal, receipt)
+    return unless(signal, receipts)
   }
 
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
     let length = 0
-    const end = this.#queue.findIndex(({ json, isAlone }, place) => {
-      length += json.length + 100
+    const end = this.#queue.findIndex(({ events, isAlone }, place) => {
+      for (const json of events) length += json.length + 100
       return 0 < place && (isAlone || this.#queue[0].isAlone || place === BATCH_EVENTS || BATCH_LENGTH < length)
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
@@ -161,7 +248,8 @@ class Writer {
   async #send(batch) {
     try {
       const answer = await this.#post(batch)
-      batch.forEach(({ resolve }, place) => resolve(answer.events?.[place] ?? answer))
+      const receipts = answer.events ?? [answer]
+      for (const { events, resolve } of batch) resolve(receipts.splice(0, events.length))
     } catch (error) {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
@@ -176,14 +264,17 @@ class Writer {
 
   /** @param {Waiting[]} batch */
   async #post(batch) {
-    const [{ key, expectedSeq }] = batch
+    const [{ key, expectedSeq, close, isBatch }] = batch
     // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
     // producer in any case, so all who use a key are the same one.
     const producer = key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
-    const isNumbered = key === undefined || this._connection.hasToken
+    const isNumbered = key === undefined || isBatch || this._connection.hasToken
+    const firstNumber = producer.seq
     const number = () => `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
-    const events = batch.map(({ json }) => (isNumbered ? json + number() : json))
-    const body = this.#run + (batch.length === 1 ? events[0] : `"events":[{${events.join("},{")}}]`)
+    const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
+    const list = () => `"events":[${events.map(json => `{${json}}`)}]`
+    const closing = close === undefined ? "" : `${members({ close })},`
+    const body = this.#run + closing + (isBatch || 1 < events.length ? list() : events[0])
     const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
     if (expectedSeq === undefined) return post()
     return post(`"expected_seq":${expectedSeq},`).catch(async error => {
@@ -191,8 +282,10 @@ class Writer {
       // An earlier try may be what has moved the session on. If so, the server recognizes it.
       const page = await this._request("GET", "/events", { query: { cursor: expectedSeq, limit: 1 } }).catch(() => Promise.reject(error))
       const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
-      const isNext = producer_id === producer.id && producer_seq === producer.seq - 1
-      if (key === undefined ? !isNext : idempotency_key !== key) throw Object.assign(error, { isUnknown: false })
+      const isOurs = isNumbered
+        ? producer_id === producer.id && producer_seq === firstNumber
+        : idempotency_key === key
+      if (!isOurs) throw Object.assign(error, { isUnknown: false })
       return post()
     })
   }
@@ -200,6 +293,9 @@ class Writer {
 
 /** One session. */
 export class Session extends Writer {
+  /** The `created_at` that `get` returned last. It binds no read. @type {string | undefined} */
+  #lifeSeen
+
   /** @param {Connection} connection @param {string} id @internal */
   constructor(connection, id) {
     super(connection, `/v1/sessions/${encodeURIComponent(id)}`)
@@ -207,8 +303,10 @@ export class Session extends Writer {
   }
 
   /** @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
-  get(options) {
-    return this._request("GET", "", options)
+  async get(options) {
+    const record = await this._request("GET", "", options)
+    this.#lifeSeen = record.created_at
+    return record
   }
 
   /** Metadata merges by its top-level keys. @param {options.UpdateOptions} changes @returns {Promise<SessionRecord>} */
@@ -243,15 +341,111 @@ export class Session extends Writer {
     return create(this._connection, { ...options, fork: { session: this.id, seq } })
   }
 
-  /** A page of events. @param {options.PageOptions} [options] @returns {Promise<EventPage>} */
-  events({ signal, ...query } = {}) {
-    return this._request("GET", "/events", { query, signal })
+  /**
+   * A page of events. With `last` or `before` it takes as many requests as the page needs.
+   * @template [Payload=JsonObject] @param {options.PageOptions} [options]
+   * @returns {Promise<Page<Payload>>}
+   */
+  async events(options = {}) {
+    const { cursor, last, before, limit, ...shown } = options
+    const count = Number(last ?? limit ?? PAGE_EVENTS_DEFAULT)
+    const isBackwards = cursor === undefined && (last === undefined) !== (before === undefined)
+    const isValid = [count, Number(limit ?? 1)].every(number => Number.isInteger(number) && 0 < number)
+    // The server explains what is invalid. Payloads alone have no seq to continue from.
+    if (!isBackwards || !isValid || "view" in shown) return this.#page(options)
+    const page = await this.#readBackwards(count, before, shown)
+    if (limit === undefined || page.events.length <= limit) return page
+    return { ...page, events: page.events.slice(0, limit), next_cursor: page.events[limit - 1].seq }
   }
 
-  /** Past events, then new ones. @param {options.FollowOptions} [options] @returns {AsyncGenerator<Event, void, void>} */
-  async *follow({ signal, ...query } = {}) {
-    const path = `${this._path}/tail`
-    for await (const { event, id, data = "" } of this._connection.listen(path, query, signal)) {
+  /**
+   * The `count` events before a seq, or before the end. One request looks at 10,000 events at most.
+   * @param {number} count @param {number | undefined} before @param {options.ShowOptions} shown
+   */
+  async #readBackwards(count, before, shown) {
+    const { join, signal } = shown
+    // One more event proves that the oldest joined event is whole.
+    const needed = join ? count + 1 : count
+    const most = Math.min(needed, PAGE_EVENTS_MAX)
+    const page = await this.#page({ ...shown, ...(before === undefined ? { last: most } : { before, limit: most }) })
+    const [newestFirst, createdAt] = [page.events.reverse(), page.created_at]
+    let [edge, edgeChecked] = [page.previous_cursor, 0]
+    while (edge !== null && newestFirst.length < needed) {
+      const oldest = newestFirst[newestFirst.length - 1]
+      // The edge may cut a joined event. The next page then overlaps this one by an event, so that
+      // the server decides whether both sides belong together.
+      const overlap = join && oldest && firstSeq(oldest) === edge && edge !== edgeChecked ? 1 : 0
+      if (newestFirst.length === count && !overlap) break
+      const limit = Math.min(needed - newestFirst.length + overlap, PAGE_EVENTS_MAX)
+      const older = await this.#page({ ...shown, createdAt, before: edge + overlap, limit })
+      const beginning = overlap ? older.events.pop() : undefined
+      if (join && beginning && firstSeq(beginning) < edge) {
+        const { events } = await this.#page({ cursor: edge - 1, limit: 1, createdAt, signal })
+        prepend(oldest, beginning, events[0], join)
+      }
+      newestFirst.push(...older.events.reverse())
+      edgeChecked = edge
+      edge = older.previous_cursor
+    }
+    const events = newestFirst.slice(0, count).reverse()
+    return { ...page, events, previous_cursor: count < newestFirst.length ? firstSeq(events[0]) : edge }
+  }
+
+  /** One request's page. @param {options.PageOptions} options @returns {Promise<Page<any>>} */
+  async #page(options) {
+    const [{ createdAt, signal }, query] = [options, readQuery(options)]
+    for (;;) {
+      const lifeBefore = createdAt ?? this.#lifeSeen
+      /** @type {string | undefined} */ let named
+      const page = await this._request("GET", "/events", { query, signal, onLife: life => (named = life) })
+      const life = named ?? (await this.#getLife({ createdAt, signal })).created_at
+      // Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
+      if (named || life === lifeBefore) return { ...page, created_at: life }
+    }
+  }
+
+  /** The events after a cursor that exist now. @param {options.PageOptions} options */
+  async *#readForwards({ cursor = 0, ...shown }) {
+    for (let next = /** @type {number | null} */ (cursor); next !== null; ) {
+      const page = await this.#page({ ...shown, cursor: next })
+      yield* page.events
+      next = page.next_cursor
+    }
+  }
+
+  /** Like `get`, but refuses another life of the id. @param {options.ShowOptions} options */
+  async #getLife({ createdAt, signal }) {
+    const record = await this.get({ signal })
+    if ((createdAt ?? record.created_at) === record.created_at) return record
+    const message = `The session created at ${createdAt} is gone, and another has its id: read that from 0`
+    const more = { status: 409, details: { next_cursor: 0 } }
+    throw new StarciteError("resume_invalidated", message, `GET ${this._path}`, more)
+  }
+
+  /**
+   * Past events, then new ones, all of one life of the id.
+   * @template [Payload=JsonObject] @param {options.FollowOptions} [options]
+   * @returns {AsyncGenerator<Event<Payload>, void, void>}
+   */
+  async *follow(options = {}) {
+    const { signal, last, types, join } = options
+    const [path, query] = [`${this._path}/tail`, readQuery(options)]
+    // A tail gives up its search for the last events after ten pages.
+    const readsFirst = Boolean(last && (types || join))
+    if (readsFirst) {
+      const { events, last_seq, created_at } = await this.events(options)
+      for (const event of events) {
+        signal?.throwIfAborted()
+        yield /** @type {Event<Payload>} */ (event)
+      }
+      Object.assign(query, { cursor: last_seq, last: undefined, created_at })
+    }
+    /** @param {string} [named] */
+    const onOpen = async named => {
+      query.created_at = named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
+    }
+    const stream = this._connection.listen(path, { query, signal, onOpen, hasBegun: readsFirst })
+    for await (const { event, id, data = "" } of stream) {
       if (event) {
         const details = JSON.parse(data)
         if (details.reason === "session_closed") return
@@ -311,26 +505,73 @@ export class Session extends Writer {
   /**
    * The payloads of the active run, from its first one to its end. With `since` those of runs that have ended behind that
    * event come first: a page that has read the events up to there misses nothing.
-   * @param {options.AnswerOptions} [options]
+   * @template [Payload=JsonObject] @param {options.AnswerOptions} [options]
+   * @returns {AsyncGenerator<Payload, void, unknown>}
    */
-  async *answer({ since, types, join, signal } = {}) {
-    const { run, last_seq } = await this.get({ signal })
-    let [first, last] = [run?.seq, run?.run]
-    for (let cursor = since ?? last_seq; cursor < last_seq; ) {
-      const page = await this.events({ cursor, types: ["run.ended"], signal })
-      for (const { payload } of page.events) {
-        first = Math.min(first ?? Infinity, Number(payload.first_seq))
-        if (!run) last = Number(payload.run)
+  async *answer({ since, ...options } = {}) {
+    const { run, last_seq, created_at } = await this.#getLife(options)
+    const shown = { ...options, createdAt: created_at }
+    const isPart = (/** @type {Event<any>} */ event) => "starcite_run" in event.metadata && !isRunEvent(event)
+    // Every run before this seq has ended. One that a fork cut through has no event that says so.
+    const end = run?.seq ?? last_seq
+    const cursor = since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
+    if (cursor < end) {
+      for await (const event of this.#readForwards({ ...shown, cursor, limit: PAGE_EVENTS_MAX })) {
+        if (end < event.seq) break
+        if (isPart(event)) yield event.payload
       }
-      cursor = page.next_cursor ?? last_seq
     }
-    if (first === undefined) return
-    const shown = types && [...types, "run.ended"]
-    for await (const { type, payload, metadata } of this.follow({ cursor: first, types: shown, join, signal })) {
-      if (type === "run.ended" && payload.run === last) return
-      if (metadata.starcite_run && !type.startsWith("run.")) yield payload
+    if (!run) return
+    const types = shown.types && [...shown.types, "run.ended"]
+    for await (const event of this.follow({ ...shown, types, cursor: run.seq })) {
+      if (event.type === "run.ended" && isRunEvent(event) && event.payload.run === run.run) return
+      if (isPart(event)) yield /** @type {Payload} */ (event.payload)
     }
   }
+
+  /**
+   * The seq that began the first run with an event after `since`; infinite if there is none.
+   * @param {number} since @param {options.ShowOptions} options
+   */
+  async #firstRunAfter(since, { createdAt, signal }) {
+    for await (const event of this.#readForwards({ cursor: since, createdAt, signal })) {
+      if (!("starcite_run" in event.metadata)) continue
+      if (isRunEvent(event) && event.type === "run.started") return event.seq
+      for (let before = /** @type {number | null} */ (event.seq); before !== null; ) {
+        const page = await this.#page({ before, types: ["run.started"], limit: 1, createdAt, signal })
+        const started = page.events.find(isRunEvent)
+        if (started) return started.seq
+        before = page.previous_cursor
+      }
+      return since
+    }
+    return Infinity
+  }
+}
+
+/**
+ * The query parameters of a page or a tail.
+ * @param {options.PageOptions} options @returns {Query & { created_at?: string }}
+ */
+function readQuery({ createdAt, joinIgnore, ...rest }) {
+  const join_ignore = joinIgnore?.length ? joinIgnore : undefined
+  return { ...rest, signal: undefined, created_at: createdAt ?? undefined, join_ignore }
+}
+
+/** @param {Event<any>} event */
+const firstSeq = event => event.first_seq ?? event.seq
+
+/**
+ * Puts the beginning of a joined event before its rest. Both contain the text of `overlap`.
+ * @param {Event<any>} rest @param {Event<any>} beginning @param {Event<any>} overlap
+ * @param {string} path of the text
+ */
+function prepend(rest, beginning, overlap, path) {
+  const names = path.split(".")
+  const name = /** @type {string} */ (names.pop())
+  const holder = (/** @type {Event<any>} */ { payload }) => names.reduce((value, step) => value[step], payload)
+  holder(rest)[name] = holder(beginning)[name] + holder(rest)[name].slice(holder(overlap)[name].length)
+  rest.first_seq = firstSeq(beginning)
 }
 
 /** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
@@ -371,20 +612,22 @@ export class Run extends Writer {
   }
 
   /**
-   * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`. Ends with the stream,
-   * or when a reader stops the run.
+   * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
+   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
    * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
    * @returns the texts, put together
    */
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
-    const parts = each(source)
+    const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
     try {
       while (!refusal) {
         // A model that hangs cannot keep a reader from stopping it.
         const { done, value } = await unless(this.signal, parts.next())
+        const part = done ? decode() : isBytes(value) ? decode(value) : value
         if (done) break
-        const payload = typeof value === "string" ? { text: value } : value
+        if ((part ?? "") === "") continue
+        const payload = typeof part === "string" ? { text: part } : part
         if (typeof payload.text === "string") whole += payload.text
         sent = this.append(type, payload).then(() => {}, error => void (refusal ??= error))
         // A model that is faster than the server waits for it.
@@ -426,6 +669,8 @@ class Connection {
   #options
   /** The token that the function gave last. @type {Promise<string> | undefined} */
   #token
+  /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
+  #canStream
 
   /** @param {string} url @param {options.ClientOptions} options */
   constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
@@ -434,9 +679,17 @@ class Connection {
   }
 
   /**
-   * Sends a request until it is answered, which must do no harm if it is carried out twice.
    * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
-   * @typedef {{ query?: Query, body?: object | string, accept?: string, signal?: AbortSignal, silenceMs?: number }} Asked
+   * @typedef {object} Asked
+   * @property {Query} [query]
+   * @property {object | string} [body]
+   * @property {string} [accept]
+   * @property {AbortSignal} [signal]
+   * @property {number} [silenceMs]
+   * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   */
+  /**
+   * Sends a request until it is answered, which must do no harm if it is carried out twice.
    * @param {string} method @param {string} path @param {Asked} [asked]
    * @returns {Promise<any>} nothing if the answer is empty
    */
@@ -445,7 +698,9 @@ class Connection {
       try {
         let json = ""
         for await (const piece of this.#send(method, path, asked)) json += piece
-        return json ? JSON.parse(json) : undefined
+        const answer = parsed(json)
+        if (answer || !json) return answer
+        throw foreign(`${method} ${path}`, 200, json)
       } catch (error) {
         await this.#recover(error, tries, asked.signal)
       }
@@ -454,12 +709,17 @@ class Connection {
 
   /**
    * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
-   * @param {string} path @param {Query} query @param {AbortSignal} [signal]
+   * `onOpen` gets the life that a connection names, before its first event.
+   * @param {string} path
+   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
    */
-  async *listen(path, query, signal) {
-    for (const tries = /** @type {Tries} */ ({ count: 0 }); ; ) {
+  async *listen(path, { query, signal, onOpen, hasBegun }) {
+    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
+      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
+      /** @type {Asked} */
+      const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
       try {
-        for await (const frame of frames(this.#send("GET", path, { query, signal, accept: "text/event-stream" }))) {
+        for await (const frame of frames(this.#send("GET", path, asked))) {
           const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
           // EventSource gives up at any status but 200, so the server refuses for now in this way.
           if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
@@ -467,7 +727,8 @@ class Connection {
             this.#token = undefined
             break
           }
-          tries.hasBegun = true
+          if (!isOpen) await onOpen?.(named)
+          isOpen = tries.hasBegun = true
           if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
           yield frame
         }
@@ -505,7 +766,7 @@ class Connection {
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
-  async *#send(method, path, { query = {}, body, accept, signal, silenceMs = this.#options.silenceMs }) {
+  async *#send(method, path, { query = {}, body, accept, signal, onLife, silenceMs = this.#options.silenceMs }) {
     const { url, fetch = globalThis.fetch, token: given } = this.#options
     const asked = typeof given === "function" ? this.#ask(given) : given
     const token = await unless(signal, Promise.resolve(asked))
@@ -516,7 +777,7 @@ class Connection {
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
 
-    const [request, cut, decoder] = [`${method} ${path}`, new AbortController(), new TextDecoder()]
+    const [request, cut] = [`${method} ${path}`, new AbortController()]
     /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
     const within = (promise, ms = silenceMs) => {
       const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
@@ -527,11 +788,13 @@ class Connection {
     signal?.throwIfAborted()
     try {
       const sent = fetch(`${url}${path}?${search}`, { method, headers, body: text, signal: cut.signal })
+      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
       // A slow line may take a second for 50 KB.
-      response = await within(sent, silenceMs + (text?.length ?? 0) / 50)
-      const reader = response.body?.getReader()
-      for (let next; reader && !(next = await within(reader.read())).done; ) {
-        const piece = decoder.decode(next.value, { stream: true })
+      response = await within(opened, silenceMs + (text?.length ?? 0) / 50)
+      this.#noteBody(response)
+      if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
+      onLife?.(response.headers.get("starcite-created-at") ?? undefined)
+      for await (const piece of bodyText(response, within)) {
         if (response.ok) yield piece
         else refusal += piece
       }
@@ -540,6 +803,7 @@ class Connection {
       if (response.ok) return
     } catch (/** @type {any} */ cause) {
       signal?.throwIfAborted()
+      if (cause instanceof StarciteError) throw cause
       const message = `The server has not answered: ${cause.cause ?? cause}`
       throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
     } finally {
@@ -547,12 +811,70 @@ class Connection {
     }
     // Others may have asked for another one by now.
     if (response.status === 401 && this.#token === asked) this.#token = undefined
-    const proxy = { error: "no_answer", message: "A proxy has answered, and not the server" }
-    const { error, message, ...details } = refusal.startsWith("{") ? JSON.parse(refusal) : proxy
-    const isUnknown = ["no_answer", "internal_error", "raft_timeout", "raft_unavailable"].includes(error)
     const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
-    throw new StarciteError(error, message, request, { status: response.status, isUnknown, details, retryAfterMs })
+    throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
   }
+
+  /** @param {Response} response */
+  #noteBody(response) {
+    if (response.status !== 204) this.#canStream ||= hasBody(response)
+  }
+
+  /**
+   * Rejects if `fetch` cannot stream, and never resolves. Such a `fetch` waits for the end of the
+   * response, so only a request that ends can tell it from a silent server.
+   * @param {string} request @param {AbortSignal} signal @returns {Promise<never>}
+   */
+  async #failUnlessStreaming(request, signal) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
+    if (this.#canStream === undefined) {
+      // If this request fails, the stream's own will report why.
+      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
+    }
+    if (this.#canStream === false) throw noStreaming(request)
+    return new Promise(() => {})
+  }
+}
+
+/** The server's codes with a status from 500 on after which nothing was carried out. */
+const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
+
+/** The error for a response that is no success. @param {string} request @param {number} status @param {string} text */
+function refused(request, status, text) {
+  const { error, message, ...details } = parsed(text) ?? {}
+  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
+  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
+  if (error === "resume_invalidated") details.next_cursor ??= 0
+  const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
+  return new StarciteError(error, message, request, { status, isUnknown, details })
+}
+
+/** A proxy does not know what the server did. @param {string} request @param {number} status @param {string} text */
+function foreign(request, status, text) {
+  const message = `A proxy has answered, and not the server: ${status} ${text.slice(0, 200)}`
+  return new StarciteError("no_answer", message, request, { status, isUnknown: true })
+}
+
+/** @param {string} request */
+function noStreaming(request) {
+  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
+  return new StarciteError("no_streaming", message, request)
+}
+
+/** React Native's responses, for example, have only `text()`. @param {Response} response */
+const hasBody = response => typeof response.body?.getReader === "function"
+
+/**
+ * The text of a response, as it arrives.
+ * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
+ * @returns {AsyncGenerator<string, void, void>}
+ */
+async function* bodyText(response, within) {
+  if (!response.body || !hasBody(response)) return yield await within(response.text())
+  const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
+  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
 }
 
 /** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
@@ -583,6 +905,29 @@ async function* each(source) {
   }
 }
 
+/** @param {unknown} part */
+const isBytes = part => ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer"
+
+/**
+ * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.
+ * @param {string} request @returns {(bytes?: BufferSource) => string}
+ */
+function utf8Decoder(request) {
+  let [decoder, count] = [/** @type {TextDecoder | undefined} */ (undefined), 0]
+  return bytes => {
+    if (bytes) decoder ??= new TextDecoder("utf-8", { fatal: true })
+    count += bytes?.byteLength ?? 0
+    try {
+      return decoder?.decode(bytes, { stream: bytes !== undefined }) ?? ""
+    } catch (cause) {
+      const message = bytes
+        ? `The stream is not UTF-8 in the part that ends at byte ${count}`
+        : `The stream ends within a UTF-8 character, at byte ${count}`
+      throw new StarciteError("invalid_event", message, request, { cause })
+    }
+  }
+}
+
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
 const cancels = new WeakMap()
 /** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
@@ -603,7 +948,25 @@ const pause = (ms, signal) => {
 }
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
-const isPassing = ({ status }) => [0, 408, 429].includes(status) || 500 <= status
+const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+
+/** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
+function kindOf(value) {
+  const isNamed = value === undefined || value === null || typeof value === "number"
+  return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
+}
+
+/** The JSON of an object without its braces. @param {object} named */
+const members = named => JSON.stringify(named).slice(1, -1)
+
+/** The value of a JSON text; nothing if it is not JSON. @param {string} text */
+function parsed(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
 
 /** An object with its own names as the server writes them. @param {object} named */
 function snake(named) {

@@ -2,7 +2,7 @@
 
 from ._async import AsyncRun, AsyncSession, AsyncStarcite
 from ._core import VERSION as __version__
-from ._core import EventsGone, RunStopped, StarciteError
+from ._core import EventsGone, RunStopped, StarciteError, is_run_event
 from ._sync import Run, Session, Starcite
 
 __all__ = [
@@ -16,4 +16,5 @@ __all__ = [
     "Starcite",
     "StarciteError",
     "__version__",
+    "is_run_event",
 ]

@@ -7,7 +7,8 @@ import json
 import secrets
 from asyncio import wrap_future
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping
+from contextlib import suppress
 from inspect import isawaitable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast
@@ -17,10 +18,17 @@ import httpx
 from . import _core as core
 from . import types as t
 from ._background import AsyncRepeated, Block, async_close, async_start
-from ._core import RunStopped, StarciteError, parameters, session_path
+from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
+from ._joins import first_seq, prepend
+from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request
+from ._text import Parts
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+#: The server's default and limit for the events of a page.
+PAGE_EVENTS_DEFAULT = 100
+PAGE_EVENTS_MAX = 1_000
 
 
 class AsyncStarcite:
@@ -69,8 +77,13 @@ class AsyncStarcite:
         # A copy of many events takes its time.
         seconds = core.FORK_SECONDS if "fork" in fields else None
         body = {**fields, "id": session.id}
+        if id is None and "fork" in fields:
+            # A fork shares events only under an id that the server chooses, and the key makes a retry find that fork.
+            # Version 0.2.0 ignores `share` and the key, and copies the events under our id.
+            body.update(idempotency_key=session.id, fork={**fields["fork"], "share": True})
         try:
-            await self._request("POST", session_path(), body, is_repeatable=may_exist, seconds=seconds)
+            created = await self._request("POST", session_path(), body, is_repeatable=may_exist, seconds=seconds)
+            return self.session(created["id"])
         except StarciteError as error:
             if not may_exist or error.code != "session_exists":
                 raise
@@ -89,8 +102,9 @@ class AsyncStarcite:
         metadata: Mapping[str, str] | None = None,
         **filters: Unpack[t.SessionFilters],
     ) -> AsyncGenerator[t.Session, None]:
-        """The sessions by id, or with `order="recent"` the newest activity first."""
-        wanted = parameters(**filters, **{f"metadata.{name}": text for name, text in (metadata or {}).items()})
+        """The sessions by id, or with `order="recent"` the newest activity first. A filter that cannot be used, such as
+        `None`, is an error."""
+        wanted = core.list_parameters(metadata, filters)
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
             page = await self._request("GET", session_path(), query=wanted)
@@ -104,7 +118,7 @@ class AsyncStarcite:
     def changes(self) -> AsyncGenerator[dict[str, Any], None]:
         """What happens to all sessions, each change with its `kind`. `open` comes first, and again after each break:
         list the sessions then, since earlier changes are not repeated."""
-        return self._stream("/v1/changes", opening={"kind": "open"})
+        return self._stream("/v1/changes", {}, opening={"kind": "open"})
 
     async def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Has the server make a token for a user or an agent."""
@@ -130,6 +144,13 @@ class AsyncStarcite:
             await asyncio.sleep(tries.pause(error))
 
     async def _request(
+        self, method: str, path: str, body: bytes | Mapping[str, Any] | None = None, **options: Any
+    ) -> Any:
+        """The answer as JSON; `None` if it is empty."""
+        answer, _ = await self._exchange(method, path, body, **options)
+        return answer
+
+    async def _exchange(
         self,
         method: str,
         path: str,
@@ -138,8 +159,8 @@ class AsyncStarcite:
         query: dict[str, str] | None = None,
         is_repeatable: bool = True,
         seconds: float | None = None,
-    ) -> Any:
-        """The answer as JSON; `None` if it is empty."""
+    ) -> tuple[Any, httpx.Headers]:
+        """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         tries = core.Tries(self._retry_seconds, is_repeatable)
         while True:
@@ -149,19 +170,30 @@ class AsyncStarcite:
                 response = await self._http.request(
                     method, path, content=content, params=query, headers=headers, timeout=timeout
                 )
-                if response.is_success:
-                    return response.json() if response.content else None
-                error = core.refusal(f"{method} {path}", response)
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
+            else:
+                if response.is_success:
+                    # What is not JSON comes from a proxy.
+                    with suppress(ValueError):
+                        return response.json() if response.content else None, response.headers
+                error = core.refusal(f"{method} {path}", response)
             await self._recover(error, tries, token)
 
     async def _stream(
-        self, path: str, query: dict[str, str] | None = None, last_id: str | None = None, opening: Any = None
+        self,
+        path: str,
+        query: dict[str, str],
+        *,
+        session: AsyncSession | None = None,
+        opening: Any = None,
+        is_endless: bool = False,
     ) -> AsyncGenerator[Any, None]:
-        """The data of server-sent events. Goes on behind the last one when the connection breaks or ends. `opening`
-        comes first on each connection."""
+        """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, in the same
+        life of `session`. `opening` comes first on each connection."""
         request, tries = f"GET {path}", core.Tries(self._retry_seconds)
+        tries.is_endless = is_endless
+        last_id: str | None = None
         while True:
             token = await self._ask_token()
             headers, timeout = core.headers(token, "text/event-stream", last_id), core.SILENCE_SECONDS
@@ -175,6 +207,8 @@ class AsyncStarcite:
                     http.stream("GET", path, params=query, headers=headers, timeout=timeout) as response,
                 ):
                     if response.status_code == 204:
+                        if session is not None:
+                            await session._bind_life(query, response.headers)
                         return
                     if response.status_code != 200:
                         await response.aread()
@@ -186,6 +220,8 @@ class AsyncStarcite:
                                 tries.reset()
                             else:
                                 core.check_first(request, message)
+                                if session is not None:
+                                    await session._bind_life(query, response.headers)
                                 has_begun = tries.is_endless = True
                                 if opening is not None:
                                     yield opening
@@ -206,19 +242,30 @@ class _AsyncWriter:
     """Sends the events of one handle in the background."""
 
     def __init__(self, client: AsyncStarcite, session: str, run: int | None = None) -> None:
-        self._client, self._path = client, session_path(session, "append")
-        self._outbox = core.Outbox(run)
+        self._client, self._session = client, session
+        self._outbox = Outbox(run)
         self._sending: asyncio.Task[None] | None = None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
 
-    def put(self, type: str, payload: Mapping[str, Any], key: str | None, fields: Mapping[str, Any]) -> core.Pending:
-        """Takes an event. Its result is the server's receipt."""
-        event = {"type": type, "payload": payload, "idempotency_key": key, **fields}
-        if key is not None and self._client._has_token:
-            # With a token the server recognizes producers alone.
-            event.update(producer_id=key, producer_seq=1)
-        pending = core.Pending(event)
+    def put(self, event: Mapping[str, Any], key: str | None = None, expected_seq: int | None = None) -> Pending:
+        """Takes an event."""
+        key = event.get("idempotency_key", key)
+        # With a token the server recognizes producers alone.
+        producer = key if self._client._has_token else None
+        return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq))
+
+    def put_batch(self, events: Iterable[t.BatchEvent], key: str | None, expected_seq: int | None) -> Pending:
+        """Takes events that stay in one request."""
+        batch = [*events]
+        known = t.BatchEvent.__required_keys__ | t.BatchEvent.__optional_keys__
+        for place, event in enumerate(batch):
+            if others := sorted(event.keys() - known):
+                text = f"in `events[{place}]`, `{others[0]}` is not a member of an event in a batch"
+                raise StarciteError(f"POST {session_path(self._session, 'append')}", "invalid_event", text)
+        return self._enqueue(Pending(batch, producer=key, expected_seq=expected_seq))
+
+    def _enqueue(self, pending: Pending) -> Pending:
         if self._outbox.put(pending):
             self._sending = async_start(self._send)
         return pending
@@ -231,7 +278,7 @@ class _AsyncWriter:
     async def _send(self) -> None:
         while (request := self._outbox.next()) is not None:
             try:
-                answer = await self._client._request("POST", self._path, request)
+                answer = await self._post(request)
                 receipts, stops = answer["events"], answer.get("stop", False)
             except BaseException as error:
                 # Also where the process is being ended: others wait for these events.
@@ -239,6 +286,25 @@ class _AsyncWriter:
             else:
                 self.is_stopped = self.is_stopped or stops
                 self._outbox.stored(receipts)
+
+    async def _post(self, request: Request) -> Any:
+        path = session_path(self._session, "append")
+        try:
+            return await self._client._request("POST", path, request.guarded_body())
+        except StarciteError as error:
+            if error.code != "expected_seq_conflict" or not error.may_be_done:
+                raise
+            # An earlier attempt may be what has moved the session on.
+            query = parameters(cursor=request.expected_seq, limit=1)
+            try:
+                page = await self._client._request("GET", session_path(self._session, "events"), query=query)
+            except StarciteError as unread:
+                raise error from unread
+            if not any(request.begins_with(event) for event in page["events"]):
+                error.may_be_done = False
+                raise
+        # The server recognizes the retry, and responds with the first receipts.
+        return await self._client._request("POST", path, request.body)
 
 
 class AsyncSession:
@@ -248,13 +314,29 @@ class AsyncSession:
         self.id = id
         self._client = client
         self._writer = _AsyncWriter(client, id)
+        #: The `created_at` that `get` returned last. It binds no read.
+        self._life_seen: str | None = None
 
     async def _ask(self, method: str, *parts: object, body: Any = None, **options: Any) -> Any:
         return await self._client._request(method, session_path(self.id, *parts), body, **options)
 
     async def get(self) -> t.Session:
         """What the server knows of it: title, metadata, `last_seq`, the active `run` and so on."""
-        return cast(t.Session, await self._ask("GET"))
+        record: t.Session = await self._ask("GET")
+        self._life_seen = record["created_at"]
+        return record
+
+    async def _get_life(self, created_at: str | None) -> t.Session:
+        """The same, but refuses another life of the id."""
+        record = await self.get()
+        if created_at is not None and created_at != record["created_at"]:
+            raise core.other_life(f"GET {session_path(self.id)}", created_at)
+        return record
+
+    async def _bind_life(self, query: dict[str, str], headers: httpx.Headers) -> None:
+        """Makes the next connections of a tail name the life of this one."""
+        named = headers.get(core.LIFE_HEADER)
+        query["created_at"] = named or (await self._get_life(query.get("created_at")))["created_at"]
 
     async def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:
         """Changes title, metadata (by key) or the time when it expires. `None` takes a value away."""
@@ -287,47 +369,191 @@ class AsyncSession:
         return await self._client._create(id, {**fields, "fork": {"session": self.id, "seq": seq}})
 
     async def append(
-        self, type: str, payload: Mapping[str, Any], *, key: str | None = None, **fields: Unpack[t.EventInput]
+        self,
+        type: str,
+        payload: Mapping[str, Any],
+        *,
+        key: str | None = None,
+        expected_seq: int | None = None,
+        **fields: Unpack[t.EventInput],
     ) -> t.Receipt:
-        """Appends an event exactly once. The session stores one event for each `key`, from any client."""
-        event = self._writer.put(type, payload, key, fields)
-        return cast(t.Receipt, await wrap_future(event))
+        """Appends an event exactly once. The session stores one event for each `key`, from any client. `expected_seq`
+        is the `last_seq` that the session must have."""
+        pending = self._writer.put({"type": type, "payload": payload, **fields}, key, expected_seq)
+        (receipt,) = await wrap_future(pending)
+        return cast(t.Receipt, receipt)
 
-    async def events(self, *, types: core.Types = None, **wanted: Unpack[t.PageParameters]) -> t.EventPage:
-        """A page of events: behind `cursor`, the `last` ones, or those `before` a seq."""
-        return cast(t.EventPage, await self._ask("GET", "events", query=parameters(types, **wanted)))
+    async def append_batch(
+        self, events: Iterable[t.BatchEvent], *, key: str | None = None, expected_seq: int | None = None
+    ) -> list[t.Receipt]:
+        """Appends 1 to 1,000 events exactly once. The server stores all of them in a row, or none."""
+        pending = self._writer.put_batch(events, key, expected_seq)
+        return cast(list[t.Receipt], await wrap_future(pending))
+
+    async def events(
+        self,
+        *,
+        types: core.Types = None,
+        join_ignore: core.Types = None,
+        created_at: str | None = None,
+        **wanted: Unpack[t.PageParameters],
+    ) -> t.EventPage:
+        """A page of events: after `cursor`, the `last` ones, or those `before` a seq. The last two take as many
+        requests as the page needs. `created_at` is that of the session that the seq came from."""
+        return await self._events(parameters(types, join_ignore, created_at=created_at, **wanted))
+
+    async def _events(self, query: dict[str, str]) -> t.EventPage:
+        count = query.get("last", query.get("limit", str(PAGE_EVENTS_DEFAULT)))
+        limit = query.get("limit", count)
+        is_backwards = "cursor" not in query and ("last" in query) != ("before" in query)
+        is_valid = all(number.isdecimal() and int(number) > 0 for number in (count, limit))
+        # The server explains what is invalid. Payloads alone have no seq to continue from.
+        if not is_backwards or not is_valid or "view" in query:
+            return await self._page(query)
+        shown = {name: value for name, value in query.items() if name not in ("last", "before", "limit")}
+        page = await self._read_backwards(int(count), query.get("before"), shown)
+        if int(limit) < len(page["events"]):
+            del page["events"][int(limit) :]
+            page["next_cursor"] = page["events"][-1]["seq"]
+        return page
+
+    async def _read_backwards(self, count: int, before: str | None, shown: dict[str, str]) -> t.EventPage:
+        """The `count` events before a seq, or before the end. One request looks at 10,000 events at most."""
+        join = shown.get("join", "")
+        # One more event proves that the oldest joined event is whole.
+        needed = count + 1 if join else count
+        most = min(needed, PAGE_EVENTS_MAX)
+        place = parameters(last=most) if before is None else parameters(before=before, limit=most)
+        page = await self._page({**shown, **place})
+        newest_first, created_at = page["events"][::-1], page["created_at"]
+        edge, edge_checked = page["previous_cursor"], 0
+        while edge is not None and len(newest_first) < needed:
+            # The edge may cut a joined event. The next page then overlaps this one by an event, so that the server
+            # decides whether both sides belong together.
+            overlap = 1 if join and newest_first and first_seq(newest_first[-1]) == edge != edge_checked else 0
+            if len(newest_first) == count and not overlap:
+                break
+            most = min(needed - len(newest_first) + overlap, PAGE_EVENTS_MAX)
+            older = await self._page({**shown, **parameters(before=edge + overlap, limit=most, created_at=created_at)})
+            beginning = older["events"].pop() if overlap else None
+            if beginning is not None and first_seq(beginning) < edge:
+                shared = await self._page(parameters(cursor=edge - 1, limit=1, created_at=created_at))
+                prepend(newest_first[-1], beginning, shared["events"][0], join)
+            newest_first += reversed(older["events"])
+            edge_checked = edge
+            edge = older["previous_cursor"]
+        page["events"] = newest_first[:count][::-1]
+        page["previous_cursor"] = first_seq(page["events"][0]) if count < len(newest_first) else edge
+        return page
+
+    async def _page(self, query: dict[str, str]) -> t.EventPage:
+        """One request's page."""
+        created_at = query.get("created_at")
+        while True:
+            life_before = created_at or self._life_seen
+            page, headers = await self._client._exchange("GET", session_path(self.id, "events"), query=query)
+            named = headers.get(core.LIFE_HEADER)
+            page["created_at"] = named or (await self._get_life(created_at))["created_at"]
+            # Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
+            if named or page["created_at"] == life_before:
+                return cast(t.EventPage, page)
 
     def follow(
-        self, cursor: int | None = None, *, last: int | None = None, types: core.Types = None, join: str | None = None
+        self,
+        cursor: int | None = None,
+        *,
+        last: int | None = None,
+        types: core.Types = None,
+        join: str | None = None,
+        join_ignore: core.Types = None,
+        created_at: str | None = None,
     ) -> AsyncGenerator[t.Event, None]:
-        """The events behind `cursor`, the `last` ones or all, and then those that come, until the session is closed."""
-        wanted = parameters(types, cursor=cursor, last=last, join=join)
-        return self._client._stream(session_path(self.id, "tail"), wanted)
+        """The events after `cursor`, the `last` ones or all, and then those that come, until the session is closed. All
+        are of one life of the id: that of `created_at`, or the first that it finds."""
+        return self._follow(parameters(types, join_ignore, cursor=cursor, last=last, join=join, created_at=created_at))
+
+    async def _follow(self, query: dict[str, str]) -> AsyncGenerator[t.Event, None]:
+        # A tail gives up its search for the last events after ten pages.
+        reads_first = query.get("last", "0") != "0" and ("types" in query or "join" in query)
+        if reads_first:
+            page = await self._events(query)
+            for event in page["events"]:
+                yield event
+            del query["last"]
+            query.update(cursor=str(page["last_seq"]), created_at=page["created_at"])
+        events = self._client._stream(session_path(self.id, "tail"), query, session=self, is_endless=reads_first)
+        try:
+            async for event in events:
+                yield event
+        finally:
+            await events.aclose()
 
     def run(self, worker: str | None = None, **fields: Unpack[t.RunInput]) -> AsyncRun:
         """Lets one worker write an answer, in a with-statement."""
         return AsyncRun(self, {**fields, "worker": worker})
 
     async def answer(
-        self, since: int | None = None, *, types: core.Types = None, join: str | None = None
+        self,
+        since: int | None = None,
+        *,
+        types: core.Types = None,
+        join: str | None = None,
+        join_ignore: core.Types = None,
+        created_at: str | None = None,
     ) -> AsyncGenerator[dict[str, Any], None]:
         """The payloads of the active run, from its first one to its end. With `since` those of runs come first that
-        have ended behind that seq."""
-        active = await self._ask("GET", "runs", "current")
-        begun = {active["seq"]} if active else set()
-        while since is not None:
-            page = await self.events(cursor=since, types="run.ended")
-            begun.update(event["payload"]["first_seq"] for event in page["events"])
-            since = page["next_cursor"]
-        for seq in sorted(begun):
-            stream = session_path(self.id, "runs", "current", "stream")
-            # The server goes on with the run that this event belongs to.
-            parts = self._client._stream(stream, parameters(types, join=join), last_id=str(seq))
-            try:
-                async for part in parts:
-                    yield part
-            finally:
-                await parts.aclose()
+        have ended after that seq."""
+        record = await self._get_life(created_at)
+        run = record.get("run")
+        shown = parameters(types, join_ignore, join=join, created_at=record["created_at"])
+        # Every run before this seq has ended. One that a fork cut through has no event that says so.
+        end = run["seq"] if run else record["last_seq"]
+        cursor = await self._first_run_after(since, record["created_at"]) if since is not None and since < end else None
+        while cursor is not None and cursor < end:
+            page = await self._page({**shown, **parameters(cursor=cursor, limit=PAGE_EVENTS_MAX)})
+            for event in page["events"]:
+                if event["seq"] <= end and core.is_part_of_answer(event):
+                    yield event["payload"]
+            cursor = page["next_cursor"]
+        if not run:
+            return
+        if "types" in shown:
+            shown["types"] += ",run.ended"
+        events = self._follow({**shown, "cursor": str(end)})
+        try:
+            async for event in events:
+                if event["type"] == "run.ended" and is_run_event(event) and event["payload"].get("run") == run["run"]:
+                    return
+                if core.is_part_of_answer(event):
+                    yield event["payload"]
+        except StarciteError as error:
+            # An answer ends with its session.
+            if error.code != "session_not_found":
+                raise
+        finally:
+            await events.aclose()
+
+    async def _first_run_after(self, since: int, created_at: str) -> int | None:
+        """The seq that began the first run with an event after `since`; `None` if there is none."""
+        cursor: int | None = since
+        while cursor is not None:
+            page = await self._page(parameters(cursor=cursor, created_at=created_at))
+            for event in page["events"]:
+                if is_run_event(event) and event["type"] == "run.started":
+                    return event["seq"]
+                if "starcite_run" in event["metadata"]:
+                    return await self._run_started_before(event["seq"], created_at) or since
+            cursor = page["next_cursor"]
+        return None
+
+    async def _run_started_before(self, seq: int, created_at: str) -> int | None:
+        before: int | None = seq
+        while before is not None:
+            page = await self._page(parameters("run.started", before=before, limit=1, created_at=created_at))
+            for event in filter(is_run_event, page["events"]):
+                return event["seq"]
+            before = page["previous_cursor"]
+        return None
 
     async def stop(self, reason: str | None = None) -> bool:
         """Asks the worker of the active run to stop. Returns whether there is one."""
@@ -389,25 +615,37 @@ class AsyncRun:
         return self._writer.is_stopped
 
     async def append(
-        self, type: str, payload: Mapping[str, Any], *, key: str | None = None, **fields: Unpack[t.EventInput]
+        self,
+        type: str,
+        payload: Mapping[str, Any],
+        *,
+        key: str | None = None,
+        expected_seq: int | None = None,
+        **fields: Unpack[t.EventInput],
     ) -> t.Receipt:
         """Stores an event of the answer, once. Raises `RunStopped` after that if a reader has asked the run to stop."""
-        return await self._stored(self._writer.put(type, payload, key, fields))
+        event = {"type": type, "payload": payload, **fields}
+        (receipt,) = await self._stored(self._writer.put(event, key, expected_seq))
+        return receipt
+
+    async def append_batch(
+        self, events: Iterable[t.BatchEvent], *, key: str | None = None, expected_seq: int | None = None
+    ) -> list[t.Receipt]:
+        """Stores 1 to 1,000 events of the answer in a row, or none. Raises `RunStopped` as `append` does."""
+        return await self._stored(self._writer.put_batch(events, key, expected_seq))
 
     async def pipe(self, stream: AsyncIterable[Any], type: str = "token", **fields: Unpack[t.EventInput]) -> str:
-        """Stores the parts of a stream as they come, and returns their text. A part is a text, which becomes
-        `{"text": ...}`, or a payload. Those that come while a request is under way go together in the next one."""
-        texts: list[str] = []
-        sent: deque[core.Pending] = deque()
+        """Stores the parts of a stream as they come, and returns their text. A part is a text or bytes in UTF-8, which
+        become `{"text": ...}`, or a payload. Those that come while a request is under way share the next one."""
+        parts = Parts()
+        sent: deque[Pending] = deque()
         try:
             async for part in stream:
-                payload = core.payload(part)
+                payload = parts.payload(part)
                 if payload is None:
                     continue
-                if isinstance(part, str):
-                    texts.append(part)
-                sent.append(self._writer.put(type, payload, None, fields))
-                while sent and (sent[0].done() or len(sent) > core.BATCH_EVENTS_MAX):
+                sent.append(self._writer.put({"type": type, "payload": payload, **fields}))
+                while sent and (sent[0].done() or len(sent) > BATCH_EVENTS_MAX):
                     await self._stored(sent.popleft())
             while sent:
                 await self._stored(sent.popleft())
@@ -415,16 +653,16 @@ class AsyncRun:
             # A model would go on writing.
             await async_close(stream)
             raise
-        return "".join(texts)
+        return parts.finish()
 
-    async def _stored(self, event: core.Pending) -> t.Receipt:
-        receipt = await wrap_future(event)
+    async def _stored(self, pending: Pending) -> list[t.Receipt]:
+        receipts = await wrap_future(pending)
         if self.is_stopped:
             # Async only
             self._block.is_told = True
 
             raise RunStopped
-        return cast(t.Receipt, receipt)
+        return cast(list[t.Receipt], receipts)
 
     async def _renew(self) -> None:
         try:
@@ -444,9 +682,11 @@ class AsyncRun:
         """Learns at once that the run shall stop, or that another has taken its place."""
         events = self._session.follow(seq, types=["run.stop_requested", "run.ended"])
         try:
-            event = await events.__anext__()
-            self._writer.is_stopped = event["type"] == "run.stop_requested"
-            self._block.cancel()
+            async for event in events:
+                if is_run_event(event) and event["payload"].get("run") == self.id:
+                    self._writer.is_stopped = event["type"] == "run.stop_requested"
+                    self._block.cancel()
+                    return
         except Exception:
             pass  # Answers to appends and renewals say the same, later.
         finally:

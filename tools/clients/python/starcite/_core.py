@@ -1,40 +1,44 @@
-"""What both clients share: errors, pauses, server-sent events and batches. Nothing here does IO."""
+"""What both clients share: errors, pauses, parameters and server-sent events. Nothing here does IO."""
 
 from __future__ import annotations
 
 import json
+import math
 import random
-import secrets
-import threading
+import re
 import time
-from collections import deque
 from collections.abc import Awaitable, Iterable, Mapping
-from concurrent.futures import Future
 from typing import Any, Callable, Union
 from urllib.parse import quote
+from uuid import UUID
 
 import httpx
 
-from .types import Receipt
+from .types import Event
 
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 #: Seconds until a request counts as lost. The server answers within 10.
 ANSWER_SECONDS = 15.0
-#: Seconds of silence until a stream counts as lost. The server sends a comment after 10.
+#: Seconds of silence until a stream counts as lost. The server sends a comment after 5, version 0.2.0 after 10.
 SILENCE_SECONDS = 25.0
 #: The same for the copy of a session's events.
 FORK_SECONDS = 600.0
-#: The server's limits for one request.
-BATCH_EVENTS_MAX = 1_000
-BATCH_BYTES_MAX = 8_000_000
-#: Room for the producer's name and number, and a comma.
-EVENT_BYTES_EXTRA = 100
+#: The header in which a page or a tail names the life of its session. Version 0.2.0 sends none.
+LIFE_HEADER = "starcite-created-at"
 
 #: Refusals after which the request may still be carried out.
 UNKNOWN_OUTCOMES = {"internal_error", "raft_timeout", "raft_unavailable", "connection_lost"}
+#: The server's codes with a status from 500 on after which nothing was carried out.
+SURE_REFUSALS = {
+    "cluster_upgrading",
+    "cluster_divided",
+    "issuer_unavailable",
+    "archive_read_unavailable",
+    "event_gap_detected",
+}
 
 #: Statuses after which another try may help. `None` stands for a connection that was lost.
-PASSING = {None, 408, 429, 500, 502, 503, 504}
+PASSING = {None, 408, 429, *range(500, 600)}
 
 Types = Union[str, Iterable[str], None]
 Token = Union[str, Callable[[], str], None]
@@ -71,8 +75,9 @@ class StarciteError(Exception):
 
 
 class EventsGone(StarciteError):
-    """The events behind a cursor do not exist (`cursor_expired`), or the session never had one with that seq
-    (`resume_invalidated`). Follow again with `cursor=error.next_cursor`."""
+    """The events after a cursor do not exist (`cursor_expired`), or the cursor is not one of this session
+    (`resume_invalidated`): it has no such seq, or it was created later under the same id. Follow again with
+    `cursor=error.next_cursor`."""
 
     @property
     def next_cursor(self) -> int:
@@ -94,17 +99,51 @@ def lost(request: str, error: Exception) -> StarciteError:
 
 def refusal(request: str, response: httpx.Response) -> StarciteError:
     """The error that a response tells."""
+    status = response.status_code
     try:
         details = json.loads(response.content)
-        code, message = str(details["error"]), str(details["message"])
+        code, message = details["error"], details["message"]
+        # Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+        is_own = re.fullmatch("[a-z_]+", code) and isinstance(message, str) and (status <= 500 or status == 503)
     except (ValueError, TypeError, KeyError):
-        # A proxy's answer. It does not know what the server did.
-        error = StarciteError(request, "bad_answer", response.text[:200], response.status_code)
-        error.may_be_done = response.status_code >= 500
-        return error
-    error = StarciteError(request, code, message, response.status_code, details)
-    error.retry_after = float(response.headers.get("retry-after", 0))
+        is_own = False
+    if not is_own:
+        error = foreign(request, response)
+    elif code == "resume_invalidated":
+        error = EventsGone(request, code, message, status, {"next_cursor": 0, **details})
+    else:
+        error = StarciteError(request, code, message, status, details)
+        error.may_be_done = status >= 500 and code not in SURE_REFUSALS
+    # A gateway may send a date instead.
+    seconds = response.headers.get("retry-after", "")
+    error.retry_after = float(seconds) if seconds.isdecimal() else 0.0
     return error
+
+
+def foreign(request: str, response: httpx.Response) -> StarciteError:
+    """The error for a proxy's response. A proxy that gives up does not know what the server did."""
+    status = response.status_code
+    error = StarciteError(request, "bad_answer", response.text[:200], status)
+    error.may_be_done = response.is_success or status >= 500 or status in (408, 499)
+    return error
+
+
+def other_life(request: str, created_at: str) -> EventsGone:
+    """The error for a cursor of a session whose id is used again."""
+    text = f"the session created at {created_at} is gone, and another has its id; go on with cursor=0"
+    return EventsGone(request, "resume_invalidated", text, 409, {"next_cursor": 0})
+
+
+def is_run_event(event: Event) -> bool:
+    """Whether the server wrote this event to begin, stop or end a run. Any client can append an event of the same
+    type, which means nothing for the run."""
+    has_type = event["type"] in ("run.started", "run.stop_requested", "run.ended")
+    return has_type and "starcite_run" in event["metadata"] and "starcite_client" not in event["metadata"]
+
+
+def is_part_of_answer(event: Event) -> bool:
+    """Whether a worker wrote this event in its run."""
+    return "starcite_run" in event["metadata"] and not is_run_event(event)
 
 
 class Tries:
@@ -190,111 +229,37 @@ def session_path(*parts: object) -> str:
     return "/".join(["/v1/sessions", *(quote(str(part), safe="") for part in parts)])
 
 
-def parameters(types: Types = None, **values: object) -> dict[str, str]:
+def parameters(types: Types = None, join_ignore: Types = None, **values: object) -> dict[str, str]:
     """Parameters of a request, without those that are `None`."""
-    if types is not None:
-        values["types"] = types if isinstance(types, str) else ",".join(types)
+    values.update(types=_listed(types), join_ignore=_listed(join_ignore) or None)
     return {name: str(value) for name, value in values.items() if value is not None}
 
 
-def payload(part: object) -> dict[str, Any] | None:
-    """The payload for a part of a stream: a text, an object, or a model of pydantic, as the packages of
-    OpenAI and Anthropic have them. `None` for an empty part."""
-    if part is None or part == "":
-        return None
-    if isinstance(part, str):
-        return {"text": part}
-    if isinstance(part, Mapping):
-        return dict(part)
-    if hasattr(part, "model_dump"):
-        return dict(part.model_dump(mode="json", exclude_unset=True))
-    raise TypeError(f"a part of a stream is a text, a mapping or a model, not {type(part).__name__}")
+def _listed(names: Types) -> str | None:
+    return names if names is None or isinstance(names, str) else ",".join(names)
 
 
-class Pending(Future):  # type: ignore[type-arg]
-    """An event on its way to the server."""
+def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str, str]:
+    """Parameters of a list. Leaving a filter out would list the sessions of other users, so each that cannot be sent is
+    an error."""
 
-    def __init__(self, event: Mapping[str, Any]) -> None:
-        super().__init__()
-        present = {name: value for name, value in event.items() if value is not None}
-        self.json = json.dumps(present, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
-        #: Whether the server recognizes it by a key of its own.
-        self.has_key = "idempotency_key" in present
+    def invalid(name: str, cause: str) -> StarciteError:
+        code = "invalid_metadata" if name.startswith("metadata") else "invalid_list_query"
+        return StarciteError(f"GET {session_path()}", code, f"the filter `{name}` {cause}")
 
-
-class Outbox:
-    """The events of one writer in the order of the calls. Those that come while a request is under way go together in
-    the next one.
-
-    The session counts the events of each producer, and recognizes the latest request of one if it is repeated."""
-
-    def __init__(self, run: int | None) -> None:
-        self._run = run
-        self._lock = threading.Lock()
-        self._queue: deque[Pending] = deque()
-        self._batch: list[Pending] = []
-        self._is_busy = False
-        self._most = BATCH_EVENTS_MAX
-        self._begin()
-
-    def _begin(self) -> None:
-        """Continues as a new producer, since it is unknown which events of the old one the server has stored."""
-        self._producer, self._next = secrets.token_urlsafe(12), 1
-
-    def put(self, event: Pending) -> bool:
-        """Returns whether no sender is running. The caller must start one then."""
-        with self._lock:
-            self._queue.append(event)
-            was_busy, self._is_busy = self._is_busy, True
-        return not was_busy
-
-    def next(self) -> bytes | None:
-        """The next request; `None` if there is nothing to send any more."""
-        with self._lock:
-            self._batch = self._take()
-            self._is_busy = bool(self._batch)
-        if not self._batch:
-            return None
-        texts = [event.json for event in self._batch]
-        if not self._batch[0].has_key:
-            named = b',"producer_id":"%s","producer_seq":%d}'
-            producer = self._producer.encode()
-            texts = [text[:-1] + named % (producer, self._next + n) for n, text in enumerate(texts)]
-        run = b"" if self._run is None else b',"run":%d' % self._run
-        return b'{"events":[' + b",".join(texts) + b"]" + run + b"}"
-
-    def _take(self) -> list[Pending]:
-        batch: list[Pending] = []
-        size = 0
-        while self._queue:
-            event = self._queue[0]
-            size += len(event.json) + EVENT_BYTES_EXTRA
-            is_full = len(batch) == self._most or size > BATCH_BYTES_MAX
-            # The server would not recognize a repetition of others together with one that has a key.
-            if batch and (is_full or event.has_key or batch[0].has_key):
-                break
-            self._queue.popleft()
-            # A cancelled event has no caller that waits for it.
-            if event.running() or event.set_running_or_notify_cancel():
-                batch.append(event)
-        return batch
-
-    def stored(self, receipts: list[Receipt]) -> None:
-        """Notes that the request was carried out."""
-        if not self._batch[0].has_key:
-            self._next += len(self._batch)
-        self._most = min(2 * self._most, BATCH_EVENTS_MAX)
-        for event, receipt in zip(self._batch, receipts):
-            event.set_result(receipt)
-
-    def refused(self, error: BaseException) -> None:
-        """Records that the request was refused, or that its outcome is unknown."""
-        self._begin()
-        if len(self._batch) > 1 and isinstance(error, StarciteError) and error.status in (400, 413):
-            # One event is wrong. Smaller requests find it, so that it fails alone.
-            self._most = len(self._batch) // 2
-            with self._lock:
-                self._queue.extendleft(reversed(self._batch))
-            return
-        for event in self._batch:
-            event.set_exception(error)
+    if metadata is not None and not isinstance(metadata, Mapping):
+        raise invalid("metadata", f"must be a mapping, not {type(metadata).__name__}")
+    query = {}
+    for name, value in [*options.items(), *((f"metadata.{key}", text) for key, text in (metadata or {}).items())]:
+        if name in ("order", "include", "archived", "cursor"):
+            if value is None:
+                continue
+        elif name != "forked_from" and not name.startswith("metadata."):
+            raise invalid(name, "does not exist")
+        elif "[" in name and name.endswith("]"):
+            # The server reads such a name as a nested parameter.
+            raise invalid(name, "cannot end in brackets")
+        elif not (isinstance(value, (str, int, UUID)) or (isinstance(value, float) and math.isfinite(value))):
+            raise invalid(name, f"must be a string, not {value!r:.100}")
+        query[name] = str(value)
+    return query

@@ -25,12 +25,14 @@ class StarciteEventStore(EventStore):
     def __init__(self, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400) -> None:
         self._starcite, self._ttl_seconds = starcite, ttl_seconds
         self._session = starcite.session("mcp_" + secrets.token_urlsafe(12))
-        self._is_open = False
+        #: That of the session while it exists. An event's id names it, since seqs begin again after an expiry.
+        self._created_at: str | None = None
 
     async def store_event(self, stream_id: str, message: JSONRPCMessage | None) -> str:
-        if not self._is_open:
+        created_at = self._created_at
+        if created_at is None:
             await self._starcite.open(self._session.id, ttl_seconds=self._ttl_seconds)
-            self._is_open = True
+            created_at = self._created_at = (await self._session.get())["created_at"]
         # A client chooses the names of streams, and a comma or an asterisk has a meaning among types.
         kind = "mcp." + quote(stream_id, safe="")
         payload = {} if message is None else message.model_dump(mode="json", by_alias=True, exclude_unset=True)
@@ -40,22 +42,23 @@ class StarciteEventStore(EventStore):
             if error.code != "session_not_found":
                 raise
             # It has expired since the last message.
-            self._is_open = False
+            self._created_at = None
             return await self.store_event(stream_id, message)
-        return f"{kind}:{receipt['seq']}"
+        return f"{kind}:{receipt['seq']}@{created_at}"
 
     async def replay_events_after(self, last_event_id: str, send_callback: EventCallback) -> str | None:
-        kind, _, seq = last_event_id.rpartition(":")
-        if not self._is_open or not kind.startswith("mcp.") or not seq.isdecimal():
+        place, _, created_at = last_event_id.partition("@")
+        kind, _, seq = place.rpartition(":")
+        if created_at != self._created_at or not kind.startswith("mcp.") or not seq.isdecimal():
             return None
         cursor: int | None = int(seq)
         while cursor is not None:
-            page = await self._session.events(cursor=cursor, types=[kind])
+            page = await self._session.events(cursor=cursor, types=[kind], created_at=created_at)
             for event in page["events"]:
                 # The first event of a stream has no message. It only gives the client an id.
                 if event["payload"]:
                     message = jsonrpc_message_adapter.validate_python(event["payload"], by_name=False)
-                    await send_callback(EventMessage(message, f"{kind}:{event['seq']}"))
+                    await send_callback(EventMessage(message, f"{kind}:{event['seq']}@{created_at}"))
             cursor = page["next_cursor"]
         return unquote(kind[len("mcp.") :])
 

@@ -1,5 +1,6 @@
 """What the server takes and sends. `generate.py` makes this file of its `/openapi.json`."""
 
+from collections.abc import Mapping
 from typing import Any, Literal, Optional, TypedDict
 
 
@@ -75,6 +76,7 @@ class EventPage(TypedDict):
     last_seq: int
     next_cursor: Optional[int]
     previous_cursor: Optional[int]
+    created_at: str
 
 
 class Receipt(TypedDict):
@@ -139,6 +141,15 @@ class RunInput(TypedDict, total=False):
     on_lost: Optional[dict[str, Any]]
     takeover: Optional[bool]
     ttl_seconds: Optional[int]
+
+
+class _BatchEvent(TypedDict):
+    type: str
+    payload: Mapping[str, Any]
+
+
+class BatchEvent(_BatchEvent, EventInput):
+    pass
 
 
 class SessionFilters(TypedDict, total=False):

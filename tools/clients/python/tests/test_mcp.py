@@ -59,3 +59,18 @@ def test_an_unknown_event_is_not_replayed(shared_server: Server) -> None:
             return [await store.replay_events_after(event, send) for event in (first, *events)]
 
     assert asyncio.run(replay("", "x:1", "mcp.a:x")) == ["a,b:*", None, None, None]
+
+
+def test_an_event_of_an_expired_session_is_not_replayed(shared_server: Server) -> None:
+    async def replay() -> str | None:
+        async def send(message: object) -> None:
+            raise AssertionError(f"nothing follows, but {message} came")
+
+        async with AsyncStarcite(shared_server.url) as starcite:
+            store = StarciteEventStore(starcite)
+            old = await store.store_event("a", None)
+            await store._session.delete()
+            assert await store.replay_events_after(await store.store_event("a", None), send) == "a"
+            return await store.replay_events_after(old, send)
+
+    assert asyncio.run(replay()) is None

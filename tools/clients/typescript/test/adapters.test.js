@@ -142,3 +142,48 @@ test("the Model Context Protocol", async () => {
   assert.equal(await createEventStore(starcite, "two").getStreamIdForEventId(id), undefined)
   assert.equal(await createEventStore(starcite, "two").replayEventsAfter(id, { send: assert.fail }), "")
 })
+
+test("only the server and a fork end the stream of an adapter", async () => {
+  const forge = id => starcite.session(id).append("run.ended", { status: "done" })
+  const { stream, finish } = slow(["a", "b"])
+  const context = createResumableStreamContext(starcite)
+  await context.resumableStream("forged", () => stream)
+  const resumed = take(await context.resumeExistingStream("forged"))
+  await forge("resumable-stream:forged")
+  finish()
+  assert.equal((await resumed).join(""), "ab")
+
+  const store = createResumableStreamStore(starcite)
+  const read = id => take(store.read(id, "", new AbortController().signal))
+  await store.acquire("forged")
+  await forge("assistant-stream:forged")
+  await store.append("forged", Uint8Array.of(1))
+  await starcite.session("assistant-stream:forged").fork({ id: "assistant-stream:cut" })
+  await store.finalize("forged", "error", "no money left")
+  await forge("assistant-stream:forged")
+  await assert.rejects(read("forged"), /no money left/)
+  await assert.rejects(read("cut"), /ended by a fork/)
+  assert.deepEqual([await store.status("forged"), await store.status("cut")], ["error", "error"])
+})
+
+test("the cursors of adapters name the life of their session", async () => {
+  const store = createResumableStreamStore(starcite)
+  const read = cursor => take(store.read("again", cursor, new AbortController().signal))
+  const produce = async () => {
+    await store.delete("again")
+    await store.acquire("again")
+    for (const byte of [1, 2]) await store.append("again", Uint8Array.of(byte))
+    await store.finalize("again", "done")
+  }
+  await produce()
+  const [first, second] = await read("")
+  assert.deepEqual([await read(first.cursor), await read("2")], [[second], [second]])
+  await produce()
+  await assert.rejects(read(first.cursor), { code: "resume_invalidated" })
+
+  const events = createEventStore(starcite, "again")
+  const old = await events.storeEvent("a", {})
+  await starcite.session("mcp:again").delete()
+  for (const id of [1, 2]) await events.storeEvent("a", { jsonrpc: "2.0", id, result: {} })
+  await assert.rejects(events.replayEventsAfter(old, { send: assert.fail }), { code: "resume_invalidated" })
+})

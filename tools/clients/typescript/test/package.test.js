@@ -20,7 +20,26 @@ test("the declarations are those of the code and of the server", async context =
 })
 
 const program = `
-import { Starcite, StarciteError, type Event } from "starcite"
+import { Starcite, StarciteError, isRunEvent, type Event } from "starcite"
+
+interface Message {
+  text: string
+}
+
+export async function useInterfaces(starcite: Starcite, message: Message): Promise<string[]> {
+  const chat = await starcite.create({ metadata: message })
+  await chat.append("message", message, { metadata: message, refs: message })
+  await chat.run(run => run.appendBatch([{ type: "message", payload: message }]), { onLost: message })
+  // @ts-expect-error a payload is an object
+  await chat.append("message", "hi")
+  const { events, created_at } = await chat.events<Message>({ last: 1 })
+  const read: Message[] = events.filter(event => !isRunEvent(event)).map(({ payload }) => payload)
+  for await (const { payload } of chat.follow<Message>({ createdAt: created_at })) read.push(payload)
+  for await (const payload of chat.answer<Message>()) read.push(payload)
+  // @ts-expect-error without a type argument, members are unknown
+  const text: string = (await chat.events()).events[0].payload.text
+  return [text, ...read.map(({ text }) => text)]
+}
 
 export async function use(starcite: Starcite): Promise<number> {
   const chat = await starcite.create({ title: "Chat" })

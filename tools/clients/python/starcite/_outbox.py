@@ -1,0 +1,147 @@
+"""Puts the appends of one writer into requests. Nothing here does IO."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import threading
+from collections import deque
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
+from typing import Any, NamedTuple
+
+from ._core import StarciteError
+from .types import Event, Receipt
+
+#: The server's limits for one request.
+BATCH_EVENTS_MAX = 1_000
+BATCH_BYTES_MAX = 8_000_000
+#: Room for the producer's name and number, and a comma.
+EVENT_BYTES_EXTRA = 100
+
+
+def _encode(members: Mapping[str, Any]) -> bytes:
+    present = {name: value for name, value in members.items() if value is not None}
+    text = json.dumps(present, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    # UTF-8 has no form for half a surrogate pair, and Python's escape for it is that of JSON.
+    return text.encode(errors="backslashreplace")
+
+
+class Pending(Future):  # type: ignore[type-arg]
+    """The events of one call on their way to the server. Its result is their receipts."""
+
+    def __init__(
+        self,
+        events: Sequence[Mapping[str, Any]],
+        *,
+        key: str | None = None,
+        producer: str | None = None,
+        expected_seq: int | None = None,
+    ) -> None:
+        """The server recognizes a retry by `producer` or `key`. Without both, the outbox is the producer."""
+        super().__init__()
+        self.texts = [_encode({"idempotency_key": key, **event}) for event in events]
+        self.key, self.producer, self.expected_seq = key, producer, expected_seq
+        #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
+        self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
+
+
+class Request(NamedTuple):
+    """One request to append."""
+
+    #: Without `expected_seq`.
+    body: bytes
+    expected_seq: int | None
+    #: The members by which a reader recognizes its first event.
+    marks: Mapping[str, object]
+
+    def guarded_body(self) -> bytes:
+        """With `expected_seq`, if there is one."""
+        if self.expected_seq is None:
+            return self.body
+        return _encode({"expected_seq": self.expected_seq})[:-1] + b"," + self.body[1:]
+
+    def begins_with(self, event: Event) -> bool:
+        return all(event.get(name) == value for name, value in self.marks.items())
+
+
+class Outbox:
+    """The events of one writer in the order of the calls. Those that come while a request is under way go together in
+    the next one.
+
+    The session counts the events of each producer, and recognizes the latest request of one if it is repeated."""
+
+    def __init__(self, run: int | None) -> None:
+        self._run = run
+        self._lock = threading.Lock()
+        self._queue: deque[Pending] = deque()
+        self._calls: list[Pending] = []
+        self._is_busy = False
+        self._most = BATCH_EVENTS_MAX
+        self._begin()
+
+    def _begin(self) -> None:
+        """Continues as a new producer, since it is unknown which events of the old one the server has stored."""
+        self._producer, self._next = secrets.token_urlsafe(12), 1
+
+    def put(self, call: Pending) -> bool:
+        """Returns whether no sender is running. The caller must start one then."""
+        with self._lock:
+            self._queue.append(call)
+            was_busy, self._is_busy = self._is_busy, True
+        return not was_busy
+
+    def next(self) -> Request | None:
+        """The next request; `None` if there is nothing to send any more."""
+        with self._lock:
+            self._calls = self._take()
+            self._is_busy = bool(self._calls)
+        if not self._calls:
+            return None
+        first = self._calls[0]
+        texts = [text for call in self._calls for text in call.texts]
+        producer, number = first.producer, 1
+        if producer is None and first.key is None:
+            producer, number = self._producer, self._next
+            self._next += len(texts)
+        marks: dict[str, object] = {"idempotency_key": first.key}
+        if producer is not None:
+            marks = {"producer_id": producer, "producer_seq": number}
+            named = _encode({"producer_id": producer})[1:-1]
+            texts = [b'%s,%s,"producer_seq":%d}' % (text[:-1], named, n) for n, text in enumerate(texts, number)]
+        run = b"" if self._run is None else b',"run":%d' % self._run
+        return Request(b'{"events":[' + b",".join(texts) + b"]" + run + b"}", first.expected_seq, marks)
+
+    def _take(self) -> list[Pending]:
+        calls: list[Pending] = []
+        size = 0
+        while self._queue:
+            call = self._queue[0]
+            size += sum(len(text) + EVENT_BYTES_EXTRA for text in call.texts)
+            is_full = len(calls) == self._most or size > BATCH_BYTES_MAX
+            if calls and (is_full or call.is_alone or calls[0].is_alone):
+                break
+            self._queue.popleft()
+            # A cancelled call has no caller that waits for it.
+            if call.running() or call.set_running_or_notify_cancel():
+                calls.append(call)
+        return calls
+
+    def stored(self, receipts: list[Receipt]) -> None:
+        """Notes that the request was carried out."""
+        self._most = min(2 * self._most, BATCH_EVENTS_MAX)
+        left = iter(receipts)
+        for call in self._calls:
+            call.set_result([next(left) for _ in call.texts])
+
+    def refused(self, error: BaseException) -> None:
+        """Records that the request was refused, or that its outcome is unknown."""
+        self._begin()
+        if len(self._calls) > 1 and isinstance(error, StarciteError) and error.status in (400, 413):
+            # One event is wrong. Smaller requests find it, so that it fails alone.
+            self._most = len(self._calls) // 2
+            with self._lock:
+                self._queue.extendleft(reversed(self._calls))
+            return
+        for call in self._calls:
+            call.set_exception(error)
