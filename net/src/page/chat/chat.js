@@ -1,4 +1,4 @@
-import { Starcite } from "http://127.0.0.1:4000/starcite.js"
+import { Starcite, isRunEvent } from "http://127.0.0.1:4000/starcite.js"
 
 const starcite = new Starcite("http://127.0.0.1:4000")
 const find = id => document.getElementById(id)
@@ -11,14 +11,19 @@ async function show(signal) {
   find("messages").replaceChildren()
   find("stop").hidden = true
   if (!chat) return
+  const { created_at: createdAt, forked_from } = await chat.get({ signal })
+  const types = ["message", "token", "run.*"]
   let answer
-  for await (const event of chat.follow({ last: 100, types: ["message", "token", "run.*"], join: "text", signal })) {
+  for await (const event of chat.follow({ last: 100, types, join: "text", createdAt, signal })) {
     const { type, payload, seq } = event
     if (type === "message") add("user", payload.text, seq)
-    if (type === "run.started") answer = add("answer", "")
     if (type === "token") (answer ??= add("answer", "")).append(payload.text)
-    if (type === "run.ended" && payload.status !== "done") answer?.append(` (${payload.status})`)
-    if (type.startsWith("run.")) find("stop").hidden = type === "run.ended"
+    if (isRunEvent(event)) {
+      if (type === "run.started") answer = add("answer", "")
+      if (type === "run.ended" && payload.status !== "done") answer?.append(` (${payload.status})`)
+      // A run that a fork cuts through has ended, without an event that says so.
+      find("stop").hidden = type === "run.ended" || seq <= (forked_from?.seq ?? 0)
+    }
     find("messages").lastChild?.scrollIntoView({ block: "end" })
   }
 }
@@ -66,6 +71,8 @@ async function attempt(work) {
   try {
     await work()
   } catch (error) {
+    // The chat was deleted, and another has its id.
+    if (error.code === "resume_invalidated") return start()
     if (error.name !== "AbortError") find("trouble").textContent = error.message
     if (["session_deleted", "session_not_found"].includes(error.code)) location.hash = ""
   }
