@@ -19,8 +19,9 @@ use bytes::Bytes;
 use h2::Reason;
 use h2::server::{Builder, Connection as Protocol};
 use model::limits::{
-    HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS, HTTP2_SEND_BYTES,
-    HTTP2_SMALL_FRAMES_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX, HTTP2_WINDOW_BYTES,
+    HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_COOKIES_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS,
+    HTTP2_SEND_BYTES, HTTP2_SMALL_FRAMES_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
+    HTTP2_WINDOW_BYTES,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -31,6 +32,8 @@ use crate::http::rt::Socket;
 
 /// What the protocol adds to each header when it measures a head.
 const HEADER_OVERHEAD_BYTES: usize = 32;
+/// The largest head by that measure: whatever head fits over HTTP/1.1 does here.
+const MEASURED_HEAD_BYTES_MAX: usize = HEAD_BYTES_MAX + HEADERS_MAX * HEADER_OVERHEAD_BYTES;
 /// The most bytes that a connection reads in one turn of its task: others wait meanwhile, and a client can send without
 /// end what needs no answer.
 const TURN_BYTES: usize = 256 * 1024;
@@ -123,8 +126,9 @@ async fn begin(
 
 /// The bounds of a connection.
 fn settings() -> Builder {
-    // Whatever head fits over HTTP/1.1 does here.
-    let head_bytes_max = HEAD_BYTES_MAX + HEADERS_MAX * HEADER_OVERHEAD_BYTES;
+    // The protocol measures each cookie as a header. `stream` checks the head with one for all.
+    let cookie_bytes = HTTP2_COOKIES_MAX * (HEADER_OVERHEAD_BYTES + "cookie".len());
+    let head_bytes_max = MEASURED_HEAD_BYTES_MAX + cookie_bytes;
     let mut settings = Builder::new();
     settings
         .max_concurrent_streams(HTTP2_STREAMS_MAX)

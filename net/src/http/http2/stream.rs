@@ -11,12 +11,12 @@ use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Body as _;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, DATE, EXPECT, HOST, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, COOKIE, DATE, EXPECT, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use model::limits::HEADERS_MAX;
 
 use crate::http::api::{self, Connection};
-use crate::http::http2::Resets;
+use crate::http::http2::{HEADER_OVERHEAD_BYTES, MEASURED_HEAD_BYTES_MAX, Resets};
 use crate::http::link::{Link, Overdue};
 use crate::http::reply::{self, Body, Reply};
 use crate::http::request_body::RequestBody;
@@ -53,7 +53,7 @@ pub(super) fn begin(
 ) {
     let Connection { shared, link, listener, .. } = &**connection;
     let is_head = request.method() == Method::HEAD;
-    if HEADERS_MAX < request.headers().len() {
+    if is_head_too_large(&request) {
         let mut reply = Reply::default();
         *reply.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         return refuse(reply, is_head, respond);
@@ -79,6 +79,21 @@ pub(super) fn begin(
     };
     let resets = Rc::clone(resets);
     runtime::rt::spawn_local(serve(Rc::new(connection), counted, resets, request, respond));
+}
+
+/// Browsers send each cookie as a field of its own (RFC 9113, 8.2.3). All count as the one header
+/// that they are in HTTP/1.1.
+fn is_head_too_large(request: &Request<RecvStream>) -> bool {
+    let (headers, uri) = (request.headers(), request.uri());
+    let cookies = headers.get_all(COOKIE).iter().count();
+    let fields = headers.iter().map(|(name, value)| match *name == COOKIE {
+        true => value.len() + "; ".len(),
+        false => name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES,
+    });
+    let target = uri.path_and_query().map_or(0, |target| target.as_str().len());
+    let host = uri.authority().map_or(0, |host| host.as_str().len());
+    HEADERS_MAX < headers.len() - cookies.saturating_sub(1)
+        || MEASURED_HEAD_BYTES_MAX < target + host + fields.sum::<usize>()
 }
 
 /// Sends a short answer whose request is not looked at.
