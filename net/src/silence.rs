@@ -7,12 +7,14 @@ use std::rc::Rc;
 use std::task::Context;
 use std::time::{Duration, Instant};
 
+use model::limits::SSE_COMMENT_SECONDS;
 use runtime::rt;
 
 use crate::http::link::Link;
 
-/// Between comments on a stream without events: some proxies end what is silent for 15 seconds.
-const COMMENT: Duration = Duration::from_secs(10);
+const COMMENT: Duration = Duration::from_secs(SSE_COMMENT_SECONDS);
+// OkHttp ends a read after ten seconds, and a comment may be late.
+const _: () = assert!(2 * SSE_COMMENT_SECONDS <= 10);
 /// When a client that will send no more is written to, each time after the last, to learn whether it still reads:
 /// if not, its system says so to the first comment, and a later one fails.
 const PROBES_MS: [u64; 4] = [0, 10, 200, 1_000];
