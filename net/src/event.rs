@@ -4,13 +4,12 @@
 
 use std::borrow::Cow;
 
-use memchr::memchr;
 use model::canonical::{Fingerprinter, Part, fingerprint_of};
 use model::command::{Append, AppendBatch, BatchEvent, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::SessionId;
 use model::limits::{BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX};
-use model::run::{RUN_ENDED, RunId};
+use model::run::{CLIENT_MARK, RUN_ENDED, RUN_TYPES, RunId};
 use serde_json::Value;
 
 use crate::identity::Identity;
@@ -51,6 +50,8 @@ struct Fields<'a> {
     source: Option<Text<'a>>,
     /// Borrowed from the identity if the client sent none.
     metadata: Cow<'a, str>,
+    /// Whether readers would take it for the server's event about a run, unless it is marked.
+    needs_client_mark: bool,
     refs: &'a str,
     idempotency_key: Option<Text<'a>>,
     expected_seq: Option<u64>,
@@ -324,10 +325,11 @@ impl<'a> Fields<'a> {
     ) -> Result<Fields<'a>, Problem> {
         let kind = text("type", members.kind)?.ok_or_else(|| wrong("type", members.kind, TEXT))?;
         if run.is_some() && kind.decoded == RUN_ENDED {
-            // Readers of the run would take it for the end.
+            // Readers of earlier releases would take it for the end.
             return Err(wrong("type", members.kind, "another one: the server ends runs"));
         }
         Ok(Fields {
+            needs_client_mark: run.is_some() && RUN_TYPES.contains(&&*kind.decoded),
             kind,
             payload: payload(members.payload)?,
             producer: producer()?,
@@ -356,6 +358,10 @@ impl<'a> Fields<'a> {
         };
         let [sourced, source] =
             self.source.as_ref().map_or([""; 2], |source| [",\"source\":", source.json]);
+        let [metadata, mark] = match self.needs_client_mark {
+            true => [&self.metadata[..self.metadata.len() - 1], CLIENT_MARK],
+            false => [&*self.metadata, ""],
+        };
         // Concatenated in one step, so that exactly the memory needed is allocated.
         let pieces = [
             "\"type\":",
@@ -373,7 +379,8 @@ impl<'a> Fields<'a> {
             sourced,
             source,
             ",\"metadata\":",
-            &self.metadata,
+            metadata,
+            mark,
             ",\"refs\":",
             self.refs,
             ",\"idempotency_key\":",
@@ -382,25 +389,17 @@ impl<'a> Fields<'a> {
         pieces.concat().into()
     }
 
-    /// Whether a string may contain an unpaired surrogate.
-    fn has_escapes(&self) -> bool {
-        let json = |text: &Option<Text<'a>>| text.as_ref().map_or("", |text| text.json);
-        let (actor, source) = (json(&self.actor), json(&self.source));
-        let texts = [self.kind.json, self.payload, &self.metadata, self.refs, source, actor];
-        texts.into_iter().any(|text| memchr(b'\\', text.as_bytes()).is_some())
-    }
-
     /// The digest by which a retry is recognized. If none can be, it is never compared, so nothing is computed.
     ///
     /// # Errors
-    /// `InvalidJson` if a string contains an unpaired surrogate.
+    /// `InvalidJson` if a field nests too deeply.
     fn fingerprint(
         &self,
         identity: &Identity,
         is_recognized: bool,
         fingerprinter: &mut Fingerprinter,
     ) -> Result<[u8; 16], Code> {
-        if !is_recognized && !self.has_escapes() {
+        if !is_recognized {
             return Ok([0; 16]);
         }
         const NULL: Part<'_> = Part::Form("null");
@@ -450,7 +449,8 @@ fn wrong(name: &str, value: Option<&str>, must_be: &str) -> Problem {
 /// An optional string that must not be empty.
 fn text<'a>(name: &str, member: Option<&'a str>) -> Result<Option<Text<'a>>, Problem> {
     let Some(json) = given(member) else { return Ok(None) };
-    match string(json)? {
+    let rule = "a string without half of a surrogate pair";
+    match string(json).map_err(|code| Problem::field(code, name, member, rule))? {
         Some(decoded) if !decoded.is_empty() => Ok(Some(Text { json, decoded })),
         Some(_) | None => Err(wrong(name, member, TEXT)),
     }

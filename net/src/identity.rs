@@ -4,16 +4,19 @@ use std::borrow::Cow;
 
 use model::canonical::canonicalize;
 use model::command::Principal;
+use model::error::Code;
 use model::run::RunId;
 use serde_json::Value;
 
-use crate::json_fields::{all, is_empty, is_object};
-use crate::problem::Problem;
+use crate::json_fields::{is_empty, is_object, raw_members, string};
+use crate::problem::{Excerpt, Problem};
 
 /// The name of the metadata field that holds the stamp.
 const STAMP: &str = "starcite_principal";
 /// The name of the field that holds the run to which an event belongs.
 const RUN: &str = "starcite_run";
+/// The name of the field that marks a client's event with a type of the server's.
+const CLIENT: &str = "starcite_client";
 /// What the names of the server's own fields begin with.
 const OWN: &str = "starcite_";
 
@@ -79,7 +82,7 @@ impl Identity {
     /// # Errors
     /// `InvalidJson` if a name in it contains an unpaired surrogate.
     pub(crate) fn stamped(&self, metadata: &str, run: Option<RunId>) -> Result<String, Problem> {
-        let mut out = self.stamped_without_run(metadata)?;
+        let mut out = self.stamped_without(metadata, &[RUN])?;
         if let Some(run) = run {
             out.pop();
             out += &format!(",\"{RUN}\":{run}}}");
@@ -87,7 +90,16 @@ impl Identity {
         Ok(out)
     }
 
-    fn stamped_without_run(&self, metadata: &str) -> Result<String, Problem> {
+    /// The same for an event that the server writes about a run. A client must not mark that event
+    /// as a client's.
+    ///
+    /// # Errors
+    /// Those of [`Identity::stamped`].
+    pub(crate) fn stamped_about_run(&self, metadata: &str) -> Result<String, Problem> {
+        self.stamped_without(metadata, &[RUN, CLIENT])
+    }
+
+    fn stamped_without(&self, metadata: &str, reserved: &[&str]) -> Result<String, Problem> {
         let inner = metadata.strip_suffix('}').expect("the text of an object ends in a brace");
         let mut out = String::with_capacity(metadata.len() + self.bare_metadata.len());
         // A name may be written with escapes.
@@ -99,14 +111,15 @@ impl Identity {
             out.push_str(&self.bare_metadata[1..]);
             return Ok(out);
         }
-        let members = all(metadata)?;
+        let members = decoded(metadata)?;
         let own = members.iter().rev().find(|(name, _)| name == STAMP).map(|(_, value)| *value);
         let own = match own.filter(|value| is_object(value)) {
-            Some(value) => all(value)?,
+            Some(value) => decoded(value)?,
             None => Vec::new(),
         };
         out.push('{');
-        for (name, value) in members.iter().filter(|(name, _)| name != STAMP && name != RUN) {
+        let is_kept = |name: &str| name != STAMP && !reserved.contains(&name);
+        for (name, value) in members.iter().filter(|(name, _)| is_kept(name)) {
             write_member(&mut out, name, value);
             out.push(',');
         }
@@ -114,6 +127,20 @@ impl Identity {
         out.push('}');
         Ok(out)
     }
+}
+
+/// The fields of an object. Their names are written again, so decoding must not change them.
+fn decoded(object: &str) -> Result<Vec<(Cow<'_, str>, &str)>, Problem> {
+    let mut members = Vec::new();
+    for (json, value) in raw_members(object).ok_or(Code::InvalidJson)? {
+        let name = string(json).ok().flatten().ok_or_else(|| {
+            let name = Excerpt(json);
+            let cause = format_args!("the name {name} in `metadata` has half of a surrogate pair");
+            Problem::because(Code::InvalidJson, cause)
+        })?;
+        members.push((name, value));
+    }
+    Ok(members)
 }
 
 /// Writes the stamp as a field: the client's values, overwritten by the true ones.

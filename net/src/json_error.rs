@@ -2,6 +2,7 @@
 //! bodies that were refused, so valid ones have no extra cost.
 
 use model::error::Code;
+use model::json::surrogates::{ESCAPE_BYTES, find_unpaired};
 use model::json::too_deep;
 use model::limits::JSON_DEPTH_MAX;
 use serde::de::IgnoredAny;
@@ -36,7 +37,7 @@ fn cause(body: &[u8]) -> Option<String> {
     }
     let kind = match text.trim_ascii_start().as_bytes().first() {
         Some(b'{') => {
-            let at = half_pair(body)?;
+            let at = find_unpaired(text)?;
             let (half, place) = (&text[at..at + ESCAPE_BYTES], place(body, at));
             return Some(format!("`{half}` at {place} is half of a surrogate pair"));
         }
@@ -80,33 +81,4 @@ fn place(body: &[u8], at: usize) -> String {
     let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
     let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     format!("line {line} column {}", at - start + 1)
-}
-
-/// Bytes of `\u` and four digits.
-const ESCAPE_BYTES: usize = 6;
-
-/// Finds an unpaired surrogate in text that the parser has accepted.
-fn half_pair(body: &[u8]) -> Option<usize> {
-    let mut from = 0;
-    while let Some(found) = body[from..].iter().position(|byte| *byte == b'\\') {
-        let at = from + found;
-        from = match unit(body, at) {
-            Some(0xd800..=0xdbff)
-                if matches!(unit(body, at + ESCAPE_BYTES), Some(0xdc00..=0xdfff)) =>
-            {
-                at + 2 * ESCAPE_BYTES
-            }
-            Some(0xd800..=0xdfff) => return Some(at),
-            Some(_) => at + ESCAPE_BYTES,
-            // Another escape: two bytes.
-            None => at + 2,
-        };
-    }
-    None
-}
-
-/// The number after `\u`.
-fn unit(body: &[u8], at: usize) -> Option<u16> {
-    let digits = body.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
-    u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }

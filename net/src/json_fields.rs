@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use memchr::memchr;
 use model::error::Code;
+use model::json::lossy_text;
 use model::limits::JSON_DEPTH_MAX;
 
 use crate::json_error;
@@ -65,8 +66,8 @@ members! {
     run "run",
     ttl_seconds "ttl_seconds",
     expires_at "expires_at",
-    first_seq "first_seq",
     starcite_run "starcite_run",
+    starcite_client "starcite_client",
     fork "fork",
     session "session",
     seq "seq",
@@ -102,8 +103,7 @@ impl<'a> JsonFields<'a> {
         fields.ok_or_else(|| json_error::explain(body))
     }
 
-    /// The fields of an object that this program has written or checked. `None` for any other text, and if a name in it
-    /// contains an unpaired surrogate.
+    /// The fields of an object that this program has written or checked. `None` for any other text.
     pub(crate) fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
         let text = std::str::from_utf8(text.as_ref()).ok()?;
         let mut fields = JsonFields::default();
@@ -114,7 +114,10 @@ impl<'a> JsonFields<'a> {
     /// Takes the fields of the object that comes next.
     fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
         scanner.object(|name, value| {
-            if let Some(slot) = self.slot(&string(name).ok()??) {
+            // No known name has an unpaired surrogate.
+            if let Ok(Some(name)) = string(name)
+                && let Some(slot) = self.slot(&name)
+            {
                 *slot = Some(value);
             }
             Some(())
@@ -175,7 +178,7 @@ pub(crate) fn string(text: &str) -> Result<Option<Cow<'_, str>>, Code> {
 /// another type.
 ///
 /// # Errors
-/// `InvalidJson` if a name in it contains an unpaired surrogate.
+/// `InvalidJson` if it is not valid.
 pub(crate) fn object(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
     if !is_object(text) {
         return Ok(None);
@@ -193,19 +196,26 @@ pub(crate) fn is_empty(text: &str) -> bool {
     inner.is_some_and(|inner| inner.trim_ascii().is_empty())
 }
 
-/// All fields of an object in their order, with decoded names.
+/// All fields of an object in their order, with decoded names. An unpaired surrogate in a name
+/// becomes U+FFFD.
 ///
 /// # Errors
-/// `InvalidJson` if it is not an object, or a name in it contains an unpaired surrogate.
+/// `InvalidJson` if it is not an object.
 pub(crate) fn all(text: &str) -> Result<Vec<(Cow<'_, str>, &str)>, Code> {
-    let mut all = Vec::new();
-    let read = scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+    let members = raw_members(text).ok_or(Code::InvalidJson)?.into_iter();
+    members.map(|(name, value)| Ok((lossy_text(name).ok_or(Code::InvalidJson)?, value))).collect()
+}
+
+/// All fields of an object in their order, with names as JSON strings. `None` for any other text.
+pub(crate) fn raw_members(text: &str) -> Option<Vec<(&str, &str)>> {
+    let mut members = Vec::new();
+    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
         scanner.object(|name, value| {
-            all.push((string(name).ok()??, value));
+            members.push((name, value));
             Some(())
         })
-    });
-    read.map(|()| all).ok_or(Code::InvalidJson)
+    })?;
+    Some(members)
 }
 
 /// Parses an integer: a JSON number without fraction or exponent, or a string of digits with an

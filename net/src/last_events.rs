@@ -5,20 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, iter};
-use model::api::{Event, SessionRow};
+use model::api::SessionRow;
 use model::ids::Seq;
 use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
 
 use crate::events_page::{self, AsksShards};
 use crate::http::api::ClientConnection;
-use crate::json_fields::JsonFields;
+use crate::view::RunEvent;
 
 /// Sessions that are read at the same time, so that one list leaves other clients room for their pages.
 const AT_ONCE: usize = 4;
 /// Events of a session that are looked at.
 const LOOKED_AT: u32 = 16;
-/// What the types of events begin with that tell of runs; lists show none of these.
-const RUN: &str = "run.";
 
 /// The newest event of each session, as far as there is one among its last ones that is not about a run. Ends early once
 /// the events fill an answer: the sessions behind are on the next page. Those that cannot be read in time are shown
@@ -50,16 +48,12 @@ async fn last_shown(shards: &impl AsksShards, row: &SessionRow) -> Option<Bytes>
     // Mostly the last event is one that is shown.
     for limit in [1, LOOKED_AT] {
         let page = events_page::newest(shards, &row.id, None, limit).await.ok()?;
-        if let Some(event) = page.events.iter().rev().find(|event| is_shown(event)) {
+        if let Some(event) =
+            page.events.iter().rev().find(|event| RunEvent::by_server(event).is_none())
+        {
             // A copy does not keep the whole page in memory.
             return Some(Bytes::copy_from_slice(&event.json));
         }
     }
     None
-}
-
-fn is_shown(event: &Event) -> bool {
-    let members = JsonFields::read(&event.json).unwrap_or_default();
-    let kind = members.kind.and_then(|kind| serde_json::from_str::<String>(kind).ok());
-    !kind.is_some_and(|kind| kind.starts_with(RUN))
 }

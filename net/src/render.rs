@@ -204,10 +204,13 @@ pub(crate) fn deletion(
 }
 
 /// What the log has of a stream.
-pub(crate) fn piped(lines: &LinesReply) -> Bytes {
+pub(crate) fn piped(lines: &LinesReply, after_done: Option<&str>) -> Bytes {
     let mut out = Vec::with_capacity(RECEIPT_BYTES);
     out.push(b'{');
     write_lines(&mut out, lines);
+    if let Some(text) = after_done {
+        write(&mut out, format_args!(",\"after_done\":{}", model::json::quoted(text)));
+    }
     out.push(b'}');
     if lines.stops {
         add_stop(&mut out);

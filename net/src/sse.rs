@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
 use model::api::{Event, TailEnd, TailMessage};
-use model::error::Refusal;
+use model::error::{Code, Refusal};
 use model::ids::Seq;
 use model::limits::{TAIL_OUT_BYTES, TAIL_WRITE_SECONDS};
 use model::run::RunId;
@@ -22,15 +22,24 @@ use crate::http::Shared;
 use crate::http::api::websocket::offers_websocket;
 use crate::http::link::Link;
 use crate::meters::TailClosed;
+use crate::params::Params;
 use crate::render;
 use crate::session::Start;
 use crate::silence::Silence;
 use crate::tail;
 use crate::tenant_meters::TenantMeters;
-use crate::view::View;
+use crate::view::{Role, RunEvent, View};
 
 /// Has browsers come back after a second. Left to themselves they wait for three or more.
 pub(crate) const RETRY: &str = "retry: 1000\n\n";
+
+/// The last event of a stream of runs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Until {
+    /// The end of the run that is active.
+    EndOf(RunId),
+    Seq(Seq),
+}
 
 /// The events of one session for one client.
 pub(crate) struct EventStream {
@@ -53,8 +62,8 @@ pub(crate) struct EventStream {
     expires_at: Option<Instant>,
     /// What the stream begins with, until it has.
     beginning: Option<Bytes>,
-    /// The run with whose end the stream ends, if it is about runs.
-    until: Option<RunId>,
+    /// Where the stream ends, if it is about runs.
+    until: Option<Until>,
     /// Whether the last event was received.
     is_complete: bool,
     /// Why it ended, once it has.
@@ -87,6 +96,21 @@ pub(crate) fn is_wanted_by(head: &[u8]) -> bool {
     };
     head.starts_with(b"GET ")
         && is_wanted(&head.split(|byte| *byte == b'\n').filter_map(header).collect())
+}
+
+/// The last `id` that a reconnecting client has received. Polyfills of `EventSource` send it in the
+/// query, since a header of their own would need a preflight request.
+///
+/// # Errors
+/// `InvalidCursor`.
+pub(crate) fn last_event_id(headers: &HeaderMap, query: &Params) -> Result<Option<String>, Code> {
+    let header = headers.get("last-event-id").filter(|id| !id.is_empty());
+    let id = match (header, query.get("lastEventId")) {
+        (Some(id), _) => id.to_str().ok(),
+        (None, Some(id)) => id.as_str(),
+        (None, None) => return Ok(None),
+    };
+    Ok(Some(id.ok_or(Code::InvalidCursor)?.to_owned()).filter(|id| !id.is_empty()))
 }
 
 /// The whole stream of a client that is refused for now: `EventSource` comes back after the end of a stream, and
@@ -132,9 +156,9 @@ impl EventStream {
         }
     }
 
-    /// The same stream up to the end of a run.
-    pub(crate) fn until_end_of(mut self, run: RunId) -> EventStream {
-        self.until = Some(run);
+    /// The same stream with an end.
+    pub(crate) fn until(mut self, until: Until) -> EventStream {
+        self.until = Some(until);
         self
     }
 
@@ -235,7 +259,12 @@ impl EventStream {
     /// The place of the event with which the stream ends.
     fn last_of(&self, events: &[Event]) -> Option<usize> {
         let until = self.until?;
-        events.iter().position(|event| View::ended_run(event).is_some_and(|(run, _)| run == until))
+        events.iter().position(|event| match until {
+            Until::EndOf(run) => {
+                RunEvent::by_server(event) == Some(RunEvent { run, role: Role::Ended })
+            }
+            Until::Seq(last) => last <= event.seq,
+        })
     }
 
     /// Ends the response: there is nothing more to show.

@@ -10,6 +10,7 @@ mod expiry;
 mod follow;
 mod json_error;
 mod json_scan;
+mod lines;
 mod link;
 mod list_turns;
 mod metric;

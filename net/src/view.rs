@@ -1,18 +1,26 @@
 //! Which of a session's events a reader wants, and how: those of some types, with neighbours joined that differ in one
 //! text, or their payloads alone.
 
+mod join;
+mod run_event;
+
+pub(crate) use run_event::{Role, RunEvent};
+
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
+use join::{Join, offset};
 use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
-use model::run::{RUN_ENDED, RunId};
+use model::json::lossy_text;
+use model::json::surrogates::begins_with_low;
+use model::run::RunId;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
-use crate::json_fields::{JsonFields, all};
+use crate::json_fields::JsonFields;
 use crate::problem::Problem;
 
 /// Bytes that a joined event may have, unless one of its parts has more.
@@ -25,8 +33,7 @@ const NAMES_MAX: usize = 64;
 pub(crate) struct View {
     /// The wanted types; none for all.
     types: Vec<TypeFilter>,
-    /// The way to the text in which neighbours may differ.
-    join: Vec<Box<str>>,
+    join: Option<Join>,
     /// Whether the payload is shown alone.
     is_payload: bool,
     /// The runs whose events are shown; `None` for every event.
@@ -47,7 +54,7 @@ enum TypeFilter {
 }
 
 impl View {
-    /// Reads `types`, `join` and `view`.
+    /// Reads `types`, `join`, `join_ignore` and `view`.
     ///
     /// # Errors
     /// `InvalidParameter`.
@@ -77,6 +84,19 @@ impl View {
             '.',
             "the path of a text in the payload, such as `text` or `choices.0.delta.content`",
         )?;
+        let rule = "paths in the payload with commas between them, such as `id,choices.0.logprobs`";
+        let ignored = names("join_ignore", ',', rule)?;
+        let is_path = |path: &str| {
+            path.split('.').all(|name| !name.is_empty()) && path.split('.').count() <= NAMES_MAX
+        };
+        if let Some(path) = ignored.iter().find(|path| !is_path(path)) {
+            return Err(Problem::field(Code::InvalidParameter, "join_ignore", Some(path), rule));
+        }
+        if join.is_empty() && !ignored.is_empty() {
+            let rule = "given with `join_ignore`";
+            return Err(Problem::field(Code::InvalidParameter, "join", None, rule));
+        }
+        let join = (!join.is_empty()).then(|| Join::new(join, &ignored));
         let is_payload = match param("view") {
             None => false,
             Some(value) if value.as_str() == Some("payload") => true,
@@ -103,23 +123,9 @@ impl View {
         View { types: vec![TypeFilter::Is(kind.into())], ..View::default() }
     }
 
-    /// The run that ended with an event, and the event with which it began. Within a run only the server writes such an event.
-    pub(crate) fn ended_run(event: &Event) -> Option<(RunId, Seq)> {
-        const HEAD_BYTES: usize = 64;
-        let text = std::str::from_utf8(&event.json).expect("an event is JSON");
-        // The type stands behind the seq.
-        let head = text.as_bytes().get(..HEAD_BYTES)?;
-        head.windows(RUN_ENDED.len()).find(|part| *part == RUN_ENDED.as_bytes())?;
-        let fields = JsonFields::read(text)?;
-        let payload = JsonFields::read(fields.payload?)?;
-        let run = run_of(&fields)?;
-        let is_it = payload.run?.parse() == Ok(run.0) && fields.kind? == "\"run.ended\"";
-        Some((run, Seq(payload.first_seq?.parse().ok()?))).filter(|_| is_it)
-    }
-
     /// Whether every event is shown by itself.
     pub(crate) fn is_of_all(&self) -> bool {
-        self.types.is_empty() && self.join.is_empty() && self.runs.is_none()
+        self.types.is_empty() && self.join.is_none() && self.runs.is_none()
     }
 
     /// Whether nothing is changed.
@@ -132,12 +138,23 @@ impl View {
         self.is_payload
     }
 
-    fn wants(&self, kind: &str) -> bool {
-        self.types.is_empty()
+    /// Whether an event is shown, by itself or joined.
+    pub(crate) fn shows(&self, event: &Event) -> bool {
+        self.wants(&JsonFields::read(&event.json).unwrap_or_default())
+    }
+
+    fn wants(&self, fields: &JsonFields<'_>) -> bool {
+        let kind = fields.kind.and_then(lossy_text).unwrap_or_default();
+        let has_type = self.types.is_empty()
             || self.types.iter().any(|filter| match filter {
                 TypeFilter::Is(name) => **name == *kind,
                 TypeFilter::BeginsWith(begin) => kind.starts_with(&**begin),
-            })
+            });
+        let is_output = |runs: Runs| {
+            let event = RunEvent::of(fields).filter(|event| event.role == Role::Output);
+            event.is_some_and(|event| runs == Runs::All || runs == Runs::One(event.run))
+        };
+        has_type && self.runs.is_none_or(is_output)
     }
 
     /// An event as it is written for the reader.
@@ -163,7 +180,8 @@ impl View {
         let bytes =
             |events: &[Event]| events.iter().map(|event| event.json.len() as u64).sum::<u64>();
         let all = bytes(&events);
-        let mut selection = Selection { joins: is_replay, ..Selection::new(self) };
+        let join = self.join.as_ref().filter(|_| is_replay);
+        let mut selection = Selection { join, ..Selection::new(self) };
         events.into_iter().for_each(|event| selection.push_back(event));
         let shown = selection.into_events();
         let hidden = all - bytes(&shown);
@@ -175,8 +193,8 @@ impl View {
 #[derive(Debug)]
 pub(crate) struct Selection<'a> {
     view: &'a View,
-    /// Whether events are joined.
-    joins: bool,
+    /// `None` if events are not joined.
+    join: Option<&'a Join>,
     shown: VecDeque<Shown>,
 }
 
@@ -197,14 +215,19 @@ struct Shown {
 
 #[derive(Debug)]
 struct Joint {
+    payload: Range<usize>,
     text: Range<usize>,
-    /// Type, actor, producer, and the payload but for the text.
-    around: Vec<u8>,
+    /// Whether the joined text begins with the second half of a surrogate pair.
+    begins_with_low: bool,
+    /// Type, actor and producer.
+    writer: String,
+    /// The form of the payload without the text. It is computed only where the bytes differ.
+    rest: OnceCell<Option<Vec<u8>>>,
 }
 
 impl<'a> Selection<'a> {
     pub(crate) fn new(view: &'a View) -> Selection<'a> {
-        Selection { view, joins: !view.join.is_empty(), shown: VecDeque::new() }
+        Selection { view, join: view.join.as_ref(), shown: VecDeque::new() }
     }
 
     /// How many events are shown.
@@ -231,7 +254,7 @@ impl<'a> Selection<'a> {
     pub(crate) fn push_back(&mut self, event: Event) {
         let Some(new) = self.seen(event) else { return };
         match self.shown.back_mut() {
-            Some(before) if before.joins(&new) => before.append(new),
+            Some(before) if before.joins(&new, self.join) => before.append(new),
             Some(_) | None => self.shown.push_back(new),
         }
     }
@@ -240,7 +263,7 @@ impl<'a> Selection<'a> {
     pub(crate) fn push_front(&mut self, event: Event) {
         let Some(mut new) = self.seen(event) else { return };
         match self.shown.pop_front() {
-            Some(behind) if new.joins(&behind) => new.append(behind),
+            Some(behind) if new.joins(&behind, self.join) => new.append(behind),
             Some(behind) => self.shown.push_front(behind),
             None => {}
         }
@@ -261,47 +284,58 @@ impl<'a> Selection<'a> {
         } else {
             let text = std::str::from_utf8(&event.json).expect("an event is JSON");
             let fields = JsonFields::read(text).unwrap_or_default();
-            let kind = fields.kind.and_then(|kind| serde_json::from_str::<String>(kind).ok());
-            if !self.view.wants(kind.as_deref().unwrap_or_default()) {
+            if !self.view.wants(&fields) {
                 return None;
             }
-            let is_wanted = match self.view.runs {
-                None => true,
-                Some(Runs::One(run)) => run_of(&fields) == Some(run),
-                Some(Runs::All) => run_of(&fields).is_some(),
-            };
-            let is_about_run = kind.as_deref().is_some_and(|kind| kind.starts_with("run."));
-            if !is_wanted || (self.view.runs.is_some() && is_about_run) {
-                return None;
-            }
-            self.joint(text, &fields)
+            self.join.and_then(|join| Joint::of(join, text, &fields))
         };
         Some(Shown { last: event, first, joint, texts: VecDeque::new(), bytes })
     }
+}
 
-    fn joint(&self, event: &str, fields: &JsonFields<'_>) -> Option<Joint> {
-        let payload = fields.payload.filter(|_| self.joins && !self.view.join.is_empty())?;
-        let text = text_at(payload, &self.view.join)?;
-        let [before, behind] = [&payload[..text.start], &payload[text.end..]];
-        let parts = [fields.kind, fields.actor, fields.producer_id, Some(before), Some(behind)];
-        let mut around = Vec::new();
-        for part in parts {
-            around.extend_from_slice(part.unwrap_or_default().as_bytes());
-            // No JSON text has this byte, so that no two different lists of parts are equal.
-            around.push(0);
-        }
-        let start = offset(event, payload);
-        Some(Joint { text: start + text.start..start + text.end, around })
+impl Joint {
+    fn of(join: &Join, event: &str, fields: &JsonFields<'_>) -> Option<Joint> {
+        let payload = fields.payload?;
+        let (start, text) = (offset(event, payload), join.text_in(payload)?);
+        // No JSON text has a NUL, so different writers have different bytes.
+        let writer = [fields.kind, fields.actor, fields.producer_id].map(Option::unwrap_or_default);
+        Some(Joint {
+            begins_with_low: begins_with_low(&payload[text.clone()]),
+            payload: start..start + payload.len(),
+            text: start + text.start..start + text.end,
+            writer: writer.join("\0"),
+            rest: OnceCell::new(),
+        })
+    }
+
+    /// The bytes of the payload before and after the text.
+    fn around<'a>(&self, event: &'a Event) -> [&'a [u8]; 2] {
+        let Joint { payload, text, .. } = self;
+        [&event.json[payload.start..text.start], &event.json[text.end..payload.end]]
+    }
+
+    fn rest(&self, join: &Join, event: &Event) -> Option<&[u8]> {
+        let payload = || std::str::from_utf8(&event.json[self.payload.clone()]).ok();
+        self.rest.get_or_init(|| join.form_of_rest(payload()?)).as_deref()
     }
 }
 
 impl Shown {
     /// Whether another one behind this one continues it.
-    fn joins(&self, behind: &Shown) -> bool {
-        let (Some(own), Some(other)) = (&self.joint, &behind.joint) else { return false };
+    fn joins(&self, behind: &Shown, join: Option<&Join>) -> bool {
+        let (Some(own), Some(other), Some(join)) = (&self.joint, &behind.joint, join) else {
+            return false;
+        };
+        // The bound gives way rather than part the halves of a surrogate pair.
+        let bytes_max = if other.begins_with_low { 2 * JOINED_BYTES_MAX } else { JOINED_BYTES_MAX };
+        let has_same_rest = || {
+            let rest = own.rest(join, &self.last);
+            rest.is_some() && rest == other.rest(join, &behind.last)
+        };
         self.last.seq.next() == behind.first
-            && own.around == other.around
-            && self.bytes_with(behind) <= JOINED_BYTES_MAX
+            && own.writer == other.writer
+            && self.bytes_with(behind) <= bytes_max
+            && (own.around(&self.last) == other.around(&behind.last) || has_same_rest())
     }
 
     /// Bytes of both, once joined: of this one only its text stays.
@@ -311,12 +345,19 @@ impl Shown {
     }
 
     /// Joins the one behind.
-    fn append(&mut self, behind: Shown) {
+    fn append(&mut self, mut behind: Shown) {
         self.bytes = self.bytes_with(&behind);
-        let text = self.joint.as_ref().expect("it was compared").text.clone();
-        self.texts.push_back(self.last.json.slice(text));
-        self.texts.extend(behind.texts);
-        (self.last, self.joint) = (behind.last, behind.joint);
+        let own = self.joint.take().expect("it was compared");
+        self.texts.push_back(self.last.json.slice(own.text));
+        // The shorter list moves, so that joining backwards costs no more than forwards.
+        if self.texts.len() < behind.texts.len() {
+            self.texts.drain(..).rev().for_each(|text| behind.texts.push_front(text));
+            self.texts = behind.texts;
+        } else {
+            self.texts.extend(behind.texts);
+        }
+        self.last = behind.last;
+        self.joint = behind.joint.map(|it| Joint { begins_with_low: own.begins_with_low, ..it });
     }
 
     fn into_event(self) -> Event {
@@ -330,33 +371,4 @@ impl Shown {
         joined.extend_from_slice(&json[text.start..]);
         Event { seq, json: joined.into() }
     }
-}
-
-/// The run to which an event belongs.
-fn run_of(fields: &JsonFields<'_>) -> Option<RunId> {
-    let metadata = JsonFields::read(fields.metadata?)?;
-    metadata.starcite_run?.parse().ok().map(RunId)
-}
-
-/// Where the text at the end of a path stands in a JSON text, without its quotes.
-fn text_at(json: &str, path: &[Box<str>]) -> Option<Range<usize>> {
-    let mut value = json;
-    for name in path {
-        value = if value.starts_with('[') {
-            let items: Vec<&RawValue> = serde_json::from_str(value).ok()?;
-            items.get(name.parse::<usize>().ok()?)?.get()
-        } else {
-            // The last one counts of members with the same name.
-            let members = all(value).ok()?;
-            members.iter().rev().find(|(known, _)| **known == **name)?.1
-        };
-    }
-    let is_text = value.starts_with('"');
-    let start = offset(json, value) + 1;
-    is_text.then(|| start..start + value.len() - 2)
-}
-
-/// Where a part of a text begins in it.
-fn offset(text: &str, part: &str) -> usize {
-    part.as_ptr() as usize - text.as_ptr() as usize
 }

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use model::canonical::canonicalize;
+use model::canonical::{canonicalize, write_form};
 use model::error::Code;
 use model::json::too_deep;
 use serde::de::IgnoredAny;
@@ -45,7 +45,7 @@ impl<'a> Fields<'a> {
     /// Parses a field that is known to be valid JSON; `None` if it is not an object.
     ///
     /// # Errors
-    /// `InvalidJson` if a name in it contains an unpaired surrogate.
+    /// `InvalidJson` if it is not valid.
     pub(super) fn of(text: &'a str) -> Result<Option<Fields<'a>>, Code> {
         if is_object(text) { all(text).map(Fields).map(Some) } else { Ok(None) }
     }
@@ -108,5 +108,15 @@ pub(super) fn whole(text: &str) -> Option<u64> {
 pub(super) fn compact(text: &str) -> Result<String, Code> {
     let mut out = Vec::with_capacity(text.len());
     canonicalize(text, &mut out).ok_or(Code::InvalidJson)?;
+    String::from_utf8(out).map_err(|_| Code::InvalidJson)
+}
+
+/// The same for a part of a message, which may contain unpaired surrogates.
+///
+/// # Errors
+/// `InvalidJson` if it nests too deeply.
+pub(super) fn compact_part(text: &str) -> Result<String, Code> {
+    let mut out = Vec::with_capacity(text.len());
+    write_form(text, &mut out).ok_or(Code::InvalidJson)?;
     String::from_utf8(out).map_err(|_| Code::InvalidJson)
 }

@@ -5,9 +5,10 @@ use std::borrow::Cow;
 
 use model::context::{Kind, PartTypes};
 use model::error::{Code, Refusal};
+use model::json::lossy_text;
 use model::limits::{PART_TYPE_BYTES_MAX, PART_TYPES_MAX};
 
-use crate::context::fields::{Fields, compact, elements, whole};
+use crate::context::fields::{Fields, compact_part, elements, whole};
 use crate::json_fields::{is_object, string};
 use crate::problem::Problem;
 use crate::tokens::{Counter, Part};
@@ -102,11 +103,8 @@ pub(super) async fn read<'a>(
                 format!("has one type more than the {PART_TYPES_MAX} beside `text` of a message");
             return Err(refuse(&why));
         }
-        let text = inner.text("text")?;
-        // Parts whose tokens are not counted must be valid text, too, so that they can be returned
-        // later.
-        let whole = compact(part)?;
         if given.is_none() {
+            let (text, whole) = (inner.get("text").and_then(lossy_text), compact_part(part)?);
             to_count.push(Part { is_text: kind.as_deref() == Some("text"), text, whole });
         }
     }
@@ -127,10 +125,7 @@ pub(super) async fn read<'a>(
 /// An object; conversations do not accept `null` instead.
 fn metadata<'a>(fields: &Fields<'a>, rules: Rules) -> Result<&'a str, Problem> {
     match fields.get("metadata") {
-        Some(json) if is_object(json) => {
-            compact(json)?;
-            Ok(json)
-        }
+        Some(json) if is_object(json) => Ok(json),
         None if !rules.is_strict() || !fields.has("metadata") => Ok("{}"),
         Some(_) | None => {
             Err(refuse(Code::InvalidMetadata, "metadata of a message must be an object"))

@@ -1,6 +1,8 @@
 //! A stream as server-sent events, in this protocol's form: messages in `data` events, each followed by a `control` event that
 //! says how far they go.
 
+mod whole_text;
+
 use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,9 +14,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use model::api::{Event, TailEnd, TailMessage};
-use model::ids::Seq;
+use model::ids::{Seq, SessionId};
 use model::limits::{STREAM_EVENTS_SECONDS, TAIL_WRITE_SECONDS};
 use node::Tail;
+use whole_text::WholeText;
 
 use super::message::{Kind, joined};
 use super::offset::{self, next_cursor};
@@ -35,7 +38,8 @@ pub(crate) struct MessageStream {
     /// `None` once nothing follows.
     tail: Option<Tail>,
     kind: Kind,
-    /// The last message that was sent, or where the client began.
+    text: WholeText,
+    /// The last message that was sent or waits in `text`, or where the client began.
     sent: Seq,
     /// The end of the stream when the client came.
     end: Seq,
@@ -84,6 +88,7 @@ impl MessageStream {
             link: Rc::clone(link),
             tail,
             kind,
+            text: WholeText::default(),
             sent: from,
             end,
             is_told: false,
@@ -93,6 +98,14 @@ impl MessageStream {
             ends_at: expires_at.map_or(latest, |end| end.min(latest)),
             ended: None,
         }
+    }
+
+    /// The same stream with the beginning of a character that its offset cuts through.
+    pub(super) async fn resumed(mut self, client: &ClientConnection<'_>, id: &SessionId) -> Self {
+        if self.kind == Kind::Text && self.tail.is_some() {
+            self.text = WholeText::after(client, id, self.sent).await;
+        }
+        self
     }
 
     /// The response with this body.
@@ -165,7 +178,9 @@ impl MessageStream {
                     || self.silence.is_long()
                     || self.silence.must_probe(cx) =>
             {
-                Poll::Ready(Some(self.control(false)))
+                let mut out = self.data(&[]);
+                out.extend_from_slice(&self.control(false));
+                Poll::Ready(Some(out.into()))
             }
             Next::Nothing => {
                 self.link.look_at(Some(self.ends_at.min(self.silence.comment_at())));
@@ -190,8 +205,11 @@ impl MessageStream {
     }
 
     /// Messages as one event.
-    fn data(&self, events: &[Event]) -> Vec<u8> {
-        let messages = joined(self.kind, events);
+    fn data(&mut self, events: &[Event]) -> Vec<u8> {
+        let messages = match self.kind {
+            Kind::Text => self.text.take(events, self.link.now()),
+            Kind::Json | Kind::Bytes => joined(self.kind, events),
+        };
         let is_empty =
             if self.kind == Kind::Json { messages == b"[]" } else { messages.is_empty() };
         if is_empty {
@@ -219,7 +237,7 @@ impl MessageStream {
     fn control(&mut self, closed: bool) -> Bytes {
         self.silence.end();
         self.is_told = true;
-        let offset = offset::text(self.sent);
+        let offset = offset::text(self.text.offset(self.sent));
         let state = if closed {
             "\"upToDate\":true,\"streamClosed\":true".to_owned()
         } else {
@@ -232,7 +250,14 @@ impl MessageStream {
     /// Tells that nothing follows.
     fn last(&mut self) -> Bytes {
         self.ended = Some(TailClosed::Ended);
-        self.control(true)
+        let (rest, mut out) = (self.text.finish(), Vec::new());
+        if !rest.is_empty() {
+            out.extend_from_slice(b"event: data\n");
+            put_lines(&mut out, &rest);
+            out.push(b'\n');
+        }
+        out.extend_from_slice(&self.control(true));
+        out.into()
     }
 }
 

@@ -6,23 +6,23 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::api::Event;
-use model::canonical::canonicalize;
 use model::error::Code;
 use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
+use model::run::RUN_TYPES;
 use model::stream::JSON;
 use serde_json::Value;
 
 use crate::identity::Identity;
 use crate::json_error;
-use crate::json_fields::{JsonFields, is_object, unmarked};
+use crate::json_fields::{JsonFields, is_object, string, unmarked};
 use crate::json_scan::{Scanner, scan};
 use crate::problem::Problem;
+use crate::view::RunEvent;
 
 /// The type of events whose message names none.
 const MESSAGE: &str = "\"message\"";
-/// Types of events that say something about a session, not in it.
-const ABOUT_SESSION: [&str; 4] =
-    ["\"run.started\"", "\"run.stop_requested\"", "\"run.ended\"", "\"item.deleted\""];
+/// The type of an event that hides an item of OpenAI's API. It is no message.
+const ITEM_DELETED: &str = "\"item.deleted\"";
 
 /// How a stream's messages are put together, by its content type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,16 +89,7 @@ pub(super) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> 
         return Err(Problem::because(Code::PayloadTooLarge, cause));
     }
     scanned.ok_or_else(|| json_error::explain(body))?;
-    let mut form = Vec::new();
-    let event = |text: &str| {
-        // Half of a surrogate pair is valid JSON, but no text.
-        if text.contains('\\') {
-            form.clear();
-            canonicalize(text, &mut form).ok_or(Code::InvalidJson)?;
-        }
-        Ok(of_json(text))
-    };
-    values.into_iter().map(event).collect()
+    Ok(values.into_iter().map(of_json).collect())
 }
 
 fn of_json(value: &str) -> Box<str> {
@@ -109,9 +100,13 @@ fn of_json(value: &str) -> Box<str> {
         .into();
     }
     let kind = JsonFields::read(value).and_then(|fields| fields.kind);
-    let kind = kind.filter(|kind| kind.starts_with('"') && 2 < kind.len()).unwrap_or(MESSAGE);
-    // Readers of the stream must not take it for one of the server's own.
-    let encoding = if ABOUT_SESSION.contains(&kind) { ",\"encoding\":\"json\"" } else { "" };
+    // A type must be valid text, unlike the payload.
+    let is_text = |kind: &&str| string(kind).is_ok_and(|it| it.is_some_and(|it| !it.is_empty()));
+    let kind = kind.filter(is_text).unwrap_or(MESSAGE);
+    // Readers of the stream must not take it for one of the server's own. Nodes of 0.2.0 go by the
+    // type alone, also for runs.
+    let is_reserved = kind == ITEM_DELETED || RUN_TYPES.contains(&kind.trim_matches('"'));
+    let encoding = if is_reserved { ",\"encoding\":\"json\"" } else { "" };
     ["\"type\":", kind, ",\"payload\":", value, encoding].concat().into()
 }
 
@@ -142,7 +137,9 @@ pub(super) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
     let whole = Cow::Borrowed(payload.as_bytes());
     let string = |json: &str| serde_json::from_str::<String>(json).ok();
     Some(match fields.encoding {
-        None if fields.kind.is_some_and(|kind| ABOUT_SESSION.contains(&kind)) => return None,
+        None if fields.kind == Some(ITEM_DELETED) || RunEvent::by_server(event).is_some() => {
+            return None;
+        }
         Some("\"value\"") => inner("value").map_or(whole, |value| Cow::Borrowed(value.as_bytes())),
         Some("\"text\"") => {
             inner("text").and_then(string).map_or(whole, |text| Cow::Owned(text.into_bytes()))

@@ -123,10 +123,37 @@ fn a_refusal_names_the_field_and_what_it_may_be() {
 }
 
 #[test]
-fn half_of_a_pair_is_refused_where_it_would_be_stored() {
-    for half in [r#"{"type":"a","payload":{"x":"\ud800"}}"#, r#"{"type":"\udc00","payload":{}}"#] {
-        assert_eq!(parse(half).map(|_| ()), Err(Code::InvalidJson.into()));
+fn half_of_a_pair_is_kept_in_a_payload_and_refused_in_a_name() {
+    let half = |unit: &str| {
+        append(&format!(r#"{{"type":"a","payload":{{"x":"\u{unit}"}},"idempotency_key":"k"}}"#))
+    };
+    assert!(half("d800").fragment.contains(r#"{"x":"\ud800"}"#));
+    assert_eq!(half("d800").fingerprint, half("D800").fingerprint);
+    assert_ne!(half("d800").fingerprint, half("d801").fingerprint);
+    for (body, place) in [
+        (r#"{"type":"\udc00","payload":{}}"#, "`type`"),
+        (r#"{"type":"a","payload":{},"metadata":{"\udc00":1}}"#, "`metadata`"),
+    ] {
+        let refusal = parse(body).unwrap_err().refusal();
+        assert!(refusal.code == Code::InvalidJson && refusal.message.contains(place), "{body}");
     }
+}
+
+#[test]
+fn the_mark_of_a_clients_run_event_is_not_in_its_fingerprint() {
+    let body = r#"{"type":"run.started","payload":{},"idempotency_key":"k"}"#;
+    let members = JsonFields::parse(body.as_bytes()).unwrap();
+    let session = model::ids::SessionId::new("s").unwrap();
+    let (identity, run) = (crate::identity::Identity::service(), Some(model::run::RunId(7)));
+    let append = crate::event::append(session, &members, &identity, run).unwrap().append;
+    let stored = format!("{{{}}}", append.fragment);
+    let metadata = JsonFields::read(&stored).unwrap().metadata.unwrap();
+    assert!(metadata.ends_with(r#","starcite_run":7,"starcite_client":true}"#), "{metadata}");
+    let metadata = model::run::without_client_mark(metadata);
+    assert!(metadata.ends_with(r#","starcite_run":7}"#), "{metadata}");
+    let (kind, actor) = ("\"run.started\"", "\"service:service\"");
+    let parts = [kind, "{}", actor, "null", &metadata, "{}", "\"k\"", "null", "null"];
+    assert_eq!(model::canonical::fingerprint(&parts), Some(append.fingerprint));
 }
 
 fn check_fragment(body: &str, expected: Expect) {

@@ -114,8 +114,10 @@ fn parts_are_found_where_they_lie() {
     assert_eq!(elements("[]", 3), Some(Vec::new()));
     assert_eq!(elements("{}", 3), None);
     assert_eq!(JsonFields::read("[]"), None);
-    // Half of a surrogate pair is no name.
-    assert_eq!(JsonFields::read(r#"{"\ud800":1}"#), None);
+    // A payload may have half of a surrogate pair in a name.
+    let half = r#"{"\ud800":1,"id":2}"#;
+    assert_eq!(JsonFields::read(half).unwrap().id, Some("2"));
+    assert_eq!(all(half).unwrap()[0].0, "\u{fffd}");
 }
 
 proptest! {

@@ -82,7 +82,7 @@ fn messages_of_conversations_are_refused_with_the_place_and_at_their_bound() {
     assert_eq!(client.ask("PUT", "/v1/conversations/c", "").status, 200);
     let mut append = |message: &str| client.ask("POST", "/v1/conversations/c/messages", message);
     let half = append(
-        "{\"message\":{\"role\":\"user\",\n\"parts\":[{\"type\":\"text\",\"text\":\"\\ud83d\"}]}}",
+        "{\"message\":{\"role\":\"user\",\n\"parts\":[{\"text\":\"text\",\"type\":\"\\ud83d\"}]}}",
     );
     assert_eq!(half.refusal(), (400, "invalid_json".to_owned()));
     let (place, said) = ("`\\ud83d` at line 2 column 33 is half of a surrogate pair", half.json());

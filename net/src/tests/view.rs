@@ -105,7 +105,40 @@ fn a_joined_event_stays_small_and_live_ones_stay_alone() {
 }
 
 #[test]
+fn ignored_members_spaces_and_order_do_not_count() {
+    let members = [
+        r#""type":"d","payload":{"obfuscation":"x","a":[{"n":1,"text":"a"}],"k":1}"#,
+        r#""type":"d","payload":{"k":1 , "a":[ {"text":"b","n":2} ]  }"#,
+        r#""type":"d","payload":{"a":[{"text":"c"}],"k":1,"usage":{"total":3}}"#,
+        r#""type":"d","payload":{"a":[{"text":"d","usage":1}],"k":1}"#,
+        r#""type":"d","payload":{"a":[{"text":"e","usage":1}],"k":2}"#,
+    ];
+    check(
+        "join=a.0.text&join_ignore=a.0.n,a,other&view=payload",
+        &members,
+        &expect![[r#"
+        3: {"a":[{"text":"abc"}],"k":1,"usage":{"total":3}}
+        4: {"a":[{"text":"d","usage":1}],"k":1}
+        5: {"a":[{"text":"e","usage":1}],"k":2}"#]],
+    );
+}
+
+#[test]
+fn the_bound_of_a_joined_event_does_not_part_a_pair() {
+    let text = "x".repeat(40_000);
+    let first = format!(r#""type":"d","payload":{{"text":"{text}\ud83d"}}"#);
+    let second = format!(r#""type":"d","payload":{{"text":"\ude00{text}"}}"#);
+    let view = read("join=text&view=payload").unwrap();
+    let (shown, _) = view.shown(events(&[&first, &second]), true);
+    let payload: serde_json::Value = serde_json::from_slice(&shown[0].json).unwrap();
+    assert_eq!(payload["text"], format!("{text}\u{1f600}{text}"));
+}
+
+#[test]
 fn what_cannot_be_read_is_refused() {
+    for query in ["join_ignore=a", "join=t&join_ignore=", "join=t&join_ignore=a..b"] {
+        assert_eq!(read(query), Err(Code::InvalidParameter), "{query}");
+    }
     for query in
         ["types=", "types=a,", "types[]=a", "join=", "join=a..b", "join[a]=b", "view=", "view=all"]
     {

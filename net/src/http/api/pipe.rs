@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Request, StatusCode};
-use model::api::{self, Event, TailMessage, TailOpen};
+use model::api::{self, TailMessage, TailOpen};
 use model::ask::Query;
 use model::canonical::fingerprint_of;
 use model::command::Command;
@@ -27,12 +27,12 @@ use crate::http::api::{ClientConnection, input, unexpected};
 use crate::http::body;
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
-use crate::json_error;
 use crate::json_fields::{JsonFields, string};
-use crate::lines::{Format, Piece, Splitter};
+use crate::lines::{Format, Piece, Splitter, with_quote};
 use crate::params::Params;
 use crate::problem::{Challenge, Problem};
 use crate::render;
+use crate::view::RunEvent;
 
 /// The pause after which a silent worker is told at once that it shall stop. Until then it learns that from the answer to
 /// its next event.
@@ -121,14 +121,8 @@ struct Upload<'a> {
     /// What the session has of them.
     known: LinesReply,
     renewed_at: Instant,
-}
-
-/// Whether an event may be about the end of a run.
-fn is_about_run(event: &Event) -> bool {
-    const HEAD_BYTES: usize = 64;
-    const TYPE: &[u8] = b"\"type\":\"run.";
-    let head = &event.json[..HEAD_BYTES.min(event.json.len())];
-    head.windows(TYPE.len()).any(|part| part == TYPE)
+    /// The beginning of what the body had after `[DONE]`.
+    after_done: Option<String>,
 }
 
 /// What happens next to an upload.
@@ -187,11 +181,12 @@ pub(super) async fn append(
         digest: [0; 16],
         known,
         renewed_at: now,
+        after_done: None,
     };
     let (outcome, is_complete) = upload.run(request.into_body()).await;
     let known = &upload.known;
     let mut answer = match outcome {
-        Ok(()) => reply::json(StatusCode::OK, render::piped(known)),
+        Ok(()) => reply::json(StatusCode::OK, render::piped(known, upload.after_done.as_deref())),
         Err(problem) => {
             let mut refused = reply::problem(&problem);
             let refusal = problem.refusal();
@@ -258,6 +253,7 @@ impl Upload<'_> {
                 }
                 Next::End => {
                     splitter.end(&mut self.pieces);
+                    self.after_done = splitter.after_done.take();
                     return (self.end().await, true);
                 }
                 Next::Broken(error) => {
@@ -269,7 +265,7 @@ impl Upload<'_> {
                     if outcome.is_err() || self.known.stops {
                         return (outcome, false);
                     }
-                    // A client has written an event whose type looks like that.
+                    // The event was about another run.
                     watch = None;
                 }
                 Next::Draining => {
@@ -349,7 +345,7 @@ impl Upload<'_> {
                 let Poll::Ready(Some(message)) = message else { return Poll::Pending };
                 let TailMessage::Events { events, .. } = message else { continue };
                 tail.written(events.iter().map(|event| event.json.len() as u64).sum());
-                if events.iter().any(is_about_run) {
+                if events.iter().any(|event| RunEvent::by_server(event).is_some()) {
                     return Poll::Ready(Next::Stop);
                 }
             }
@@ -374,6 +370,10 @@ impl Upload<'_> {
                 && let Some(piece) = self.pieces.front()
                 && (bytes == 0 || bytes + piece.data.len() <= BODY_BYTES_MAX)
             {
+                if let Some(refusal) = &piece.refusal {
+                    wrong = Some(refusal.clone());
+                    break;
+                }
                 match self.line(piece, self.count + 1) {
                     Ok((line, payload)) => {
                         self.digest = line.fingerprint;
@@ -382,7 +382,7 @@ impl Upload<'_> {
                         lines.push(line);
                     }
                     Err(problem) => {
-                        wrong = Some(problem);
+                        wrong = Some(with_quote(&problem, &piece.data));
                         break;
                     }
                 }
@@ -439,9 +439,7 @@ impl Upload<'_> {
         let identity = &self.client.caller.identity;
         let parsed =
             event::line(&members, identity, *run, producer.as_ref().map(|it| (it, number)));
-        let (fragment, fingerprint, payload_bytes) = parsed.map_err(|problem| {
-            if problem == Code::InvalidJson.into() { json_error::explain(text) } else { problem }
-        })?;
+        let (fragment, fingerprint, payload_bytes) = parsed?;
         let fingerprint = match producer {
             Some(_) => fingerprint_of([self.digest, fingerprint].into_iter()),
             // Such a stream is never recognized.

@@ -1,5 +1,7 @@
 //! Handlers for runs: begin, renew, stop and end one, and follow what it writes.
 
+mod span;
+
 use std::borrow::Cow;
 use std::pin::pin;
 use std::rc::Rc;
@@ -7,22 +9,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
-use model::api::{self, TailOpen};
+use model::api::{self, SessionRow, TailOpen};
 use model::ask::Query;
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
+use model::json::{lossy_text, quoted};
 use model::limits::{
     ANSWER_SECONDS, RUN_LOST_BYTES_MAX, RUN_TEXT_BYTES_MAX, RUN_TTL_SECONDS_DEFAULT,
     RUN_TTL_SECONDS_MAX,
 };
 use model::route::Operation;
 use model::run::{
-    ChangeRun, EndRun, RUN_ENDED, RunAuthor, RunChange, RunId, RunRecord, RunReply, RunStatus,
-    StartRun, StopRun,
+    ChangeRun, EndRun, RUN_TYPES, RunAuthor, RunChange, RunId, RunReply, RunStatus, StartRun,
+    StopRun,
 };
 use runtime::rt;
+use span::{Search, Span};
 
-use crate::events_page::{PageRequest, Place};
 use crate::http::api::input::Input;
 use crate::http::api::{ClientConnection, Connection, input, unexpected};
 use crate::http::reply::{self, Reply};
@@ -32,11 +35,9 @@ use crate::json_fields::{JsonFields, all, given, integer, is_object, object, str
 use crate::problem::Problem;
 use crate::render;
 use crate::session::Start;
-use crate::sse::EventStream;
-use crate::view::{Runs, View};
+use crate::sse::{self, EventStream, Until};
+use crate::view::View;
 
-/// Pages that are read at most to find the runs that ended behind a place.
-const PAGES_MAX: usize = 10;
 /// The pause before a run is begun again whose beginning may have been lost.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -68,8 +69,27 @@ impl<'a> Fields<'a> {
         Ok(Some((json, text.ok_or_else(|| wrong(name, json, &rule))?)))
     }
 
-    fn json_text(&self, name: &str) -> Result<Option<Box<str>>, Problem> {
-        Ok(self.text(name)?.map(|(json, _)| json.into()))
+    /// The reason as a JSON string. It is often a provider's error, and the run must end whatever
+    /// that says. So a long one is shortened, and an empty one counts as none.
+    fn reason(&self) -> Result<Option<Box<str>>, Problem> {
+        let Some(json) = self.get("reason") else { return Ok(None) };
+        let text = lossy_text(json).ok_or_else(|| wrong("reason", json, "a text"))?;
+        Ok((!text.is_empty()).then(|| shortened(&text).into()))
+    }
+}
+
+/// A text as a JSON string of at most `RUN_TEXT_BYTES_MAX` bytes. An ellipsis marks a cut.
+fn shortened(text: &str) -> String {
+    let mut kept = &text[..text.floor_char_boundary(RUN_TEXT_BYTES_MAX)];
+    loop {
+        let ellipsis = if kept.len() < text.len() { "\u{2026}" } else { "" };
+        let json = quoted(&[kept, ellipsis].concat());
+        if json.len() <= RUN_TEXT_BYTES_MAX {
+            return json;
+        }
+        // An escape makes up to six bytes of one.
+        let excess = (json.len() - RUN_TEXT_BYTES_MAX).div_ceil(6);
+        kept = &kept[..kept.floor_char_boundary(kept.len() - excess)];
     }
 }
 
@@ -95,18 +115,16 @@ pub(super) async fn change(
     let by = RunAuthor {
         actor: identity.actor_json.clone(),
         tenant: identity.tenant_json.clone(),
-        metadata: identity.stamped(own, None)?.into(),
+        metadata: identity.stamped_about_run(own)?.into(),
     };
     let change = match (operation, named) {
         (Operation::StartRun, _) => RunChange::Start(start(&fields)?),
-        (Operation::StopRun, run) => {
-            RunChange::Stop(StopRun { run, reason: fields.json_text("reason")? })
-        }
+        (Operation::StopRun, run) => RunChange::Stop(StopRun { run, reason: fields.reason()? }),
         // Only a worker does the others, and it knows its run.
         (_, None) => return Err(Code::NotFound.into()),
         (Operation::RenewRun, Some(run)) => RunChange::Renew(run),
         (_, Some(run)) => {
-            let (status, reason) = (status(&fields)?, fields.json_text("reason")?);
+            let (status, reason) = (status(&fields)?, fields.reason()?);
             RunChange::End(EndRun { run, status, reason })
         }
     };
@@ -197,7 +215,7 @@ fn start(fields: &Fields<'_>) -> Result<StartRun, Problem> {
     let key = fields.text("idempotency_key")?.map(|(_, key)| key.into());
     Ok(StartRun {
         run,
-        worker: fields.json_text("worker")?,
+        worker: fields.text("worker")?.map(|(json, _)| json.into()),
         ttl_seconds,
         key: key.or_else(|| Some(run.to_string().into())),
         takes_over,
@@ -205,7 +223,8 @@ fn start(fields: &Fields<'_>) -> Result<StartRun, Problem> {
     })
 }
 
-/// The event that tells readers that a run was lost: its type is that of its payload.
+/// The event that tells readers that a run was lost: its type is that of its payload, unless readers
+/// would then take it for the server's own event about the run.
 fn on_lost(fields: &Fields<'_>) -> Result<Option<Box<str>>, Problem> {
     let Some(payload) = fields.get("on_lost") else { return Ok(None) };
     let rule = format!("a payload: an object of {RUN_LOST_BYTES_MAX} bytes at most");
@@ -213,7 +232,8 @@ fn on_lost(fields: &Fields<'_>) -> Result<Option<Box<str>>, Problem> {
     let members = members.ok_or_else(|| wrong("on_lost", payload, &rule))?;
     let own = match members.kind {
         Some(kind) => {
-            string(kind)?.filter(|kind| !kind.is_empty() && kind != RUN_ENDED).and(Some(kind))
+            let is_usable = |name: &str| !name.is_empty() && !RUN_TYPES.contains(&name);
+            string(kind)?.filter(|name| is_usable(name)).and(Some(kind))
         }
         None => None,
     };
@@ -237,28 +257,20 @@ pub(super) async fn current(
     client: &ClientConnection<'_>,
     session: SessionId,
 ) -> Result<Reply, Problem> {
-    Ok(match active(client, &session).await? {
+    Ok(match row(client, &session).await?.run {
         Some(run) => reply::json(StatusCode::OK, render::run(&run)),
         None => reply::nothing(),
     })
 }
 
-async fn active(
+async fn row(
     client: &ClientConnection<'_>,
     session: &SessionId,
-) -> Result<Option<Box<RunRecord>>, Problem> {
+) -> Result<Box<SessionRow>, Problem> {
     match client.ask(Query::Session(session.clone())).await? {
-        api::Reply::Session(row) => Ok(row.run),
+        api::Reply::Session(row) => Ok(row),
         _ => Err(unexpected()),
     }
-}
-
-/// What a stream of a run shows, and where it begins.
-struct Part {
-    cursor: Seq,
-    runs: Runs,
-    /// The run with whose end the stream ends, and whether that has ended already.
-    until: (RunId, bool),
 }
 
 /// Follows the payloads of the active run, from its first one on. Where no run is active, and none is asked for that has
@@ -270,44 +282,32 @@ pub(super) async fn follow(
 ) -> Result<Reply, Problem> {
     let params = input::query(request)?;
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
-    let last_id = request.headers().get("last-event-id").filter(|id| !id.is_empty());
-    let active = match active(client, &session).await {
+    let last_id = sse::last_event_id(request.headers(), &params)?;
+    let row = match row(client, &session).await {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
-        active => active?,
+        row => row?,
     };
     let seq = |text: &str| text.parse().ok().map(Seq).ok_or(Code::InvalidCursor);
-    let last_id = match last_id {
-        Some(id) => Some(seq(id.to_str().map_err(|_| Code::InvalidCursor)?)?),
-        None => None,
-    };
-    let part = if let Some(since) = params.get("since") {
+    let last_id = last_id.as_deref().map(seq).transpose()?;
+    let search = Search { client, row: &row };
+    let span = if let Some(since) = params.get("since") {
         let since = match since.as_str().map(seq) {
             Some(Ok(since)) => since,
             _ => return Err(wrong("since", &since.to_string(), "the seq of an event, or 0")),
         };
         // A browser that comes back asks for the same again, and names the last event that it has.
-        let last_id = last_id.unwrap_or(Seq(0));
-        let part = runs_since(client, &session, since.max(last_id), active).await?;
-        part.map(|part| Part { cursor: part.cursor.max(last_id), ..part })
+        search.since(since, last_id.unwrap_or(Seq(0))).await?
     } else if let Some(id) = last_id {
-        rest_of_run(client, &session, id, active).await?
+        search.rest_of_run(id).await?
     } else {
-        active.map(|run| Part {
-            cursor: run.first,
-            runs: Runs::One(run.run),
-            until: (run.run, false),
-        })
+        search.active()
     };
-    let Some(Part { cursor, runs, until: (until, is_over) }) = part else {
-        return Ok(reply::nothing());
-    };
+    let Some(Span { cursor, runs, until }) = span else { return Ok(reply::nothing()) };
     let view = view.of_runs(runs);
-    if is_over {
-        let place = Place::After(cursor);
-        let page = PageRequest { session: session.clone(), place, limit: 1, view: view.clone() };
-        if page.read(client).await?.events.is_empty() {
-            return Ok(reply::nothing());
-        }
+    if let Until::Seq(last) = until
+        && !search.shows_any(&view, cursor, last).await?
+    {
+        return Ok(reply::nothing());
     }
     let open = TailOpen { session, cursor };
     let Connection { shared, link, .. } = client.connection;
@@ -320,56 +320,5 @@ pub(super) async fn follow(
     shared.meters.of(&client.caller).tail_opened(false);
     let (shared, link, start) = (Rc::clone(shared), Rc::clone(link), Start::After(cursor));
     let stream = EventStream::new(shared, link, &client.caller, tail, start, cursor, view);
-    Ok(reply::events(stream.until_end_of(until)))
-}
-
-/// The rest of the run to which a place belongs.
-async fn rest_of_run(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-    cursor: Seq,
-    active: Option<Box<RunRecord>>,
-) -> Result<Option<Part>, Problem> {
-    let part = |run, is_over| Part { cursor, runs: Runs::One(run), until: (run, is_over) };
-    if let Some(run) = active.filter(|run| run.first <= cursor) {
-        return Ok(Some(part(run.run, false)));
-    }
-    let ended = ended_behind(client, session, cursor, 1).await?;
-    let ended = ended.first().filter(|(_, first)| *first <= cursor);
-    Ok(ended.map(|(run, _)| part(*run, true)))
-}
-
-/// The runs that ended behind a place, and the active one.
-async fn runs_since(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-    since: Seq,
-    active: Option<Box<RunRecord>>,
-) -> Result<Option<Part>, Problem> {
-    let ended = ended_behind(client, session, since, usize::MAX).await?;
-    let active = active.map(|run| (run.run, run.first));
-    let Some((_, first)) = ended.first().copied().or(active) else { return Ok(None) };
-    let last = ended.last().map(|(run, _)| (*run, true));
-    let until = active.map(|(run, _)| (run, false)).or(last).expect("there is one of them");
-    Ok(Some(Part { cursor: first, runs: Runs::All, until }))
-}
-
-/// The runs that ended behind a place, in their order, and the events with which they began.
-async fn ended_behind(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-    cursor: Seq,
-    most: usize,
-) -> Result<Vec<(RunId, Seq)>, Problem> {
-    let (mut ended, mut next) = (Vec::new(), Some(cursor));
-    for _ in 0..PAGES_MAX {
-        let Some(cursor) = next.filter(|_| ended.len() < most) else { break };
-        let view = View::of_type(RUN_ENDED);
-        let place = Place::After(cursor);
-        let page = PageRequest { session: session.clone(), place, limit: 100, view };
-        let page = page.read(client).await?;
-        ended.extend(page.events.iter().filter_map(View::ended_run));
-        next = page.next_cursor;
-    }
-    Ok(ended)
+    Ok(reply::events(stream.until(until)))
 }

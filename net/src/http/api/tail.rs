@@ -49,15 +49,14 @@ pub(super) async fn open(
 }
 
 /// Opens server-sent events. A client that reconnects requests the same URL as before, and names
-/// the last event it has in the header `last-event-id`.
+/// the last event it has in the header `last-event-id` or as `lastEventId`.
 async fn stream(
     client: &ClientConnection<'_>,
     session: SessionId,
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
     let mut params = input::query(request)?;
-    if let Some(last) = request.headers().get("last-event-id").filter(|id| !id.is_empty()) {
-        let last = last.to_str().map_err(|_| Code::InvalidCursor)?;
+    if let Some(last) = sse::last_event_id(request.headers(), &params)? {
         params.insert("cursor".to_owned(), last.into());
         params.remove("last");
     }

@@ -56,9 +56,9 @@ const DOCUMENTS: &[(&[u8], Fate)] = &[
     (b"{\"a\":{\"seq\":1,\"type\":\"x\"}}", Kept),
     (b"{\"a\":1,\"a\":1}", Either),
     (b"{\"a\":1,\"a\":2}", Either),
-    (b"\"\\ud800\"", Either),
-    (b"\"\\udc00\\ud800\"", Either),
-    (b"\"\\ud800abc\"", Either),
+    (b"\"\\ud800\"", Kept),
+    (b"\"\\udc00\\ud800\"", Kept),
+    (b"\"\\ud800abc\"", Kept),
     (b"", Refused),
     (b"NaN", Refused),
     (b"Infinity", Refused),
@@ -110,7 +110,9 @@ const DOCUMENTS: &[(&[u8], Fate)] = &[
 /// The payload of the only event of a session, as the response contains it.
 fn stored(api: &Api, id: &str) -> Vec<u8> {
     let page = api.get(&format!("/v1/sessions/{id}/events"));
-    page.expect(200);
+    assert_eq!(page.status, 200);
+    // A `Value` cannot hold half of a surrogate pair.
+    serde_json::from_slice::<&serde_json::value::RawValue>(&page.body).expect("a page is JSON");
     let start = find(&page.body, b"\"payload\":{\"d\":").expect("a payload");
     page.body[start..].to_vec()
 }
