@@ -334,8 +334,17 @@ fn a_head_has_the_bounds_of_http1() {
         let too_long = "x".repeat(70_000);
         let names: Vec<String> = (0..=100).map(|n| format!("x-{n}")).collect();
         let many: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "")).collect();
-        let cases: [(&[(&str, &str)], u16); 4] =
-            [(&[("x-a", &long)], 200), (&[("x-a", &too_long)], 431), (&many, 431), (&[], 200)];
+        // Browsers send each cookie as a field of its own.
+        let cookie = format!("c={}", "x".repeat(340));
+        let cookies = vec![("cookie", cookie.as_str()); 220];
+        let cases: [(&[(&str, &str)], u16); 6] = [
+            (&[("x-a", &long)], 200),
+            (&[("x-a", &too_long)], 431),
+            (&many, 431),
+            (&cookies[..180], 200),
+            (&cookies, 431),
+            (&[], 200),
+        ];
         for (headers, status) in cases {
             let (answer, _) =
                 client.begin("GET", "/v1/sessions", headers, true).await.expect("it is taken");
