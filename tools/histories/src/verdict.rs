@@ -49,6 +49,9 @@ kinds! {
     NotErased "something is left of a deleted session",
     ForkDiffers "a fork does not show the events that it was given",
     RunsMixed "two workers wrote at the same time, or an answer is not whole",
+    ContextDiffers "a context or conversation does not show the changes that were acknowledged",
+    ImportDiffers "an imported or moved session does not show what was acknowledged",
+    LivesMixed "an event or a request has reached another life of its id",
     // Tails.
     TailGap "a tail missed an event",
     TailRepeat "a tail received an event again",

@@ -21,6 +21,7 @@ impl World {
         let Some(event) = self.eraser_event(event) else { return };
         let Some(event) = self.forker_event(event) else { return };
         let Some(event) = self.worker_event(event) else { return };
+        let Some(event) = self.script_event(event) else { return };
         let now = self.now();
         let (client, moves) = match event {
             Event::Wake { client } => (client, self.clients[client].wake(&mut self.ground, now)),

@@ -1,18 +1,11 @@
-//! Deletions in the world: the clients that make them, and the final check that nothing is left on any disk or in the
-//! archive.
+//! The clients that delete sessions, in the world.
 
-use crate::archiving::Archiving;
-use crate::count::Fault;
-use crate::eraser::{FIRST, MARK};
+use crate::eraser::FIRST;
 use crate::event::Event;
 use crate::forker::CLIENT;
 use crate::node::Caller;
-use crate::queue::{MILLI, SECOND};
 use crate::verdict::Kind;
 use crate::world::World;
-
-/// Microseconds within which nothing may be left of deleted sessions, once all faults have ended.
-const TIMEOUT: u64 = 60 * SECOND;
 
 impl World {
     /// Handles an event of such a client. Returns any other event.
@@ -53,7 +46,7 @@ impl World {
         None
     }
 
-    /// Checks that deleted sessions leave nothing behind.
+    /// Reports what these clients have found.
     pub(crate) fn audit_deletions(&mut self) {
         for eraser in &mut self.erasers {
             for text in eraser.wrong.drain(..) {
@@ -62,27 +55,6 @@ impl World {
         }
         for text in self.forker.iter_mut().flat_map(|forker| forker.wrong.drain(..)) {
             self.findings.add(Kind::ForkDiffers, text);
-        }
-        if (self.erasers.is_empty() && self.forker.is_none()) || self.may_keep_deleted() {
-            return;
-        }
-        let bound = self.now() + TIMEOUT;
-        while self.pending_deletions() != 0 {
-            if bound < self.now() {
-                let text = format!("{} deletions do not end", self.pending_deletions());
-                return self.findings.add(Kind::NotErased, text);
-            }
-            self.run_until(self.now() + 100 * MILLI);
-        }
-        // No deletion waits for a node that its group has left. Such a node erases what it had a little later.
-        while let Some(text) = self.deleted_text() {
-            if bound < self.now() {
-                return self.findings.add(Kind::NotErased, text);
-            }
-            self.run_until(self.now() + SECOND);
-        }
-        if self.archive_store.has_text(MARK) {
-            self.findings.add(Kind::NotErased, "the archive".to_owned());
         }
     }
 
@@ -98,44 +70,5 @@ impl World {
         for (group, status) in running.shard.statuses().filter(|(id, _)| dropped.contains(id)) {
             self.checker.dropped(group.0, id, status.applied);
         }
-    }
-
-    /// Whether a node is out of a group without knowing that its removal is committed. It keeps that group's sessions.
-    fn missed_removal(&self, node: usize) -> bool {
-        let own = self.nodes[node].id();
-        let shards = self.nodes[node].process.iter().flat_map(|process| &process.shards);
-        shards.map(|running| &running.shard).any(|shard| {
-            let is_hosted = |group| shard.leaders().any(|(id, _, hosts)| id == group && hosts);
-            shard.statuses().zip(shard.memberships()).any(|((group, status), members)| {
-                (members.is_member(own) || status.committed < status.last) && !is_hosted(group)
-            })
-        })
-    }
-
-    /// The first running node whose files hold text of a deleted session, and those files.
-    fn deleted_text(&self) -> Option<String> {
-        let mut running = self.nodes.iter().enumerate().filter(|(_, node)| node.process.is_some());
-        running.find_map(|(place, node)| {
-            let files: Vec<_> = node.disks.iter().flat_map(|disk| disk.files_with(MARK)).collect();
-            (!files.is_empty() && !self.missed_removal(place))
-                .then(|| format!("node {place}: {files:?}"))
-        })
-    }
-
-    /// Whether something may be left: damaged files cannot be overwritten, old
-    /// copies of a disk bring back what it had, and another archive may have taken some. A store that heeds no conditions
-    /// may have been founded twice, so that it counts as two archives.
-    fn may_keep_deleted(&self) -> bool {
-        let is_one = |archive: &Archiving| archive.keeps_conditions;
-        let faults = [Fault::RestoredDisk, Fault::CopiedDisk, Fault::ArchiveExchanged];
-        !self.options.archive.as_ref().is_none_or(is_one)
-            || self.nodes.iter().any(|node| node.scarred || node.rotten)
-            || faults.into_iter().any(|fault| self.counters.faults(fault) != 0)
-    }
-
-    fn pending_deletions(&self) -> u64 {
-        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        let shards = processes.flat_map(|process| &process.shards);
-        shards.map(|running| running.shard.gauges().deletions_pending).sum()
     }
 }

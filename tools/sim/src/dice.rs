@@ -45,6 +45,11 @@ pub enum Concern {
     /// Whether groups are doubled, and the operator who does it.
     Doublings,
     Doubler,
+    /// Which scripts a run has, and the behaviour of each.
+    Scripts,
+    Script(usize),
+    /// What `features=all` adds.
+    Features,
     /// The options of a scene, and its requests and faults.
     Scene,
     Load,
@@ -76,6 +81,9 @@ impl From<Concern> for Salt {
             Concern::Zones => (19, 0),
             Concern::Forks => (20, 0),
             Concern::Forker => (21, 0),
+            Concern::Scripts => (22, 0),
+            Concern::Script(script) => (23, script),
+            Concern::Features => (24, 0),
             Concern::Scene => (30, 0),
             Concern::Load => (31, 0),
             Concern::Doublings => (32, 0),

@@ -162,7 +162,7 @@ impl Disk {
 
     /// Files that have a text, each with what stands there.
     pub(crate) fn files_with(&self, text: &str) -> Vec<(FileName, String)> {
-        let Files { segments, named, unnamed } = &self.files;
+        let Files { segments, named, unnamed, .. } = &self.files;
         let segments = segments.iter().map(|(number, bytes)| (FileName::Segment(*number), bytes));
         let files = named.iter().chain(unnamed).map(|(name, bytes)| (*name, bytes));
         segments
@@ -268,6 +268,9 @@ impl Disk {
     }
 
     fn finish_log(&mut self, write: LogWrite, counters: &mut Counters) -> Finished {
+        if self.mishap.is_none() && !self.health.lies {
+            self.files.store_end(&write);
+        }
         let LogWrite { segment, offset, buffer, batch } = write;
         let offset = usize::try_from(offset).expect("an offset fits the memory");
         let patch = Patch { segment, offset, bytes: buffer.as_slice().to_vec() };

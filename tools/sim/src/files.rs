@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use shard::aligned::AlignedBuffer;
-use shard::effect::{FileName, SegmentNumber};
+use shard::effect::{FileName, LogWrite, SegmentNumber};
 use shard::recovery;
 
 /// Unit of a write that a power cut leaves whole or not at all.
@@ -21,6 +21,8 @@ pub(crate) struct Files {
     pub(crate) named: BTreeMap<FileName, Arc<Vec<u8>>>,
     /// Files that are not published yet. They are gone after a crash.
     pub(crate) unnamed: BTreeMap<FileName, Arc<Vec<u8>>>,
+    /// The stored end of the log.
+    pub(crate) log_end: Arc<Vec<u8>>,
 }
 
 impl Files {
@@ -42,6 +44,13 @@ impl Files {
     ) {
         let old = recycle.map(|old| self.segments.remove(&old).expect("a recycled file is there"));
         self.segments.insert(number, old.unwrap_or_else(|| Arc::new(vec![0; segment_bytes])));
+    }
+
+    /// Stores the end of the log, as a real disk does before it reports a batch as durable.
+    pub(crate) fn store_end(&mut self, write: &LogWrite) {
+        if let Some(end) = shard::wal::end::after(write) {
+            self.log_end = Arc::new(end.as_slice().to_vec());
+        }
     }
 
     /// Writes to a file that is not published yet.
@@ -108,6 +117,10 @@ impl recovery::Files for Files {
         let place = |offset| usize::try_from(offset).unwrap_or(usize::MAX);
         let bytes = self.content(file)?.get(place(part.start)..place(part.end));
         bytes.map(Cow::Borrowed).ok_or_else(|| format!("{file:?} is cut short"))
+    }
+
+    fn log_end(&self) -> Result<Vec<u8>, String> {
+        Ok(self.log_end.to_vec())
     }
 
     fn sync_log(&self) -> Result<(), String> {

@@ -147,6 +147,7 @@ impl World {
         this.log_id = log_id(this.id());
         this.broken = None;
         (this.scarred, this.rotten, this.is_copy) = (false, false, false);
+        this.was_restored = false;
         this.disks.iter_mut().for_each(crate::disk::Disk::empty);
     }
 
@@ -158,6 +159,7 @@ impl World {
         self.counters.count(if marked { Fault::RestoredDisk } else { Fault::CopiedDisk });
         let this = &mut self.nodes[node];
         (this.log_id, this.is_copy) = (log_id, !marked);
+        this.was_restored = true;
         for (disk, copy) in this.disks.iter_mut().zip(disks) {
             disk.restore(copy);
         }

@@ -98,6 +98,8 @@ pub(crate) struct Node {
     pub(crate) scarred: bool,
     /// Whether a bit of a chunk or checkpoint has changed.
     pub(crate) rotten: bool,
+    /// Whether its present disks began as an older copy.
+    pub(crate) was_restored: bool,
     /// The configuration that its process was started with.
     pub(crate) config: u64,
     /// The process during which its disk was last damaged.

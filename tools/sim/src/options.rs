@@ -50,6 +50,12 @@ pub(crate) struct Options {
     pub(crate) forks: bool,
     /// Clients that compete for the runs of sessions. If there are any, some sessions also expire.
     pub(crate) workers: usize,
+    /// Whether a client changes contexts and conversations.
+    pub(crate) contexts: bool,
+    /// Whether a client imports sessions and moves them between tenants.
+    pub(crate) imports: bool,
+    /// Whether an id is reused while other clients pipe lines into it and copy it.
+    pub(crate) reuse: bool,
     /// How often an operator doubles the groups, at most.
     pub(crate) doublings: u8,
     /// Number of zones that the nodes stand in; 0 if they have none.
@@ -93,6 +99,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) const TICK: u64 = 25 * MILLI;
+/// The most nodes that a seed chooses.
+const NODES_MAX: usize = 7;
 
 impl Options {
     pub(crate) fn of(seed: u64) -> Options {
@@ -117,7 +125,35 @@ impl Options {
         if dice.permille(300) {
             options.doublings = dice.pick(&[1, 1, 2]);
         }
+        let mut dice = Dice::new(seed, Concern::Scripts);
+        options.contexts = dice.permille(300);
+        options.imports = dice.permille(300);
+        options.reuse = dice.permille(300);
         options
+    }
+
+    /// Adds every feature that the seed has left out. Its faults stay, and members change too.
+    fn add_all_features(&mut self) {
+        let mut dice = Dice::new(self.seed, Concern::Features);
+        if self.archive.is_none() {
+            self.archive();
+        }
+        if !self.acts.contains(&Act::Members) {
+            self.acts.push(Act::Members);
+            let spare_nodes = dice.pick(&[0, 1, 1, 2]).min(NODES_MAX.saturating_sub(self.nodes));
+            self.spare_nodes += spare_nodes;
+            self.resize(self.nodes + spare_nodes);
+        }
+        self.erasers = self.erasers.max(1);
+        self.workers = self.workers.max(dice.pick(&[2, 4]));
+        self.zones = self.zones.max(dice.pick(&[2, 3]));
+        self.doublings = self.doublings.max(1);
+        (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
+    }
+
+    /// Whether any client deletes sessions.
+    pub(crate) fn deletes(&self) -> bool {
+        0 < self.erasers || self.forks || self.contexts || self.imports || self.reuse
     }
 
     /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives its old run.
@@ -129,6 +165,9 @@ impl Options {
             ("zones", |options| options.zones = 0),
             ("forks", |options| options.forks = false),
             ("doublings", |options| options.doublings = 0),
+            ("contexts", |options| options.contexts = false),
+            ("imports", |options| options.imports = false),
+            ("reuse", |options| options.reuse = false),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -207,6 +246,9 @@ impl Options {
             librarians: 0,
             erasers: 0,
             forks: false,
+            contexts: false,
+            imports: false,
+            reuse: false,
             workers: 0,
             zones: 0,
             doublings: 0,
@@ -262,9 +304,16 @@ impl Options {
             "extras" if value == "old" => *self = Options::extended(self.seed),
             "archive" if value == "none" => *self = Options::without_archive(self.seed),
             "archive" if value == "on" => self.archive(),
-            "deletions" | "runs" | "zones" | "forks" | "doublings" if value == "none" => {
+            "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
+            | "reuse"
+                if value == "none" =>
+            {
                 self.leave_out(name)
             }
+            "features" if value == "all" => self.add_all_features(),
+            "contexts" if value == "on" => self.contexts = true,
+            "imports" if value == "on" => self.imports = true,
+            "reuse" if value == "on" => self.reuse = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,

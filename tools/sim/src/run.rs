@@ -23,6 +23,7 @@ use crate::history::{Stored, stored};
 use crate::node::{Caller, Node, log_id};
 use crate::options::Options;
 use crate::queue::{MILLI, SECOND, Time};
+use crate::scripts::Script;
 use crate::verdict::{Findings, Kind};
 use crate::worker::Worker;
 use crate::world::{HARNESS, World};
@@ -109,6 +110,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     for place in 0..world.workers.len() {
         world.queue.plan(Time(SECOND), Event::Wake { client: worker::FIRST + place });
     }
+    world.start_scripts();
     let safety = world.plan_faults();
     world.plan_doubling();
     if let Some(hush) = world.options.hush {
@@ -126,7 +128,9 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.audit_lists();
     world.audit_archive(&logs);
     world.audit_runs();
+    world.audit_scripts();
     world.audit_deletions();
+    world.audit_erasure();
     world.report(&logs, recovery)
 }
 
@@ -163,6 +167,7 @@ pub(crate) fn found(options: Options) -> World {
                 broken: None,
                 scarred: false,
                 rotten: false,
+                was_restored: false,
                 config: 0,
                 hurt_in: 0,
             }
@@ -328,6 +333,7 @@ impl World {
                 && world.erasers.iter().all(Eraser::is_done)
                 && world.forker.iter().all(|forker| forker.is_done)
                 && world.workers.iter().all(Worker::is_done)
+                && world.scripts.iter().all(Script::is_done)
         };
         while self.now() < bound && !are_done(self) {
             self.run_until(self.now() + 20 * MILLI);
@@ -343,6 +349,9 @@ impl World {
         }
         for worker in self.workers.iter().filter(|worker| !worker.is_done()) {
             self.findings.add(Kind::Unanswered, format!("{worker:?}"));
+        }
+        for script in self.scripts.iter().filter(|script| !script.is_done()) {
+            self.findings.add(Kind::Unanswered, format!("{script:?}"));
         }
         // An append that a client gave up may still be committed. The audit must not begin before, since it would see
         // the event at one node and not at another.

@@ -23,6 +23,11 @@ struct SeedOutcome {
 
 /// Runs all seeds of a plan and prints the errors. Returns whether there were none.
 pub(crate) fn run(plan: &Plan) -> bool {
+    replays_of_failures(plan).is_empty()
+}
+
+/// The same. Returns a line for each run that failed, with the command that repeats it.
+pub(crate) fn replays_of_failures(plan: &Plan) -> Vec<String> {
     let started = now();
     let next = AtomicU64::new(plan.first);
     let (sender, outcomes) = mpsc::channel();
@@ -45,7 +50,7 @@ pub(crate) fn run(plan: &Plan) -> bool {
         }
     });
     summary.print(plan, now().duration_since(started).as_secs_f64());
-    summary.failed == 0
+    summary.replays
 }
 
 #[expect(clippy::disallowed_methods, reason = "how fast worlds run; nothing in a world sees it")]
@@ -76,7 +81,8 @@ pub(crate) fn try_run(options: Options, trace: bool) -> Result<Report, String> {
 /// The results of all runs.
 struct Summary {
     runs: u64,
-    failed: u64,
+    /// A line for each run that failed.
+    replays: Vec<String>,
     counters: Counters,
     micros: u64,
     events: u64,
@@ -85,14 +91,14 @@ struct Summary {
     recoveries: Vec<u64>,
 }
 
-/// Number of failures that are printed in full; the others are only counted.
-const FAILURES_SHOWN: u64 = 10;
+/// Number of failures that are printed in full; of the others only the replay is.
+const FAILURES_SHOWN: usize = 10;
 
 impl Summary {
     fn new() -> Summary {
         Summary {
             runs: 0,
-            failed: 0,
+            replays: Vec::new(),
             counters: Counters::new(),
             micros: 0,
             events: 0,
@@ -117,7 +123,7 @@ impl Summary {
                 let is_scene = report.options.scene.is_some();
                 if alone
                     || is_scene
-                    || (!report.findings.is_empty() && self.failed < FAILURES_SHOWN)
+                    || (!report.findings.is_empty() && self.replays.len() < FAILURES_SHOWN)
                 {
                     say(&report.to_string());
                 }
@@ -132,11 +138,11 @@ impl Summary {
             say(&format!("seed {seed} FAILED: a second run came to something else"));
         }
         if failed || differs {
-            self.failed += 1;
-            if self.failed <= FAILURES_SHOWN {
-                let changes = plan.changes.join(" ");
-                say(&format!("  replay at {}: cargo sim {seed} {changes}", commit()));
-            }
+            let twice = if differs { " --twice" } else { "" };
+            let changes = plan.changes.join(" ");
+            let replay = format!("  replay at {}: cargo sim {seed} {changes}{twice}", commit());
+            say(&replay);
+            self.replays.push(replay);
         }
     }
 
@@ -152,7 +158,7 @@ impl Summary {
             "{} of {} runs failed (seeds {}..{}); {seconds} s simulated in {wall:.1} s, {:.0} times \
              real time; {} events, {} operations, {} appended; well after {} ms in the middle, {} \
              ms for 99 in 100, {} ms at most",
-            self.failed,
+            self.replays.len(),
             self.runs,
             plan.first,
             plan.end,

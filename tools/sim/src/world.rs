@@ -36,6 +36,7 @@ use crate::observe::{self, Durable};
 use crate::options::{Options, TICK};
 use crate::queue::{MILLI, Queue, Time};
 use crate::scene::Stage;
+use crate::scripts::Script;
 use crate::triggered_faults::TriggeredFault;
 use crate::verdict::Findings;
 use crate::worker::Worker;
@@ -50,6 +51,7 @@ pub(crate) struct World {
     pub(crate) erasers: Vec<Eraser>,
     pub(crate) forker: Option<Forker>,
     pub(crate) workers: Vec<Worker>,
+    pub(crate) scripts: Vec<Script>,
     pub(crate) doubler: Doubler,
     pub(crate) ground: Ground,
     pub(crate) checker: RaftChecker,
@@ -155,6 +157,7 @@ impl World {
                 .collect(),
             forker: options.forks.then(|| Forker::new(seed, count, options.groups)),
             workers: (0..options.workers).map(|place| Worker::new(place, seed, count)).collect(),
+            scripts: Script::all(&options),
             doubler: Doubler::new(&options),
             ground,
             checker: RaftChecker::new(first_members(&options, &founders)),

@@ -105,6 +105,7 @@ impl Store {
     pub(crate) fn finish_log(&mut self) -> Completion {
         let write = self.log.take().expect("a log write is in flight");
         self.files.land(&write, |_| true);
+        self.files.store_end(&write);
         Completion::LogDurable { batch: write.batch, buffer: write.buffer }
     }
 

@@ -9,17 +9,16 @@ use crate::runner;
 /// Scenarios that are known to be hard.
 const PLANS: [&str; 5] =
     ["all-links-of-three", "links-of-five", "power-loop", "replace-each", "long-pause"];
-/// Number of seeds that depend on the commit.
-const OWN_SEEDS: u64 = 10;
-/// The faults of those seeds. After each of them a correct cluster must recover completely.
-const OWN_FAULTS: &str = "faults=kill,power-cut,power-cut-all,partition,one-way,clog,slow-link,\
-                          slow-disk,pause,stall,wall-jump,wall-freeze,drift";
+/// Numbers of seeds that depend on the commit: those that choose their features, and those with all.
+const OWN_SEEDS: u64 = 6;
+const OWN_SEEDS_WITH_ALL: u64 = 6;
 
 /// Runs the simulator with these command line arguments.
 fn passes(words: &str) {
     let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
     let plan = parse(&words).expect("it can be meant");
-    assert!(runner::run(&plan), "cargo sim {}", words.join(" "));
+    let replays = runner::replays_of_failures(&plan);
+    assert!(replays.is_empty(), "these runs failed:\n{}", replays.join("\n"));
 }
 
 #[test]
@@ -57,5 +56,7 @@ fn seeds_of_this_commit_pass() {
     let hash = String::from_utf8_lossy(&output.stdout);
     let digits = hash.get(..15).expect("git knows the commit");
     let first = u64::from_str_radix(digits, 16).expect("it names it in digits") % 1_000_000_000;
-    passes(&format!("--seeds {first}..{} extras=none {OWN_FAULTS}", first + OWN_SEEDS));
+    let (middle, end) = (first + OWN_SEEDS, first + OWN_SEEDS + OWN_SEEDS_WITH_ALL);
+    passes(&format!("--seeds {first}..{middle}"));
+    passes(&format!("--seeds {middle}..{end} features=all"));
 }

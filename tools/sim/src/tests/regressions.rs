@@ -1,22 +1,12 @@
-//! Runs that once failed, each with the bug that was found. A seed gives the same run as long as the plain options, the
-//! nemesis and the network draw the same random numbers. `extras=none` excludes everything that was added later,
-//! `extras=old` excludes the newest themes, archives, deletions and runs, `archive=none` excludes archives, deletions and runs,
-//! `deletions=none`, `runs=none`, `zones=none` and `forks=none` each exclude that part and those after it.
+//! Runs that once failed, each with the bug that was found. A seed gives the same run as long as
+//! the plain options, the nemesis and the network draw the same random numbers. An option such as
+//! `forks=none` leaves out that feature and all that are listed after it in `Options::leave_out`.
 
-use crate::command::parse;
-use crate::runner::try_run;
-
-fn lives_well(words: &str) {
-    let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
-    let plan = parse(&words).expect("a plan");
-    let report = try_run(plan.options(plan.first).expect("options"), false);
-    let report = report.unwrap_or_else(|what| panic!("cargo sim {}: {what}", words.join(" ")));
-    assert!(report.findings.is_empty(), "cargo sim {}: {report}", words.join(" "));
-}
+use crate::tests::counts_of;
 
 macro_rules! regressions {
     ($($(#[doc = $what:literal])+ $name:ident $words:literal,)*) => {
-        $($(#[doc = $what])+ #[test] fn $name() { lives_well($words); })*
+        $($(#[doc = $what])+ #[test] fn $name() { counts_of($words); })*
     };
 }
 
@@ -131,7 +121,7 @@ regressions! {
     zones_move_groups_too "1300959 doublings=none",
     /// A group came back to a node that still had its old state. The other members had completed a deletion meanwhile,
     /// so the node never erased that session.
-    a_node_erases_what_was_deleted_while_it_was_no_member "2000343",
+    a_node_erases_what_was_deleted_while_it_was_no_member "2000343 contexts=none",
     /// A session that was yet to be erased belonged to a child of which the node had no snapshot yet.
-    an_erasure_touches_no_group_that_does_not_exist "2100038",
+    an_erasure_touches_no_group_that_does_not_exist "2100038 contexts=none",
 }

@@ -1,0 +1,33 @@
+//! Runs with all features reach what each feature is about.
+
+use crate::count::{Fault, Reached};
+use crate::tests::counts_of;
+
+#[test]
+fn every_feature_happens_under_faults() {
+    let counters = counts_of("--seeds 1..3 features=all faults=kill,partition,members calm=1500");
+    for fault in [Fault::Kill, Fault::Partition, Fault::MembershipChange, Fault::Doubling] {
+        assert!(0 < counters.faults(fault), "no {}:\n{counters}", fault.name());
+    }
+    let places = [
+        Reached::EvictedBytes,
+        Reached::SessionDeleted,
+        Reached::SessionForked,
+        Reached::RunBegun,
+        Reached::GroupsDoubled,
+        Reached::ContextChanged,
+        Reached::NumberedContextChanged,
+        Reached::ImportPart,
+        Reached::ImportWithPart,
+        Reached::RestoreContinued,
+        Reached::TenantMoved,
+        Reached::ForkCopied,
+        Reached::UploadMetNextLife,
+        Reached::ReadMetNextLife,
+        Reached::PartMetNextLife,
+        Reached::ReplicaCompared,
+    ];
+    for place in places {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}
