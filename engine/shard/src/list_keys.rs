@@ -23,15 +23,18 @@ pub(crate) enum Shown {
     Active,
     /// Lists show it if they ask for it.
     Hidden,
-    /// It belongs to one of the older APIs, which have no lists, has ended, or is a keeper.
+    /// Only a search for the sessions that keep a deleted one's events shows it.
+    Expired,
+    /// It belongs to one of the older APIs, which have no lists, is deleted, or is a keeper.
     Never,
 }
 
 impl Shown {
     pub(crate) fn of(session: &Session) -> Shown {
         match (session.kind(), session.hidden) {
-            _ if session.has_ended() || session.role() == Role::Keeper => Shown::Never,
+            _ if session.role() != Role::Shown => Shown::Never,
             (Some(_), _) => Shown::Never,
+            _ if session.is_expired() => Shown::Expired,
             (None, true) => Shown::Hidden,
             (None, false) => Shown::Active,
         }
@@ -48,17 +51,17 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn of(session: &Session) -> Keys {
-        let hidden = match Shown::of(session) {
-            Shown::Never => return Keys::default(),
-            shown => shown == Shown::Hidden,
-        };
+        let shown = Shown::of(session);
+        if shown == Shown::Never {
+            return Keys::default();
+        }
         let mut texts = Vec::new();
         json::each_text(session.metadata(), |name, value| {
-            texts.push(key(hidden, Property::Text(name, value)));
+            texts.push(key(shown, Property::Text(name, value)));
         });
         let has_many = LIST_TEXTS_PER_SESSION < texts.len();
         let (mut indexed, others) = if has_many {
-            (vec![key(hidden, Property::ManyTexts)], texts)
+            (vec![key(shown, Property::ManyTexts)], texts)
         } else {
             (texts, Vec::new())
         };
@@ -67,17 +70,17 @@ impl Keys {
         let creator = session.creator.as_deref();
         let tenant =
             creator.map(|creator| &*creator.tenant_id).filter(|tenant| !is_default(tenant));
-        indexed.extend(tenant.map(|tenant| key(hidden, Property::Tenant(tenant))));
-        indexed.extend(creator.map(|creator| key(hidden, Property::Creator(&creator.id))));
+        indexed.extend(tenant.map(|tenant| key(shown, Property::Tenant(tenant))));
+        indexed.extend(creator.map(|creator| key(shown, Property::Creator(&creator.id))));
         let origin = session.forked_from();
-        indexed.extend(origin.map(|origin| key(hidden, Property::ForkOf(origin.session.as_str()))));
+        indexed.extend(origin.map(|origin| key(shown, Property::ForkOf(origin.session.as_str()))));
         let fork = session.stream_settings().and_then(|stream| stream.fork.as_ref());
         let ancestors = fork.into_iter().flat_map(|fork| &fork.ancestors);
         indexed.extend(
-            ancestors.map(|ancestor| key(hidden, Property::DescendantOf(ancestor.as_str()))),
+            ancestors.map(|ancestor| key(shown, Property::DescendantOf(ancestor.as_str()))),
         );
-        if hidden {
-            indexed.push(key(true, Property::Any));
+        if shown == Shown::Hidden {
+            indexed.push(key(shown, Property::Any));
         }
         let [indexed, others] = [indexed, others].map(|mut keys| {
             keys.sort_unstable();
@@ -128,7 +131,7 @@ enum Property<'a> {
 }
 
 /// FNV-1a over a property. The bits are mixed once more, since similar texts differ in few of them.
-fn key(hidden: bool, property: Property<'_>) -> Key {
+fn key(shown: Shown, property: Property<'_>) -> Key {
     let (kind, name, value) = match property {
         Property::Any => (0, "", ""),
         Property::ManyTexts => (1, "", ""),
@@ -140,7 +143,7 @@ fn key(hidden: bool, property: Property<'_>) -> Key {
     };
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     // This byte separates the two: it occurs in no UTF-8 text.
-    let bytes = [u8::from(hidden), kind].into_iter().chain(name.bytes()).chain([0xff]);
+    let bytes = [shown as u8, kind].into_iter().chain(name.bytes()).chain([0xff]);
     for byte in bytes.chain(value.bytes()) {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     }
@@ -174,13 +177,8 @@ impl Wanted {
 impl ListFilter {
     /// The filter of a list, for one tenant or for all.
     pub(crate) fn by(list: &List) -> ListFilter {
-        let hidden: &[bool] = match list.visibility {
-            Visibility::Active => &[false],
-            Visibility::Hidden => &[true],
-            Visibility::All | Visibility::WithExpired => &[false, true],
-        };
         let keys = |property: Property<'_>| -> Vec<Key> {
-            hidden.iter().map(|hidden| key(*hidden, property)).collect()
+            shown_by(list.visibility).iter().map(|shown| key(*shown, property)).collect()
         };
         let text = |(name, value): &(Box<str>, Box<str>)| {
             let keys_of_text = keys(Property::Text(name, value));
@@ -220,10 +218,15 @@ impl ListFilter {
 
     /// Whether the list includes sessions of this visibility.
     pub(crate) fn shows(&self, shown: Shown) -> bool {
-        match self.visibility {
-            Visibility::Active => shown == Shown::Active,
-            Visibility::Hidden => shown == Shown::Hidden,
-            Visibility::All | Visibility::WithExpired => shown != Shown::Never,
-        }
+        shown_by(self.visibility).contains(&shown)
+    }
+}
+
+fn shown_by(visibility: Visibility) -> &'static [Shown] {
+    match visibility {
+        Visibility::Active => &[Shown::Active],
+        Visibility::Hidden => &[Shown::Hidden],
+        Visibility::All => &[Shown::Active, Shown::Hidden],
+        Visibility::WithExpired => &[Shown::Active, Shown::Hidden, Shown::Expired],
     }
 }

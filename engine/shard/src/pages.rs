@@ -273,7 +273,10 @@ impl Scan {
             Visibility::Hidden => session.hidden,
             Visibility::All | Visibility::WithExpired => true,
         };
+        // Keys are hashes, so a list may meet an expired session under the key of another one.
+        let is_wanted = !session.is_expired() || self.list.visibility == Visibility::WithExpired;
         visible
+            && is_wanted
             && session.kind().is_none()
             && self.groups.binary_search(&session.group).is_ok()
             && self.list.tenant.as_deref().is_none_or(|tenant| session.is_of(tenant))
