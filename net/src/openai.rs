@@ -1,30 +1,28 @@
 //! OpenAI's conversations at `/openai/v1`: a view of sessions for OpenAI's clients and its Agents SDK. A conversation is
 //! a session, an item an event of the type `item`.
 
-mod deleted;
+mod index;
 mod item;
+mod items;
 
-pub(crate) use deleted::DeletedItems;
-
-use std::collections::BTreeSet;
-use std::rc::Rc;
+pub(crate) use index::ItemIndexes;
 
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::{Method, Request, StatusCode};
 use item::{ITEM, ITEM_DELETED, Item};
+use items::{Among, Items, Order};
 use model::api::{self, SessionRow};
 use model::ask::{Ask, Query};
 use model::command::{Command, Patch, TitleChange};
 use model::ending::Delete;
 use model::error::{CarriedOut, Code, Refusal};
-use model::ids::{Seq, SessionId};
-use model::limits::{BATCH_EVENTS_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
+use model::ids::SessionId;
+use model::limits::BATCH_EVENTS_MAX;
 use serde_json::{Value, json};
 
 use crate::auth::Scope;
 use crate::event;
-use crate::events_page::{Page, PageRequest, Place};
 use crate::http::api::input::{self, Input};
 use crate::http::api::{ClientConnection, append_batch, new_session, unexpected};
 use crate::http::reply::{self, Reply};
@@ -34,13 +32,10 @@ use crate::json_fields::{JsonFields, all, elements, given, unmarked};
 use crate::params::{Params, percent_decode};
 use crate::problem::{Excerpt, Problem};
 use crate::session;
-use crate::view::View;
 
 /// Items of a list, unless the request says how many.
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 100;
-/// Pages of events that one request looks at to find items among others. Each has up to 10,000.
-const PAGES_MAX: usize = 50;
 
 /// Whether a path belongs to this API.
 pub(crate) fn is_path(path: &str) -> bool {
@@ -153,19 +148,19 @@ async fn create(
     };
     let row = conversation.row(Command::Create(create)).await?;
     if let Some(events) = events {
-        append_batch(client, events).await?;
+        append_batch(client, events, Some(row.created_at)).await?;
     }
     Ok(shown(&row))
 }
 
 fn shown(row: &SessionRow) -> Reply {
-    let metadata: Value = serde_json::from_str(&row.metadata).unwrap_or_default();
-    answer(&json!({
-        "id": row.id.as_str(),
-        "object": "conversation",
-        "created_at": row.created_at.0 / 1_000_000,
-        "metadata": metadata,
-    }))
+    let (id, created_at) = (Value::from(row.id.as_str()), row.created_at.0 / 1_000_000);
+    // The metadata keeps its text: a `Value` cannot hold all that JSON can.
+    let body = format!(
+        "{{\"created_at\":{created_at},\"id\":{id},\"metadata\":{},\"object\":\"conversation\"}}",
+        row.metadata
+    );
+    reply::json(StatusCode::OK, Bytes::from(body))
 }
 
 fn answer(value: &Value) -> Reply {
@@ -244,7 +239,7 @@ impl Conversation<'_> {
         }
         let refs = item::new_refs()?;
         let events = self.events(ITEM, &input_fields.items, &refs)?;
-        let receipts = append_batch(self.client, events).await?;
+        let receipts = append_batch(self.client, events, None).await?;
         let items = receipts.iter().zip(&input_fields.items);
         let items = items.map(|(receipt, item)| Item::read(receipt.seq, item, &refs));
         Ok(listed(&items.collect::<Result<Vec<_>, _>>()?, false))
@@ -252,100 +247,26 @@ impl Conversation<'_> {
 
     async fn list(&self, query: &Params) -> Result<Reply, Problem> {
         self.may(Scope::Read)?;
-        let ListParams { limit, is_ascending, after } = ListParams::read(query)?;
+        let ListParams { limit, order, after } = ListParams::read(query)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
+        let mut items = Items::open(self.client, &row).await?;
         let after = match after {
             None => None,
             Some(id) => {
-                let item = self.find(&row, id).await?;
+                let item = items.find(id, Among::All).await?;
                 let rule = "the id of an item of this conversation";
                 Some(item.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?.seq)
             }
         };
-        let mut place = match after {
-            None if is_ascending => Place::After(Seq(0)),
-            None => Place::Newest,
-            Some(seq) if is_ascending => Place::After(seq),
-            Some(seq) => Place::Before(seq),
-        };
-        let (mut items, mut bytes) = (Vec::new(), 0);
-        for _ in 0..PAGES_MAX {
-            // One more shows whether others follow.
-            let missing = u32::try_from(limit + 1 - items.len()).expect("a list is short");
-            let page = self.page(place, missing).await?;
-            let first = page.events.first().map(|event| event.seq);
-            let deleted = match first {
-                Some(first) => self.deleted(&row, (first, page.last_seq)).await?,
-                None => Rc::default(),
-            };
-            let mut found = page.events;
-            if !is_ascending {
-                found.reverse();
-            }
-            for event in found.iter().filter(|event| !deleted.contains(&event.seq)) {
-                bytes += event.json.len();
-                if items.len() == limit || (!items.is_empty() && PAGE_BYTES_MAX < bytes) {
-                    return Ok(listed(&items, true));
-                }
-                items.extend(Item::of(event)?);
-            }
-            let next = if is_ascending {
-                page.next_cursor.map(Place::After)
-            } else {
-                page.previous_cursor.map(Place::Before)
-            };
-            let Some(next) = next else { return Ok(listed(&items, false)) };
-            place = next;
-        }
-        match items.is_empty() {
-            true => Err(too_many_events()),
-            false => Ok(listed(&items, true)),
-        }
+        let (items, has_more) = items.list(order, after, limit).await?;
+        Ok(listed(&items, has_more))
     }
 
-    async fn page(&self, place: Place, limit: u32) -> Result<Page, Problem> {
-        let view = View::of_type(ITEM);
-        PageRequest { session: self.session.clone(), place, limit, view }.read(self.client).await
-    }
-
-    async fn deleted(
-        &self,
-        row: &SessionRow,
-        events: (Seq, Seq),
-    ) -> Result<Rc<BTreeSet<Seq>>, Problem> {
-        self.client.connection.shared.deleted_items.read(self.client, row, events).await
-    }
-
-    /// The item with an id, deleted or not.
-    async fn find(&self, row: &SessionRow, id: &str) -> Result<Option<Item>, Problem> {
-        if let Some(seq) = item::seq_in(id).filter(|seq| Seq(0) < *seq && *seq <= row.last_seq) {
-            let page = self.page(Place::After(Seq(seq.0 - 1)), 1).await?;
-            let item = page.events.first().map(Item::of).transpose()?.flatten();
-            if let Some(item) = item.filter(|item| item.is(id)) {
-                return Ok(Some(item));
-            }
-        }
-        // An id of the client's own can be anywhere.
-        let mut place = Place::Newest;
-        for _ in 0..PAGES_MAX {
-            let page = self.page(place, PAGE_LIMIT_MAX).await?;
-            for event in page.events.iter().rev() {
-                if let Some(item) = Item::of(event)?.filter(|item| item.id == id) {
-                    return Ok(Some(item));
-                }
-            }
-            let Some(first) = page.previous_cursor else { return Ok(None) };
-            place = Place::Before(first);
-        }
-        Err(too_many_events())
-    }
-
-    /// The item with an id in a path, unless it is deleted.
+    /// The newest item that has the id in a path and is not deleted.
     async fn existing(&self, row: &SessionRow, id: &str) -> Result<Item, Problem> {
         let id = percent_decode(id).unwrap_or_default();
-        if let Some(item) = self.find(row, &id).await?
-            && !self.deleted(row, (item.seq, row.last_seq)).await?.contains(&item.seq)
-        {
+        let mut items = Items::open(self.client, row).await?;
+        if let Some(item) = items.find(&id, Among::Remaining).await? {
             return Ok(item);
         }
         let message = format!("The conversation has no item `{}`", Excerpt(&id));
@@ -365,30 +286,28 @@ impl Conversation<'_> {
         self.may(Scope::Read)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
         let deletion = item::deletion(&self.existing(&row, id).await?);
-        append_batch(self.client, self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?)
-            .await?;
+        let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
+        // In a later session with this id, the seq would name another item.
+        append_batch(self.client, events, Some(row.created_at)).await?;
         Ok(shown(&row))
     }
-}
-
-/// The refusal where a request would look at too many events.
-fn too_many_events() -> Problem {
-    let cause =
-        "too many other events lie between the items; read the session at /v1/sessions/ID/events";
-    Problem::because(Code::InvalidParameter, cause)
 }
 
 /// What the query of a list says.
 struct ListParams<'a> {
     limit: usize,
-    is_ascending: bool,
+    order: Order,
     after: Option<&'a str>,
 }
 
 impl ListParams<'_> {
     fn read(query: &Params) -> Result<ListParams<'_>, Problem> {
-        let text = |name: &str| query.get(name).and_then(Value::as_str);
-        let limit = match text("limit") {
+        let text = |name: &str| match query.get(name) {
+            None => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text.as_str())),
+            Some(value) => Err(wrong(name, &value.to_string(), "one text")),
+        };
+        let limit = match text("limit")? {
             None => LIMIT_DEFAULT,
             Some(limit) => {
                 let number = limit.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
@@ -396,12 +315,12 @@ impl ListParams<'_> {
                 number.ok_or_else(|| wrong("limit", limit, &rule))?
             }
         };
-        let is_ascending = match text("order") {
-            None | Some("desc") => false,
-            Some("asc") => true,
+        let order = match text("order")? {
+            None | Some("desc") => Order::Descending,
+            Some("asc") => Order::Ascending,
             Some(order) => return Err(wrong("order", order, "`asc` or `desc`")),
         };
-        Ok(ListParams { limit, is_ascending, after: text("after").filter(|id| !id.is_empty()) })
+        Ok(ListParams { limit, order, after: text("after")?.filter(|id| !id.is_empty()) })
     }
 }
 

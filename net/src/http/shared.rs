@@ -22,7 +22,7 @@ use crate::http::outbox::Outbox;
 use crate::http::rt::{Scratch, Socket};
 use crate::http::wire::Wire;
 use crate::meters::Meters;
-use crate::openai::DeletedItems;
+use crate::openai::ItemIndexes;
 use crate::operator::Operator;
 use crate::server_tls::ServerTls;
 use crate::streams::subscriptions::{SigningKey, Webhooks};
@@ -56,8 +56,8 @@ pub(crate) struct Shared {
     /// Whether only programs and web pages on this machine are served.
     pub(crate) local_only: bool,
     pub(crate) bodies: Bodies,
-    /// What is known of the items that OpenAI's clients have deleted.
-    pub(crate) deleted_items: DeletedItems,
+    /// Where the items of OpenAI's conversations are.
+    pub(crate) item_indexes: ItemIndexes,
     /// Which webhooks may be called.
     pub(crate) webhooks: Webhooks,
     /// The cluster's key for webhooks, and for the workers of subscriptions.
@@ -98,7 +98,7 @@ impl Shared {
             tls: config.tls.clone(),
             local_only: config.local_only,
             bodies: Bodies::default(),
-            deleted_items: DeletedItems::default(),
+            item_indexes: ItemIndexes::default(),
             webhooks: config.webhooks.clone(),
             signing_key: SigningKey::default(),
             compressors: Compressors::default(),

@@ -3,12 +3,14 @@
 //!
 //! An id that the server makes says where the item is: `msg_`, the 16 digits of its request, and its seq.
 
+use std::borrow::Cow;
+
 use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 use serde_json::{Value, json};
 
-use crate::json_fields::{JsonFields, all, integer, string};
+use crate::json_fields::{JsonFields, all, integer, is_object, string};
 use crate::problem::Problem;
 
 /// The type of an item's event.
@@ -48,12 +50,36 @@ pub(super) fn deletion(item: &Item) -> String {
     json!({"id": item.id, "seq": item.seq.0}).to_string()
 }
 
-/// The item that such an event hides.
-pub(super) fn seq_of_deleted(event: &Event) -> Option<Seq> {
-    let fields = JsonFields::read(&event.json)?;
-    let payload = JsonFields::read(fields.payload?)?;
-    let seq = integer(payload.seq?).ok()??;
-    u64::try_from(seq).ok().map(Seq)
+/// What an event means for the items of its conversation.
+pub(super) enum Meaning<'a> {
+    Item {
+        own_id: Option<Cow<'a, str>>,
+    },
+    /// It hides the item with this seq.
+    Deletion(Seq),
+    Other,
+}
+
+impl Meaning<'_> {
+    pub(super) fn of(event: &Event) -> Meaning<'_> {
+        let fields = JsonFields::read(&event.json).unwrap_or_default();
+        let kind = fields.kind.and_then(|kind| string(kind).ok()?);
+        let Some(payload) = fields.payload.filter(|payload| is_object(payload)) else {
+            return Meaning::Other;
+        };
+        match kind.as_deref() {
+            Some(ITEM) => {
+                let id = JsonFields::read(payload).and_then(|payload| string(payload.id?).ok()?);
+                Meaning::Item { own_id: id.filter(|id| !id.is_empty()) }
+            }
+            Some(ITEM_DELETED) => {
+                let seq = JsonFields::read(payload).and_then(|it| integer(it.seq?).ok()?);
+                let seq = seq.and_then(|seq| u64::try_from(seq).ok());
+                seq.map_or(Meaning::Other, |seq| Meaning::Deletion(Seq(seq)))
+            }
+            _ => Meaning::Other,
+        }
+    }
 }
 
 /// The seq in an id that the server made.
@@ -120,14 +146,15 @@ impl Item {
             if member("status").is_none() {
                 added.push(("status", "\"completed\"".to_owned()));
             }
-            if let Some(content) = text("content") {
-                let part = match role.as_deref() {
+            // The text is not decoded: it may hold half a surrogate pair.
+            if let Some(text) = member("content").filter(|json| json.starts_with('"')) {
+                let parts = match role.as_deref() {
                     Some("assistant") => {
-                        json!({"type": "output_text", "text": content, "annotations": []})
+                        format!(r#"[{{"annotations":[],"text":{text},"type":"output_text"}}]"#)
                     }
-                    _ => json!({"type": "input_text", "text": content}),
+                    _ => format!(r#"[{{"text":{text},"type":"input_text"}}]"#),
                 };
-                added.push(("content", json!([part]).to_string()));
+                added.push(("content", parts));
             }
         }
         let kept = members.iter().filter(|(name, _)| added.iter().all(|(added, _)| added != name));

@@ -5,8 +5,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
 use model::api::{self, Appended};
+use model::ask::Ask;
 use model::command::Command;
-use model::ids::SessionId;
+use model::ids::{Micros, SessionId};
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends, RunId};
 use runtime::rt;
@@ -76,7 +77,7 @@ async fn try_append(
     let read = read(client, session, &input);
     let (command, payloads) = read.map_err(|problem| input.explain(problem))?;
     drop(input);
-    let (receipts, stops) = match (ask(client, command).await?, &payloads) {
+    let (receipts, stops) = match (ask(client, command, None).await?, &payloads) {
         (api::Reply::Appended(appended), Payloads::One(bytes)) => {
             count(&client.connection.shared.meters.of(&client.caller), &appended, *bytes);
             return Ok(render::appended(&appended, false));
@@ -98,13 +99,15 @@ async fn try_append(
     }
 }
 
-/// Appends a batch that the server has put together.
+/// Appends a batch that the server has put together. With `created_at`, only the session that was
+/// created then takes it.
 pub(crate) async fn append_batch(
     client: &ClientConnection<'_>,
     parsed: event::ParsedBatch,
+    created_at: Option<Micros>,
 ) -> Result<Vec<Appended>, Problem> {
     let event::ParsedBatch { batch, payload_bytes } = parsed;
-    let outcome = match ask(client, Command::AppendBatch(Box::new(batch))).await {
+    let outcome = match ask(client, Command::AppendBatch(Box::new(batch)), created_at).await {
         Ok(api::Reply::AppendedBatch(receipts)) => Ok(receipts),
         Ok(_) => Err(unexpected()),
         Err(problem) => Err(problem),
@@ -136,13 +139,17 @@ impl With {
 }
 
 /// Sends an append to its shard, and measures how long it takes.
-async fn ask(client: &ClientConnection<'_>, command: Command) -> Result<api::Reply, Problem> {
+async fn ask(
+    client: &ClientConnection<'_>,
+    command: Command,
+    created_at: Option<Micros>,
+) -> Result<api::Reply, Problem> {
     // Field names of a form are longer as JSON, and are stored twice.
     if RECORD_BYTES_MAX < command.bytes() {
         return Err(body::too_large(BODY_BYTES_MAX));
     }
     let asked = Instant::now();
-    let answer = client.ask(command).await;
+    let answer = client.ask(Ask { created_at, ..command.into() }).await;
     client.connection.shared.meters.append_answered(&answer, rt::poll_began() - asked);
     answer
 }

@@ -1,5 +1,7 @@
 //! Conversations for OpenAI's clients.
 
+mod deletions;
+
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -101,17 +103,12 @@ fn refusals_have_the_form_of_openai() {
         (Request::get(&format!("{items}?limit=101")), 400, "invalid_parameter", "limit"),
         (Request::get(&format!("{items}?order=up")), 400, "invalid_parameter", "order"),
         (Request::get(&format!("{items}?after=x")), 400, "invalid_parameter", "after"),
+        (Request::get(&format!("{items}?after[]=x")), 400, "invalid_parameter", "after"),
         (Request::post(&items).json(&json!({"items": 1})), 400, "invalid_parameter", "items"),
         (Request::post(&items).json(&json!({"items": [1]})), 400, "invalid_parameter", "items[0]"),
         // Half of a pair of escapes is no character.
         (
             Request::post(&format!("{base}/{id}")).json_text(r#"{"metadata":{"\ud800":"x"}}"#),
-            400,
-            "invalid_json",
-            "JSON",
-        ),
-        (
-            Request::post(&items).json_text(r#"{"items":[{"a":"\ud800"}]}"#),
             400,
             "invalid_json",
             "JSON",
