@@ -68,6 +68,15 @@ pub(crate) struct Connection {
 /// A request's parameters, or why they cannot be read: handlers count that as well.
 type Read = Result<Input, Problem>;
 
+/// What the body of a successful response holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Content {
+    /// Anything, users' bytes too.
+    Any,
+    /// At most the server's own numbers and times. So appends do not pay for a sandbox.
+    Receipt,
+}
+
 /// Answers a request. It is boxed, since each future on its way would otherwise have room for two copies of it.
 pub(crate) async fn answer(
     connection: Rc<Connection>,
@@ -78,10 +87,11 @@ pub(crate) async fn answer(
     let method = request.method().clone();
     let wants_events = method == Method::GET && sse::is_wanted(request.headers());
     let is_stream = streams::is_path(request.uri().path());
+    let mut content = Content::Any;
     let answer = if method == Method::OPTIONS {
         Ok(reply::preflight(request.headers()))
     } else {
-        serve(&connection, request).await
+        serve(&connection, request, &mut content).await
     };
     // A refusal counts as what it is, whatever its client must be told.
     let status = match &answer {
@@ -94,6 +104,9 @@ pub(crate) async fn answer(
         (false, false) => reply::problem(&problem),
     });
     reply::complete(&mut reply);
+    if content == Content::Any || !status.is_success() {
+        reply::sandbox(&mut reply);
+    }
     if is_stream {
         streams::complete(&mut reply);
     }
@@ -108,6 +121,7 @@ pub(crate) async fn answer(
 async fn serve(
     connection: &Connection,
     request: Box<Request<RequestBody>>,
+    content: &mut Content,
 ) -> Result<Reply, Problem> {
     if connection.shared.local_only && !origin::is_local(request.headers()) {
         return Err(Code::ForbiddenOrigin.into());
@@ -128,7 +142,7 @@ async fn serve(
         return Ok(Box::pin(conversations(connection, request)).await);
     }
     if connection.listener == Listener::Public && streams::is_path(request.uri().path()) {
-        return Ok(Box::pin(stream(connection, request)).await);
+        return Ok(Box::pin(stream(connection, request, content)).await);
     }
     let route = route(request.method(), request.uri().path());
     if connection.listener == Listener::Ops {
@@ -164,7 +178,7 @@ async fn serve(
     if !takes_answer(&route, request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
-    handle(&ClientConnection { connection, caller }, &route, request).await
+    handle(&ClientConnection { connection, caller }, &route, request, content).await
 }
 
 /// Answers one of OpenAI's clients, which read refusals in a form of their own.
@@ -178,9 +192,16 @@ async fn conversations(connection: &Connection, request: Box<Request<RequestBody
 }
 
 /// Answers a client of the Durable Streams protocol.
-async fn stream(connection: &Connection, request: Box<Request<RequestBody>>) -> Reply {
+async fn stream(
+    connection: &Connection,
+    request: Box<Request<RequestBody>>,
+    content: &mut Content,
+) -> Reply {
     if streams::control_path(request.uri().path()).is_some() {
         return Box::pin(subscriptions::serve(connection, *request)).await;
+    }
+    if request.method() == Method::POST {
+        *content = Content::Receipt;
     }
     let answer = async {
         let caller = caller(connection, &request, false).await?;
@@ -216,6 +237,7 @@ async fn handle(
     client: &ClientConnection<'_>,
     route: &Route,
     request: Box<Request<RequestBody>>,
+    content: &mut Content,
 ) -> Result<Reply, Problem> {
     use Operation as O;
     let connection = client.connection;
@@ -226,6 +248,7 @@ async fn handle(
                 return Box::pin(pipe::append(client, session, format, *request)).await;
             }
             let input = Input::read_within(connection, request, EVENT_FORM_BYTES_MAX).await;
+            *content = Content::Receipt;
             event::append(client, session, input).await
         }
         // All but an append is boxed: what is moved about with each request stays small.

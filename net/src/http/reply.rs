@@ -10,7 +10,8 @@ use hyper::body::{Body as _, Frame, SizeHint};
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+    CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue,
+    RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::{Response, StatusCode};
 
@@ -222,6 +223,15 @@ pub(crate) fn complete(reply: &mut Reply) {
     reply.headers_mut().entry(CACHE_CONTROL).or_insert(NO_STORE);
     reply.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, ANY);
     reply.headers_mut().insert(ACCESS_CONTROL_EXPOSE_HEADERS, ANY);
+}
+
+/// Keeps browsers from running a response as a page of this origin, where it could read tokens. The
+/// server's own pages keep their policies.
+pub(crate) fn sandbox(reply: &mut Reply) {
+    const SANDBOX: HeaderValue = HeaderValue::from_static("sandbox; default-src 'none'");
+    const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
+    reply.headers_mut().entry(CONTENT_SECURITY_POLICY).or_insert(SANDBOX);
+    reply.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
 }
 
 /// The last response of a connection, as HTTP/1.1.

@@ -115,6 +115,11 @@ impl Shared {
         }
     }
 
+    /// Whether clients need a token or the API key. Shared caches must then store no response.
+    pub(crate) fn needs_credentials(&self) -> bool {
+        self.gate.takes_tokens() || self.contexts.api_key.is_some()
+    }
+
     /// Whether connections are closed as soon as they have no request in progress.
     pub(crate) fn draining(&self) -> bool {
         self.draining.get()

@@ -3,7 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
+};
 use hyper::{Request, StatusCode};
 use model::api::{SessionRow, TailMessage, TailOpen};
 use model::error::Code;
@@ -146,7 +148,11 @@ impl Stream<'_> {
             last = last.0
         );
         headers.insert(ETAG, header(&tag));
-        let is_private = self.client.connection.shared.gate.takes_tokens();
+        let is_private = self.client.connection.shared.needs_credentials();
+        if is_private {
+            // A browser's own cache must not give one user's response to the next user.
+            headers.insert(VARY, HeaderValue::from_static("authorization"));
+        }
         headers.insert(
             CACHE_CONTROL,
             HeaderValue::from_static(match is_private {
@@ -219,7 +225,7 @@ impl Stream<'_> {
         let tail = self.follow(from).await?;
         let kind = Kind::of(content_type(&row));
         let stream = MessageStream::new(self.client, tail, kind, (from, row.last_seq), cursor);
-        Ok(stream.answer())
+        Ok(stream.resumed(self.client, &self.session).await.answer())
     }
 }
 
