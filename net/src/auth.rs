@@ -6,10 +6,12 @@
 //! `head` finds the token. `token` parses an issuer's JWT, `key` verifies its signature and
 //! `claims` reads its claims; `keys` holds the issuer's keys (JWKS), which `fetch` fetches and
 //! `kept_keys` keeps on disk. `principal` signs and verifies this server's own tokens. `gate`
-//! caches verified tokens, `fence` restricts lists to the sessions that their caller may see,
-//! `refusals` and `rates` are rate limits.
+//! caches verified tokens. `rights` decides what a caller may do, `expiry` who may let a session
+//! expire, and `fence` restricts lists to the sessions that their caller may see. `refusals` and
+//! `rates` are rate limits.
 
 mod claims;
+mod expiry;
 mod fence;
 mod fetch;
 mod gate;
@@ -21,6 +23,7 @@ mod principal;
 mod rates;
 mod recent;
 mod refusals;
+mod rights;
 mod token;
 
 use std::rc::Rc;
@@ -29,16 +32,15 @@ use std::time::{Duration, SystemTime};
 
 use model::api::{Reply, TailOpen};
 use model::ask::{Ask, Query, What};
+use model::claims::Reach;
 use model::command::{Command, Principal};
-use model::config::FASTPACA_API_KEY;
 use model::error::{Code, Refusal};
-use model::fence::Fence;
+use model::fence::{Creators, Fence};
 use model::ids::SessionId;
 use node::{Gateway, Tail};
 
 use crate::channel::changes::Audience;
 use crate::identity::Identity;
-use crate::problem::{Challenge, Problem};
 
 pub use gate::Auth;
 pub(crate) use gate::Gate;
@@ -49,6 +51,7 @@ use claims::Claims;
 use principal::Grant;
 use rates::{Rate, Rates};
 use refusals::{Digest, Refusals};
+use rights::{Role, contexts_need_key};
 
 /// How a caller was authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,10 +60,8 @@ enum Source {
     Anybody,
     /// By a token of an issuer (JWT).
     Issuer,
-    /// By a token of this server for a user.
-    User,
-    /// By a token of this server for an agent, which has one session.
-    Agent,
+    /// By a token that this server signed.
+    Server,
 }
 
 /// The principal that a request acts for, passed along from the listener to the shards. Made once
@@ -70,6 +71,7 @@ pub(crate) struct Caller {
     /// The principal, as events record it.
     pub(crate) identity: Identity,
     source: Source,
+    role: Role,
     scopes: Vec<Scope>,
     /// The sessions that the token is limited to, ordered by id; empty if it is not limited.
     only: Vec<SessionId>,
@@ -96,6 +98,7 @@ impl Caller {
         Caller {
             identity: Identity::service(),
             source: Source::Anybody,
+            role: Role::Service,
             scopes: Scope::ALL.to_vec(),
             only: Vec::new(),
             fence: None,
@@ -113,12 +116,24 @@ impl Caller {
     }
 
     /// The caller of an issuer's token.
-    fn of(claims: Claims, token: Digest, refusals: &Rc<Refusals>) -> Caller {
+    fn of(claims: Claims, reach: Reach, token: Digest, refusals: &Rc<Refusals>) -> Caller {
+        let role = match (&*claims.principal.kind, reach) {
+            ("service", _) => Role::Service,
+            ("agent", Reach::Own) => Role::ConfinedAgent,
+            ("agent", Reach::Tenant) => Role::Agent,
+            _ => Role::User,
+        };
+        let fence = if reach == Reach::Own && role != Role::Service && claims.session.is_none() {
+            created_by(&claims.principal)
+        } else {
+            Fence::tenant(&claims.principal.tenant_id)
+        };
         Caller {
             source: Source::Issuer,
+            role,
             scopes: claims.scopes,
             only: claims.session.into_iter().collect(),
-            fence: Some(Fence::tenant(&claims.principal.tenant_id)),
+            fence: Some(fence),
             expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(claims.expires_at)),
             identity: Identity::proven(claims.principal),
             token,
@@ -130,7 +145,8 @@ impl Caller {
     fn granted(grant: &Grant, token: Digest, refusals: &Rc<Refusals>) -> Caller {
         let principal = grant.principal();
         Caller {
-            source: if *principal.kind == *"agent" { Source::Agent } else { Source::User },
+            source: Source::Server,
+            role: if *principal.kind == *"agent" { Role::ConfinedAgent } else { Role::User },
             scopes: grant.scopes(),
             only: grant.sessions(),
             fence: Some(grant.fence()),
@@ -171,58 +187,6 @@ impl Caller {
         }
     }
 
-    /// Checks that the token allows an operation, on one session or on none in particular.
-    ///
-    /// # Errors
-    /// `ForbiddenScope`, `ForbiddenSession`, or `Forbidden` for agents that request another session
-    /// than their own; `TooManyRefusals` if the caller repeats refused requests too often.
-    pub(crate) fn may(&self, scope: Scope, session: Option<&SessionId>) -> Result<(), Problem> {
-        let code = match session {
-            _ if !self.has(scope) => Code::ForbiddenScope,
-            None if self.source == Source::Agent => Code::Forbidden,
-            Some(session) if !self.only.is_empty() && !self.only.contains(session) => {
-                Code::ForbiddenSession
-            }
-            _ => return Ok(()),
-        };
-        self.refusals.check(&self.token, scope.name().as_bytes())?;
-        self.refusals.note(&self.token, scope.name().as_bytes());
-        Err(code.into())
-    }
-
-    /// Whether the token has a scope. Who may append to a session may also stop its runs.
-    fn has(&self, scope: Scope) -> bool {
-        self.scopes.contains(&scope)
-            || (scope == Scope::Stop && self.scopes.contains(&Scope::Append))
-    }
-
-    /// Checks that the caller may have tokens issued.
-    ///
-    /// # Errors
-    /// The permission that it lacks.
-    fn may_issue(&self) -> Result<(), Problem> {
-        let because = |code, cause: &str| Err(Problem::because(code, cause));
-        match self.source {
-            Source::Anybody => Ok(()),
-            Source::User | Source::Agent => {
-                Err(Challenge::Invalid("A token that was issued here issues no others".into())
-                    .into())
-            }
-            Source::Issuer if *self.identity.principal.kind != *"service" => {
-                because(Code::Forbidden, "only a service may have tokens issued")
-            }
-            Source::Issuer if !self.only.is_empty() => {
-                because(Code::ForbiddenSession, "a token for one session issues no others")
-            }
-            Source::Issuer
-                if ![Scope::Issue, Scope::Create].iter().any(|s| self.scopes.contains(s)) =>
-            {
-                because(Code::ForbiddenScope, "issuing needs auth:issue or session:create")
-            }
-            Source::Issuer => Ok(()),
-        }
-    }
-
     /// Sends a request to the shard that leads its session, if the caller may reach the session.
     pub(crate) async fn call(&self, gateway: &Gateway, ask: impl Into<Ask>) -> Reply {
         let ask = ask.into();
@@ -231,11 +195,18 @@ impl Caller {
             What::See(Query::List(list)) => fence::list(gateway, fence, &self.only, list).await,
             What::See(Query::Context(_))
             | What::Do(Command::Context(_) | Command::NumberedContext(_)) => {
-                let cause = format!(
-                    "contexts and conversations have no tenant; beside tokens they need {}",
-                    FASTPACA_API_KEY.name
-                );
-                Refusal::because(Code::Forbidden, cause).into()
+                contexts_need_key().into()
+            }
+            What::Do(ref command)
+                if self.role == Role::ConfinedAgent && command.makes_session() =>
+            {
+                Refusal::because(Code::Forbidden, "this agent's token creates no session").into()
+            }
+            What::Do(Command::PatchExpiry(ref change))
+                if change.expiry.is_some() && !self.may_expire_any() =>
+            {
+                // Boxed, so that an append keeps no room for it.
+                Box::pin(expiry::change(self, gateway, fence, change)).await
             }
             // The id of an existing session is refused with `session_exists`, also if another client created the session.
             What::Do(
@@ -286,6 +257,12 @@ impl Caller {
             _ => Err(Code::RaftUnavailable.into()),
         }
     }
+}
+
+/// The fence around the sessions that one principal created.
+fn created_by(creator: &Principal) -> Fence {
+    let Principal { tenant_id, id, kind } = creator.clone();
+    Fence { tenant_id, creators: Some(Creators { kind, id, others: Vec::new() }) }
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ use model::context::{
 };
 use model::error::Code;
 use model::ids::SessionId;
+use model::json::surrogates::replace_unpaired;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
 use serde_json::Value;
 
@@ -287,7 +288,8 @@ impl Api<'_> {
             fragment.push_str(",\"inserted_at\":");
             fragment.push_str(date);
         }
-        let (fragment, is_dated) = (fragment.into(), date.is_some());
+        // Nodes of 0.2.0 refuse to import a window with half of a surrogate pair.
+        let (fragment, is_dated) = (replace_unpaired(&fragment).into(), date.is_some());
         Ok(Replacement { seq, fragment, is_dated, tokens, part_types })
     }
 

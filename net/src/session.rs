@@ -1,5 +1,11 @@
 //! From a request to what a shard is asked about sessions: create, patch, list, and pages of events.
 
+mod filters;
+
+pub(crate) use filters::list_params;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use model::api::{List, ListOrder, RecentPlace, SessionRow, Visibility};
 use model::canonical::canonicalize;
 use model::command::{Create, Patch, Principal, TitleChange};
@@ -7,6 +13,7 @@ use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
+use model::json::lossy_text;
 use model::limits::{
     EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX,
     SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX,
@@ -84,8 +91,9 @@ fn can_be_asked_for(id: &str) -> Result<(), Problem> {
 }
 
 fn title(refusal: Code, json: &str) -> Result<Box<str>, Problem> {
+    // Clients cut titles to a length, sometimes within an emoji.
     let title =
-        string(json)?.ok_or_else(|| Problem::field(refusal, "title", Some(json), "a string"));
+        lossy_text(json).ok_or_else(|| Problem::field(refusal, "title", Some(json), "a string"));
     title.map(Box::from)
 }
 
@@ -177,8 +185,8 @@ pub(crate) fn expiry(
             Ok(Some(Some(Expiry::After(seconds))))
         }
         (None, Some(json)) => {
-            let time = string(json)?.and_then(|time| time.parse().ok());
-            let rule = "a time to come, in UTC, such as 2100-01-31T12:00:00Z";
+            let time = string(json)?.and_then(|text| self::time(&text));
+            let rule = "a future time in RFC 3339, such as 2100-01-31T12:00:00Z";
             let time = time.filter(|time| now < *time);
             Ok(Some(Some(Expiry::At(time.ok_or_else(|| wrong("expires_at", json, rule))?))))
         }
@@ -186,6 +194,23 @@ pub(crate) fn expiry(
             let cause = "`ttl_seconds` and `expires_at` exclude each other";
             Err(Problem::because(Code::InvalidParameter, cause))
         }
+    }
+}
+
+/// The present time.
+pub(crate) fn now() -> Micros {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+}
+
+/// Reads a time in RFC 3339. A query string or a form turns an unescaped `+` before the offset into
+/// a space.
+pub(crate) fn time(text: &str) -> Option<Micros> {
+    match text.rsplit_once(' ') {
+        Some((local, offset)) if offset.len() == "00:00".len() => {
+            format!("{local}+{offset}").parse().ok()
+        }
+        _ => text.parse().ok(),
     }
 }
 
@@ -239,7 +264,7 @@ pub(crate) fn list(params: &Params) -> Result<List, Problem> {
             }
         },
     };
-    let metadata = filters(params)?;
+    let metadata = filters::filters(params)?;
     Ok(List { cursor, limit, visibility, metadata, forked_from, order, ..List::default() })
 }
 
@@ -276,36 +301,6 @@ fn read_place(cursor: &str) -> Option<RecentPlace> {
 /// A parameter that holds what it must not.
 fn parameter(code: Code, name: &str, value: &Value, must_be: &str) -> Problem {
     Problem::field(code, name, Some(&value.to_string()), must_be)
-}
-
-/// A member of the metadata and the string it must equal.
-type Filter = (Box<str>, Box<str>);
-
-/// The metadata filters of a list: `metadata[key]=value` and, before it, `metadata.key=value`.
-fn filters(params: &Params) -> Result<Vec<Filter>, Problem> {
-    const RULE: &str = "`metadata.KEY=TEXT`, with a key";
-    let wrong = |value: &Value| parameter(Code::InvalidMetadata, "metadata", value, RULE);
-    let mut filters = std::collections::BTreeMap::new();
-    match params.get("metadata") {
-        None => {}
-        Some(Value::Object(members)) => {
-            for (key, value) in members {
-                let text = value.as_str().filter(|_| !key.is_empty());
-                filters.insert(key.as_str(), text.ok_or_else(|| wrong(value))?);
-            }
-        }
-        Some(value) => return Err(wrong(value)),
-    }
-    for (name, value) in params {
-        let Some(key) = name.strip_prefix("metadata.") else { continue };
-        if key.is_empty() {
-            return Err(wrong(value));
-        }
-        if let Some(value) = value.as_str() {
-            filters.insert(key, value);
-        }
-    }
-    Ok(filters.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
 }
 
 /// Builds a page of events, and says how many of its events are wanted if those are fewer than it has.
@@ -373,7 +368,7 @@ pub(crate) fn start(params: &Params) -> Result<Start, Problem> {
 /// `InvalidParameter`.
 pub(crate) fn created_at(params: &Params) -> Result<Option<Micros>, Problem> {
     let Some(value) = params.get("created_at") else { return Ok(None) };
-    let time = value.as_str().and_then(|time| time.parse().ok());
+    let time = value.as_str().and_then(self::time);
     let rule = "the `created_at` of a session";
     time.map(Some).ok_or_else(|| parameter(Code::InvalidParameter, "created_at", value, rule))
 }

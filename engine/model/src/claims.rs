@@ -17,6 +17,28 @@ pub struct ClaimSettings {
     pub session: Option<Box<str>>,
     /// The principal type of every `sub`: `user`, `agent` or `service`. `None` if each `sub` begins with its type.
     pub principal: Option<&'static str>,
+    /// Which sessions the issuer's users and agents reach; `None` if it is not set, which means
+    /// [`Reach::Tenant`].
+    pub reach: Option<Reach>,
+}
+
+/// Which sessions the users and agents of an issuer reach. Services reach their whole tenant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// The session that the token names, or else those that its principal created.
+    Own,
+    /// All sessions of the token's tenant.
+    Tenant,
+}
+
+impl ClaimSettings {
+    /// A warning if every user reaches the sessions of all others, and no setting asks for that.
+    pub fn reach_warning(&self) -> Option<&'static str> {
+        (self.principal == Some("user") && self.reach.is_none()).then_some(
+            "STARCITE_AUTH_JWT_REACH is not set, so each user of the issuer reaches the sessions of \
+             all other users of the tenant; set it to `own`, or to `tenant` if that is intended",
+        )
+    }
 }
 
 /// The source of a token's tenant.
@@ -53,6 +75,7 @@ impl Default for ClaimSettings {
             audience: AUDIENCE.into(),
             session: Some(SESSION.into()),
             principal: None,
+            reach: None,
         }
     }
 }

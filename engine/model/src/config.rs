@@ -226,6 +226,7 @@ impl ServeConfig {
         let mut warnings = reader.warnings(&config.archive.adapter);
         warnings.extend(reader.memory_warnings(memory));
         warnings.extend(reader.weak_secret().map(str::to_owned));
+        warnings.extend(config.auth.warning().map(str::to_owned));
         Ok((config, warnings))
     }
 }

@@ -7,7 +7,6 @@ use model::error::Code;
 use model::fence::Fence;
 use model::ids::SessionId;
 use model::json::has_members;
-use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
 
 /// Lists the sessions within a fence. If the token is limited to certain sessions, which are
@@ -18,37 +17,12 @@ pub(super) async fn list(
     only: &[SessionId],
     list: List,
 ) -> Reply {
-    match &list.order {
-        _ if !only.is_empty() => some(gateway, fence, only, list).await,
-        ListOrder::ById => all(gateway, fence, list).await,
-        // The shards leave out what the caller does not reach.
-        ListOrder::Recent(_) => {
-            let (tenant, creators) =
-                (Some(fence.tenant_id.clone()), fence.creators.clone().map(Box::new));
-            gateway.call(Query::List(List { tenant, creators, ..list })).await
-        }
+    if !only.is_empty() {
+        return some(gateway, fence, only, list).await;
     }
-}
-
-async fn all(gateway: &Gateway, fence: &Fence, list: List) -> Reply {
-    let limit = list.limit as usize;
-    // One row more than requested shows whether there is a next page.
-    let tenant = Some(fence.tenant_id.clone());
-    let mut list = List { limit: (list.limit + 1).min(LIST_LIMIT_MAX), tenant, ..list };
-    let mut found: Vec<SessionRow> = Vec::new();
-    loop {
-        let (rows, more) = match gateway.call(Query::List(list.clone())).await {
-            Reply::Sessions { rows, more, .. } => (rows, more),
-            reply => return reply,
-        };
-        list.cursor = rows.last().map(|row| row.id.as_str().into());
-        // Within a tenant, sessions have different creators.
-        let own = rows.into_iter().filter(|row| fence.admits(&row.creator).is_ok());
-        found.extend(own.take(limit + 1 - found.len()));
-        if limit < found.len() || !more || list.cursor.is_none() {
-            return page(found, limit);
-        }
-    }
+    // The shards leave out what the caller does not reach.
+    let (tenant, creators) = (Some(fence.tenant_id.clone()), fence.creators.clone().map(Box::new));
+    gateway.call(Query::List(List { tenant, creators, ..list })).await
 }
 
 async fn some(gateway: &Gateway, fence: &Fence, only: &[SessionId], list: List) -> Reply {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
+use model::claims::Reach;
+use model::command::Principal;
 use model::config::{AuthMode, JwtSettings, TokenSettings};
 use model::error::{Code, Refusal};
 use model::limits::TOKENS_PER_CORE;
@@ -44,6 +46,12 @@ struct Tokens {
     keys: Arc<KeySet>,
 }
 
+impl Tokens {
+    fn reach(&self) -> Reach {
+        self.settings.claims.reach.unwrap_or(Reach::Tenant)
+    }
+}
+
 impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.tokens.is_some() { "Auth(jwt)" } else { "Auth(none)" })
@@ -73,9 +81,10 @@ impl Auth {
         Ok(Auth { tokens, signer, rates: tenant_requests_per_second.map(Rates::new) })
     }
 
-    /// Warnings for operators about the issuer's keys.
+    /// Warnings for operators about the issuer's keys and the reach of its tokens.
     pub fn notices(&self) -> Notices {
-        self.tokens.as_ref().map(|tokens| tokens.keys.notices()).unwrap_or_default()
+        let Some(Tokens { settings, keys }) = &self.tokens else { return Notices::default() };
+        keys.notices().with_advice(settings.claims.reach_warning())
     }
 }
 
@@ -113,6 +122,13 @@ impl Gate {
     /// Whether callers need a token.
     pub(crate) fn takes_tokens(&self) -> bool {
         self.auth.tokens.is_some()
+    }
+
+    /// Whether a subscription may go on that this principal created. Earlier versions let an
+    /// issuer's users and agents create them, and a subscription sees its whole tenant.
+    pub(crate) fn allows_subscription_of(&self, creator: &Principal) -> bool {
+        let is_fenced = self.auth.tokens.as_ref().is_some_and(|it| it.reach() == Reach::Own);
+        !is_fenced || *creator.kind == *"service"
     }
 
     /// Makes the node's readiness wait until the issuer's keys have been there once: before that,
@@ -204,7 +220,7 @@ impl Gate {
                 Lack::Unavailable(why) => Problem::because(Code::IssuerUnavailable, why),
             })?;
             let expires_at = claims.expires_at;
-            (Caller::of(claims, hash, &self.refusals), Some(revision), expires_at)
+            (Caller::of(claims, tokens.reach(), hash, &self.refusals), Some(revision), expires_at)
         };
         caller.bound(self.auth.rates.as_ref());
         Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })

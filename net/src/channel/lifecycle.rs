@@ -42,18 +42,12 @@ impl LifecycleTopic {
             None | Some(Value::Null) => false,
             Some(value) => value.as_bool().ok_or(Code::InvalidParameter.name())?,
         };
-        let principal = &caller.identity.principal;
-        if !with_activity && caller.lock().is_some() {
-            return Err(Code::ForbiddenSession.name());
-        }
-        if !with_activity && *principal.kind != *"service" {
-            return Err(Code::Forbidden.name());
-        }
-        caller.may(Scope::Read, None).map_err(|problem| reason(&problem))?;
         let listener = if with_activity {
+            caller.may(Scope::Read, None).map_err(|problem| reason(&problem))?;
             shared.activity.listen(&shared.gateway, caller.audience())
         } else {
-            let tenant = Some(principal.tenant_id.clone());
+            caller.may_follow_tenant().map_err(|problem| reason(&problem))?;
+            let tenant = Some(caller.identity.principal.tenant_id.clone());
             let audience = Audience { tenant, ..Audience::default() };
             shared.changes.listen(&shared.gateway, audience)
         };

@@ -58,9 +58,7 @@ impl Live {
         id: SessionId,
         version: Option<u64>,
     ) -> Result<Live, Code> {
-        if caller.identity.is_proven {
-            return Err(Code::Forbidden);
-        }
+        caller.may_use_contexts()?;
         Ok(Live {
             watch: Err(open(gateway, kind, &id, Duration::ZERO)),
             gateway: gateway.clone(),

@@ -76,6 +76,7 @@ fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) ->
         "no_space": shards.iter().any(|shard| shard.gauges.no_space),
         "slow": shards.iter().any(|shard| shard.gauges.slow),
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
+        "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
         "sessions": shards.iter().map(|shard| shard.gauges.sessions).sum::<u64>(),
         "tails": shards.iter().map(|shard| shard.gauges.tails).sum::<u64>(),
         "disk_free_bytes": resources.disk_free_bytes,
@@ -83,6 +84,7 @@ fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) ->
         "memory_bytes": resources.memory_bytes,
         "archive": operator.archive(),
         "notices": operator.notices.iter().flat_map(Notices::get).collect::<Vec<String>>(),
+        "advice": operator.notices.iter().filter_map(|it| it.advice).collect::<Vec<&str>>(),
     })
 }
 
@@ -256,12 +258,28 @@ pub(crate) fn judge(nodes: &[Value], groups: (usize, usize)) -> (Verdict, Vec<St
         if report["slow"] == Value::Bool(true) {
             add("is short of CPU and leaves leading to others".to_owned());
         }
+        if let Some(obstacle) = report["erasure_obstacle"].as_str() {
+            add(format!("cannot erase deleted sessions: {obstacle}"));
+        }
         troubles(&report["archive"]).into_iter().for_each(&mut add);
         let notices = report["notices"].as_array().into_iter().flatten().filter_map(Value::as_str);
         notices.for_each(|notice| add(notice.to_owned()));
     }
     problems.extend(disagreement(nodes).map(|text| (Verdict::Degraded, text)));
+    problems.extend(advice(nodes).map(|text| (Verdict::Healthy, text)));
     problems.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
     let verdict = problems.first().map_or(Verdict::Healthy, |(verdict, _)| *verdict);
     (verdict, problems.into_iter().map(|(_, text)| text).collect())
+}
+
+/// The warnings about settings, each once, with the nodes that have it.
+fn advice(nodes: &[Value]) -> impl Iterator<Item = String> {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in nodes {
+        let texts = node["report"]["advice"].as_array().into_iter().flatten();
+        for text in texts.filter_map(Value::as_str) {
+            names.entry(text).or_default().push(node["node"].as_str().unwrap_or_default());
+        }
+    }
+    names.into_iter().map(|(text, names)| format!("warning on {}: {text}", names.join(", ")))
 }

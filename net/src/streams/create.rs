@@ -125,6 +125,7 @@ impl Stream<'_> {
         if let Some(row) = found {
             return confirm(&row);
         }
+        self.client.caller.may_create(&self.session)?;
         let own_lifetime = match (&source, lifetime) {
             (Some(source), Lifetime::Ever) => Lifetime::of(&source.row),
             (_, lifetime) => lifetime,

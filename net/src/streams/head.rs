@@ -75,24 +75,6 @@ pub(super) fn digits(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| is_number && is_plain)
 }
 
-/// A time in RFC 3339, in UTC or with an offset.
-fn time(text: &str) -> Option<Micros> {
-    if let Ok(time) = text.parse() {
-        return Some(time);
-    }
-    let (local, offset) = text.split_at_checked(text.len().checked_sub(6)?)?;
-    let is_ahead = match offset.as_bytes()[0] {
-        b'+' => true,
-        b'-' => false,
-        _ => return None,
-    };
-    let (hours, minutes) = offset[1..].split_once(':')?;
-    let minutes = hours.parse::<u64>().ok()? * 60 + minutes.parse::<u64>().ok()?;
-    let (Micros(local), micros) = (format!("{local}Z").parse().ok()?, minutes * 60_000_000);
-    let time = if is_ahead { local.checked_sub(micros) } else { local.checked_add(micros) };
-    time.map(Micros)
-}
-
 /// How long a stream lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lifetime {
@@ -116,7 +98,7 @@ impl Lifetime {
             }
             (None, Some(at)) => {
                 let rule = "a time such as 2030-01-31T12:00:00Z";
-                let time = time(at).map(Lifetime::Until);
+                let time = at.parse().ok().map(Lifetime::Until);
                 time.ok_or_else(|| wrong("Stream-Expires-At", at, rule))
             }
             (Some(_), Some(_)) => {

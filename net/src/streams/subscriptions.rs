@@ -46,7 +46,7 @@ use self::store::{Record, Store, session, tail};
 use self::webhook::Guard;
 use super::offset::{self, Offset};
 use super::{ROOTS, control_path, now, origin};
-use crate::auth::{Caller, Scope};
+use crate::auth::Scope;
 use crate::http::api::{ClientConnection, Connection, SessionBeginning, begin, caller};
 use crate::http::body;
 use crate::http::reply::{self, Reply};
@@ -137,7 +137,7 @@ impl<'a> Control<'a> {
             return self.report(&id, action, request).await;
         }
         let caller = caller(self.connection, &request, false).await?;
-        tenant(&caller)?;
+        caller.may_subscribe()?;
         let client = ClientConnection { connection: self.connection, caller };
         match (method, action) {
             (Method::PUT, "") => self.create(&client, &id, request).await,
@@ -211,7 +211,7 @@ impl<'a> Control<'a> {
     ) -> Result<Reply, Refusal> {
         client.caller.may(Scope::Create, None)?;
         client.caller.may(Scope::Read, None)?;
-        let tenant = tenant(&client.caller)?;
+        let tenant = client.caller.may_subscribe()?;
         let settings = Settings::read(&self.body(request).await?)?;
         match &settings.delivery {
             Delivery::Webhook(url) => {
@@ -465,16 +465,6 @@ impl<'a> Control<'a> {
         });
         Ok(Bytes::from(shown.to_string()))
     }
-}
-
-/// The tenant whose streams a caller's subscriptions see; `None` for all.
-fn tenant(caller: &Caller) -> Result<Option<Box<str>>, Problem> {
-    let audience = caller.audience();
-    if audience.creators.is_some() || !audience.only.is_empty() {
-        let cause = "subscriptions need a token for all sessions of its tenant";
-        return Err(Problem::because(Code::Forbidden, cause));
-    }
-    Ok(audience.tenant)
 }
 
 fn nothing_here() -> Problem {

@@ -127,12 +127,13 @@ fn list_checks_each_parameter() {
     use Code::{InvalidCursor, InvalidLimit, InvalidListQuery, InvalidMetadata};
     let cases: &[(Result<(), Code>, &[&str])] = &[
         (Ok(()), &["", "limit=1", "limit=1000", "limit=%2B10", "cursor=a", "other[x]=1"]),
-        (Ok(()), &["archived=false", "archived=true", "archived=all", "metadata.a[b]=c"]),
+        (Ok(()), &["archived=false", "archived=true", "archived=all"]),
         (Err(InvalidLimit), &["limit=0", "limit=1001", "limit=10.5", "limit=", "limit=x"]),
         (Err(InvalidLimit), &["limit=-1", "limit= 1", "limit[]=1", "limit=99999999999999999999"]),
         (Err(InvalidCursor), &["cursor=", "cursor", "cursor[]=a"]),
         (Err(InvalidListQuery), &["archived=yes", "archived=", "archived=TRUE", "archived[]=true"]),
         (Err(InvalidMetadata), &["metadata=x", "metadata[]=x", "metadata[a][b]=c", "metadata.=x"]),
+        (Err(InvalidMetadata), &["metadata.a[b]=c", "metadata.a[]=c", "metadata[a=c"]),
     ];
     for (expected, queries) in cases {
         for query in *queries {

@@ -58,6 +58,14 @@ impl AuthMode {
             AuthMode::Jwt(_) => "jwt",
         }
     }
+
+    /// A warning about settings that allow more than operators may expect.
+    pub fn warning(&self) -> Option<&'static str> {
+        match self {
+            AuthMode::None => None,
+            AuthMode::Jwt(settings) => settings.claims.reach_warning(),
+        }
+    }
 }
 
 /// Settings of the tokens that the server signs itself.

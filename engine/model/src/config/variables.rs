@@ -186,6 +186,8 @@ settings! {
         "The tenant of all tokens, where no claim names one.";
     AUTH_JWT_PRINCIPAL "STARCITE_AUTH_JWT_PRINCIPAL" "" Word(&["user", "agent", "service"]), "each `sub` begins with it, as in `user:ID`"
         "What the `sub` of every token is the id of.";
+    AUTH_JWT_REACH "STARCITE_AUTH_JWT_REACH" "" Word(&["own", "tenant"]), "`tenant`"
+        "Which sessions the issuer's users and agents reach: with `own` the one that a token names, or else those that they created; with `tenant` all of their tenant.";
     AUTH_JWT_SCOPE_CLAIM "STARCITE_AUTH_JWT_SCOPE_CLAIM" "" Text, "`scope` and `scopes`"
         "Claims that hold a token's scopes, with commas between them; each is a list of texts or a text with blanks.";
     AUTH_JWT_SCOPE_MAP "STARCITE_AUTH_JWT_SCOPE_MAP" "" Text, "each text is a scope's name"

@@ -6,7 +6,8 @@ use crate::auth::claims::Claims;
 
 const NOW: u64 = 1_800_000_000;
 
-const ISSUER: [(&str, &str); 3] = [
+const ISSUER: [(&str, &str); 4] = [
+    ("STARCITE_AUTH_JWT_REACH", "tenant"),
     ("STARCITE_AUTH_JWT_ISSUER", "https://issuer.example"),
     ("STARCITE_AUTH_JWT_AUDIENCE", "starcite-api"),
     ("STARCITE_AUTH_JWKS_URL", "https://issuer.example/jwks.json"),
@@ -133,6 +134,7 @@ fn settings_that_contradict_each_other_are_refused() {
         (&map("a"), "holds \"a\", which is not NAME=SCOPE+SCOPE"),
         (&map("a="), "names the scope \"\""),
         (&[("STARCITE_AUTH_JWT_PRINCIPAL", "root")], "\"root\" (one of user, agent, service)"),
+        (&[("STARCITE_AUTH_JWT_REACH", "all")], "\"all\" (one of own, tenant)"),
     ] {
         let problem = settings(ISSUER.iter().chain(more).copied()).unwrap_err();
         assert!(problem.contains(why), "{problem}");

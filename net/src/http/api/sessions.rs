@@ -1,7 +1,6 @@
 //! Handlers for sessions: create, read, list, update, archive.
 
 use std::pin::pin;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use hyper::{Request, StatusCode};
 use model::api;
@@ -10,16 +9,16 @@ use model::command::{Command, Create, SetHidden};
 use model::ending::Close;
 use model::error::Code;
 use model::expiry::{CreateExpiring, PatchExpiry};
-use model::ids::{Micros, SessionId};
+use model::ids::SessionId;
 
-use crate::auth::Scope;
 use crate::http::api::fork::{self, Beginning};
-use crate::http::api::{ClientConnection, Read, input, unexpected};
+use crate::http::api::{ClientConnection, Read, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::json_fields::{JsonFields, given};
 use crate::meters::Operation;
 use crate::problem::Problem;
+use crate::session::now;
 use crate::{last_events, render, session};
 
 pub(super) async fn create(client: &ClientConnection<'_>, input: Read) -> Result<Reply, Problem> {
@@ -64,14 +63,8 @@ pub(crate) fn new_session(
     {
         create.session = only.clone();
     }
-    client.caller.may(Scope::Create, Some(&create.session))?;
+    client.caller.may_create(&create.session)?;
     Ok(create)
-}
-
-/// The present time.
-fn now() -> Micros {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
 pub(super) async fn get(
@@ -140,7 +133,7 @@ pub(super) async fn list(
     client: &ClientConnection<'_>,
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
-    let params = input::query(request)?;
+    let params = session::list_params(request.uri().query().unwrap_or_default())?;
     let list = session::list(&params)?;
     let includes_event = session::includes_last_event(&params, list.limit)?;
     let order = list.order.clone();

@@ -44,6 +44,7 @@ pub(crate) async fn drive(shared: Rc<Shared>) {
         client: WebhookClient::new(shared.webhooks.guard.clone()),
         shared,
         driven: RefCell::default(),
+        suspended: RefCell::default(),
         has_others: Cell::new(true),
         calls: Cell::new(0),
         scans: Cell::new(0),
@@ -57,6 +58,8 @@ pub(super) struct Driver {
     pub(super) store: Store,
     pub(super) client: WebhookClient,
     driven: RefCell<BTreeMap<Box<str>, Rc<Driven>>>,
+    /// The ids of subscriptions that are not driven, since their creators may not have any.
+    suspended: RefCell<Vec<Box<str>>>,
     /// Whether there may be subscriptions that are not in `driven`, or not any more.
     pub(super) has_others: Cell<bool>,
     /// Webhooks that are being called.
@@ -168,6 +171,10 @@ impl Driver {
         }
         let (records, groups) = listed?;
         *led = groups;
+        let gate = &self.shared.gate;
+        let (records, suspended): (Vec<_>, Vec<_>) =
+            records.into_iter().partition(|record| gate.allows_subscription_of(&record.creator));
+        *self.suspended.borrow_mut() = suspended.into_iter().map(|record| record.id).collect();
         let mut before = std::mem::take(&mut *self.driven.borrow_mut());
         for record in records {
             let id = record.id.clone();
@@ -193,7 +200,15 @@ impl Driver {
             1 => format!("cannot tell the worker of a subscription: {first}"),
             count => format!("cannot tell the workers of {count} subscriptions, such as {first}"),
         });
-        self.shared.webhooks.notices.set(notice.into_iter().collect());
+        let suspended = self.suspended.borrow();
+        let suspended = suspended.first().map(|first| {
+            format!(
+                "has suspended the subscriptions of users and agents ({}), such as {first:?}; \
+                 delete them with the token of a service",
+                suspended.len()
+            )
+        });
+        self.shared.webhooks.notices.set(notice.into_iter().chain(suspended).collect());
     }
 
     /// Takes a change of any session.

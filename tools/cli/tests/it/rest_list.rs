@@ -47,7 +47,7 @@ fn b02_filters_are_strings_and_all_must_hold() {
         ("metadata.a.b=dot", &["f3"]),
         ("metadata[a.b]=dot", &["f3"]),
         ("metadata.a%20b=space", &["f3"]),
-        ("metadata.user[name]=u1", &["f1", "f2", "f3", "f4"]),
+        ("metadata.user=u1&metadata.user=u1", &["f1", "f2"]),
     ];
     for (query, expected) in cases {
         assert_eq!(list(&api, query), expected, "{query}");
@@ -160,6 +160,20 @@ fn b02_unknown_list_parameters_are_refused() {
         ("metadata[a][b]=c", "invalid_metadata"),
         ("metadata[a][]=c", "invalid_metadata"),
         ("metadata[]=c", "invalid_metadata"),
+        // Ignoring any of these would widen the list.
+        ("metadata.user[]=1", "invalid_metadata"),
+        ("metadata.user%5B%5D=1", "invalid_metadata"),
+        ("metadata.user[0]=1", "invalid_metadata"),
+        ("metadata.user[name]=1", "invalid_metadata"),
+        ("metadata[user=1", "invalid_metadata"),
+        ("metadata[user]s=1", "invalid_metadata"),
+        ("metadata%255Buser%255D=1", "invalid_metadata"),
+        ("Metadata.user=1", "invalid_metadata"),
+        ("metadata_user=1", "invalid_metadata"),
+        ("metadata.user=1&metadata.user=2", "invalid_metadata"),
+        ("metadata[user]=1&metadata[user]=2", "invalid_metadata"),
+        ("metadata.user[]=1&metadata.user=2", "invalid_metadata"),
+        ("metadata=x&metadata[user]=1", "invalid_metadata"),
     ];
     for (query, code) in cases {
         api.get(&format!("/v1/sessions?{query}")).refused(400, code);

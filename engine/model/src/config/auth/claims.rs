@@ -1,6 +1,6 @@
 //! Reads the settings for claims and scopes of tokens.
 
-use crate::claims::{ClaimSettings, Scope, ScopeMap, ScopeSource, TenantSource};
+use crate::claims::{ClaimSettings, Reach, Scope, ScopeMap, ScopeSource, TenantSource};
 use crate::config::variables::*;
 use crate::config::{Problem, Reader};
 
@@ -32,12 +32,18 @@ impl Reader<'_> {
             None => None,
             Some(_) => Some(self.word(&AUTH_JWT_PRINCIPAL, "")?),
         };
+        let reach = match self.word(&AUTH_JWT_REACH, "")? {
+            "own" => Some(Reach::Own),
+            "tenant" => Some(Reach::Tenant),
+            _ => None,
+        };
         Ok(ClaimSettings {
             tenant: tenant.unwrap_or(usual.tenant),
             scopes,
             audience: text(&AUTH_JWT_AUDIENCE_CLAIM).unwrap_or(usual.audience),
             session,
             principal,
+            reach,
         })
     }
 
