@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use model::api::SessionRow;
 use model::config::Adapter;
+use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Seq, SessionId};
+use model::life::Life;
 use objects::Objects;
 use objects::context::ContextDocument;
 use objects::event::Line;
+use objects::session::SessionDocument;
 use objects::store::{Identity, Sessions, Store, Stored, Trouble};
 
 use crate::directory::Directory;
@@ -78,28 +81,51 @@ impl Store for AnyStore {
         dispatch!(self, store => store.identify(known).await)
     }
 
-    async fn write(&self, row: &SessionRow, lines: &[Line]) -> Result<Stored, Trouble> {
-        dispatch!(self, store => store.write(row, lines).await)
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        lines: &[Line],
+    ) -> Result<Stored, Trouble> {
+        dispatch!(self, store => store.write(row, number, lines).await)
     }
 
-    async fn write_session(&self, row: &SessionRow) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_session(row).await)
+    async fn write_session(&self, row: &SessionRow, number: u64) -> Result<(), Trouble> {
+        dispatch!(self, store => store.write_session(row, number).await)
     }
 
-    async fn write_context(&self, row: &SessionRow, state: &ContextState) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_context(row, state).await)
+    async fn write_context(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        state: &ContextState,
+    ) -> Result<(), Trouble> {
+        dispatch!(self, store => store.write_context(row, number, state).await)
     }
 
     async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
         dispatch!(self, store => store.context(session).await)
     }
 
-    async fn read(&self, session: &SessionId, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
-        dispatch!(self, store => store.read(session, first, last).await)
+    async fn read(&self, life: &Life, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
+        dispatch!(self, store => store.read(life, first, last).await)
     }
 
-    async fn erase(&self, session: &SessionId, created_at: Micros) -> Result<(), Trouble> {
-        dispatch!(self, store => store.erase(session, created_at).await)
+    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        dispatch!(self, store => store.erase(life).await)
+    }
+
+    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
+        dispatch!(self, store => store.session(session).await)
+    }
+
+    async fn browse(
+        &self,
+        session: &SessionId,
+        first: Seq,
+        last: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
+        dispatch!(self, store => store.browse(session, first, last).await)
     }
 
     async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {

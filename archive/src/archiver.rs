@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use model::config::ArchiveSettings;
+use model::ending::NumberedLife;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use rustix::process::nice;
 use tokio::runtime::{Builder, Runtime};
@@ -97,6 +98,16 @@ impl Archiver {
     pub fn status(&self) -> Status {
         self.board.status()
     }
+
+    /// The sessions that the archive conflicts with or rejects.
+    pub fn troubled(&self) -> Vec<NumberedLife> {
+        self.board.troubled()
+    }
+
+    /// Removes a session that has ended from the status.
+    pub fn dismiss(&self, life: &NumberedLife) {
+        self.board.dismiss(life);
+    }
 }
 
 impl fmt::Debug for Archiver {
@@ -123,8 +134,8 @@ fn run(
             under_way.spawn_local(async move {
                 let bytes = job.bytes();
                 let ahead = match &job {
-                    Job::Read { session, last, ahead, .. } if last < ahead => {
-                        Some((session.clone(), *last, *ahead))
+                    Job::Read { life, last, ahead, .. } if last < ahead => {
+                        Some((life.clone(), *last, *ahead))
                     }
                     _ => None,
                 };
@@ -136,8 +147,8 @@ fn run(
                     load.bytes -= bytes;
                 }
                 done(outcome);
-                if let Some((session, last, ahead)) = ahead {
-                    worker.read_ahead(&session, last, ahead).await;
+                if let Some((life, last, ahead)) = ahead {
+                    worker.read_ahead(&life, last, ahead).await;
                 }
             });
         }

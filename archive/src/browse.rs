@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use model::api::Event;
+use model::api::{Event, SessionRow};
 use model::config::ArchiveSettings;
 use model::ids::{ArchiveId, Seq, SessionId};
 use objects::context::ContextDocument;
@@ -51,6 +51,16 @@ impl Browser {
         self.wait(self.store.sessions(after))
     }
 
+    /// The session that has an id in the archive, as [`Browser::sessions`] shows it. Events that
+    /// were read before this call belong to that life.
+    ///
+    /// # Errors
+    /// If the archive cannot be read, or the session is damaged.
+    pub fn session(&self, session: &SessionId) -> Result<Option<SessionRow>, String> {
+        let row = self.wait(self.store.session(session))?.map(|document| document.row(Seq(0)));
+        row.transpose().map_err(|error| format!("session {session} is damaged: {error}"))
+    }
+
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
     ///
@@ -73,7 +83,7 @@ impl Browser {
     /// # Errors
     /// If the archive cannot be read, or an object is damaged.
     pub fn events(&self, session: &SessionId, first: Seq) -> Result<Vec<Event>, String> {
-        let lines = self.wait(self.store.read(session, first, keys::object_end(first)))?;
+        let lines = self.wait(self.store.browse(session, first, keys::object_end(first)))?;
         let wanted = lines.into_iter().filter(|line| first <= line.seq);
         Ok(wanted.map(|Line { seq, json }| Event { seq, json }).collect())
     }

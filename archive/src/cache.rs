@@ -6,17 +6,19 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::config::ReadCacheSettings;
-use model::ids::{Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::Seq;
 use model::metric::Metric;
 
 use crate::chunk;
 use crate::event::Line;
 
 /// The size of an entry without its events and its session's id.
-const ENTRY_BYTES: usize = 160;
+const ENTRY_BYTES: usize = 176;
 
-/// A session, and the first seq of the 256 events.
-type Key = (SessionId, Seq);
+/// A life, and the first seq of the 256 events. A node that has left a group misses its deletions,
+/// so the cache may still hold an earlier life of an id when the group returns.
+type Key = (NumberedLife, Seq);
 
 /// Events in memory, within a budget.
 #[derive(Debug)]
@@ -45,8 +47,8 @@ impl ReadCache {
     }
 
     /// The cached, consecutive events of the 256 that begin with `start`.
-    pub(crate) fn get(&mut self, session: &SessionId, start: Seq) -> Vec<Line> {
-        let Some(entry) = self.entries.get_mut(&(session.clone(), start)) else {
+    pub(crate) fn get(&mut self, life: &NumberedLife, start: Seq) -> Vec<Line> {
+        let Some(entry) = self.entries.get_mut(&(life.clone(), start)) else {
             return Vec::new();
         };
         entry.used = Instant::now();
@@ -60,7 +62,7 @@ impl ReadCache {
     }
 
     /// Stores consecutive events, and replaces those of the same 256.
-    pub(crate) fn put(&mut self, session: &SessionId, start: Seq, lines: &[Line]) {
+    pub(crate) fn put(&mut self, life: &NumberedLife, start: Seq, lines: &[Line]) {
         let body = chunk::body(lines);
         let events = if self.settings.compressed {
             Packed::Compressed(lz4_flex::compress_prepend_size(&body).into())
@@ -71,8 +73,8 @@ impl ReadCache {
             Packed::Plain(body) => body.len(),
             Packed::Compressed(packed) => packed.len(),
         };
-        let bytes = (held + session.as_str().len() + ENTRY_BYTES) as u64;
-        let key = (session.clone(), start);
+        let bytes = (held + life.session().as_str().len() + ENTRY_BYTES) as u64;
+        let key = (life.clone(), start);
         self.remove(&key);
         if self.settings.bytes_max < bytes {
             return;
@@ -98,9 +100,9 @@ impl ReadCache {
     }
 
     /// Removes the events of a session.
-    pub(crate) fn forget(&mut self, session: &SessionId) {
+    pub(crate) fn forget(&mut self, life: &NumberedLife) {
         let of_it: Vec<Key> =
-            self.entries.keys().filter(|(id, _)| id == session).cloned().collect();
+            self.entries.keys().filter(|(owner, _)| owner == life).cloned().collect();
         for key in &of_it {
             self.remove(key);
         }

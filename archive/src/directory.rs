@@ -100,6 +100,8 @@ impl Bucket for Directory {
             let mut file = match File::open(path) {
                 Ok(file) => file,
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+                // The name is too long for a file.
+                Err(error) if error.kind() == ErrorKind::InvalidFilename => return Ok(None),
                 Err(error) => return Err(error),
             };
             // Files are replaced, never modified, so an open file is consistent.

@@ -4,8 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
+use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Seq};
 
 /// An idempotent operation of the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub enum Job {
     Write {
         /// The session's current state.
         row: Box<SessionRow>,
+        /// The number of the row's [life](NumberedLife).
+        number: u64,
         first: Seq,
         /// The events' JSON objects as clients see them: at least one, in order, without a gap.
         events: Vec<Bytes>,
@@ -27,14 +30,17 @@ pub enum Job {
     Session {
         /// The session's current state.
         row: Box<SessionRow>,
+        /// The number of the row's [life](NumberedLife).
+        number: u64,
         /// Its state apart from its log, if it is a context or a conversation.
         context: Option<Box<ContextState>>,
     },
-    /// Reads events; answered by [`JobOutcome::Events`].
+    /// Reads events; answered by [`JobOutcome::Events`], or by [`JobOutcome::Conflict`] if the
+    /// archive holds another life of the id.
     Read {
         /// The expected archive, if that matters.
         archive: Option<ArchiveId>,
-        session: SessionId,
+        life: NumberedLife,
         /// The first event wanted.
         first: Seq,
         /// The last event wanted.
@@ -46,16 +52,14 @@ pub enum Job {
     Compare {
         /// The expected archive.
         archive: ArchiveId,
-        session: SessionId,
+        life: NumberedLife,
         /// At least one event, in order, without a gap.
         events: Vec<Event>,
     },
     /// Writes nothing more of a deleted session, whatever is queued; answered by
     /// [`JobOutcome::Forgotten`].
     Forget {
-        session: SessionId,
-        /// When it was created. A later session of the same id is another one.
-        created_at: Micros,
+        life: NumberedLife,
         /// The archive from which all of it is to be deleted; `None` to leave archives as they are.
         archive: Option<ArchiveId>,
     },
@@ -117,13 +121,13 @@ impl Job {
                 Job::Write { row, events, .. } => {
                     row.bytes() + events.iter().map(|event| event.len() + EVENT).sum::<usize>()
                 }
-                Job::Session { row, context } => {
+                Job::Session { row, context, .. } => {
                     row.bytes() + context.as_ref().map_or(0, |context| context.bytes())
                 }
-                Job::Read { session, .. } | Job::Forget { session, .. } => session.as_str().len(),
-                Job::Compare { session, events, .. } => {
+                Job::Read { life, .. } | Job::Forget { life, .. } => life.session().as_str().len(),
+                Job::Compare { life, events, .. } => {
                     let events = events.iter().map(|event| event.json.len() + EVENT);
-                    session.as_str().len() + events.sum::<usize>()
+                    life.session().as_str().len() + events.sum::<usize>()
                 }
             }
     }

@@ -17,8 +17,10 @@ use columns::{Columns, Parameter, key, plain, typed_json};
 use futures_util::{StreamExt, pin_mut};
 use model::api::SessionRow;
 use model::config::PostgresSettings;
+use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Seq, SessionId};
+use model::life::Life;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use objects::context::ContextDocument;
 use objects::event::{self, Line};
@@ -53,6 +55,9 @@ const SELECT: &str = "
 
 const SELECT_SESSION: &str =
     "select coalesce(session_json, to_json(s)::text) from sessions s where id = $1::text";
+
+/// The same for tables that only other versions have written.
+const SELECT_EARLIER_SESSION: &str = "select to_json(s)::text from sessions s where id = $1::text";
 
 const UPSERT_SESSION: &str = "
     insert into sessions as s (id, title, tenant_id, metadata, creator_id, creator_type, created_at,
@@ -137,6 +142,16 @@ impl Postgres {
         Ok(inserted.len())
     }
 
+    async fn select_session(
+        &self,
+        select: &str,
+        id: &str,
+    ) -> Result<Option<SessionDocument>, Trouble> {
+        let json: Option<String> = self.select_of(select, id).await?.map(|row| row.get(0));
+        let damaged = |why| Trouble::Broken(format!("session {id} is damaged: {why}"));
+        json.map(|json| SessionDocument::parse(json.as_bytes()).map_err(damaged)).transpose()
+    }
+
     /// The state of a context without its messages, as text.
     async fn select_context(&self, id: &str) -> Result<Option<String>, Trouble> {
         Ok(self.select_of(SELECT_CONTEXT, id).await?.and_then(|row| row.get(0)))
@@ -218,8 +233,13 @@ impl Store for Postgres {
         Ok(identity)
     }
 
-    async fn write(&self, row: &SessionRow, lines: &[Line]) -> Result<Stored, Trouble> {
-        self.write_session(row).await?;
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        lines: &[Line],
+    ) -> Result<Stored, Trouble> {
+        self.write_session(row, number).await?;
         let (session, mut inserted) = (key(&row.id), 0);
         let mut rest = lines;
         while !rest.is_empty() {
@@ -235,12 +255,9 @@ impl Store for Postgres {
         Ok(Stored { last: lines[lines.len() - 1].seq, inserted })
     }
 
-    async fn write_session(&self, row: &SessionRow) -> Result<(), Trouble> {
+    async fn write_session(&self, row: &SessionRow, _: u64) -> Result<(), Trouble> {
         let (id, document) = (key(&row.id), SessionDocument::of(row));
-        if let Some(there) = self.select_of(SELECT_SESSION, &id).await? {
-            let there: String = there.get(0);
-            let damaged = |why| Trouble::Broken(format!("session {id} is damaged: {why}"));
-            let there = SessionDocument::parse(there.as_bytes()).map_err(damaged)?;
+        if let Some(there) = self.select_session(SELECT_SESSION, &id).await? {
             if !there.is_same_session(&document) {
                 return Err(Trouble::Conflict(Seq(0)));
             }
@@ -273,7 +290,12 @@ impl Store for Postgres {
         Ok(())
     }
 
-    async fn write_context(&self, row: &SessionRow, state: &ContextState) -> Result<(), Trouble> {
+    async fn write_context(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        state: &ContextState,
+    ) -> Result<(), Trouble> {
         if !self.migrate && !schema::has_contexts(&self.pool).await? {
             if !self.lacks_contexts.replace(true) {
                 tracing::warn!(
@@ -281,7 +303,7 @@ impl Store for Postgres {
                      column context_json (text)"
                 );
             }
-            return self.write_session(row).await;
+            return self.write_session(row, number).await;
         }
         let document = ContextDocument::new(row, state).map_err(Trouble::Broken)?;
         let id = key(&row.id);
@@ -298,7 +320,7 @@ impl Store for Postgres {
                 }
             }
             if !has_session {
-                self.write_session(row).await?;
+                self.write_session(row, number).await?;
                 has_session = true;
             }
             let json = document.json();
@@ -322,19 +344,44 @@ impl Store for Postgres {
         there.map(|there| parse_context(&id, &there)).transpose()
     }
 
-    async fn read(&self, session: &SessionId, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
+    async fn read(&self, life: &Life, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
+        let id = key(&life.session);
+        let lines = self.select(&id, first, last).await?;
+        // The session's row is written before its events and deleted after them. So if it is still
+        // there after the read, no later life has written these lines.
+        match self.select_session(SELECT_SESSION, &id).await? {
+            Some(document) if document.is_of(life) => Ok(lines),
+            Some(_) => Err(Trouble::Conflict(Seq(0))),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
+        if !schema::has(&self.pool, "sessions").await? {
+            return Ok(None);
+        }
+        let has_exact = schema::id(&self.pool).await?.is_some();
+        let select = if has_exact { SELECT_SESSION } else { SELECT_EARLIER_SESSION };
+        self.select_session(select, &key(session)).await
+    }
+
+    async fn browse(
+        &self,
+        session: &SessionId,
+        first: Seq,
+        last: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
         self.select(&key(session), first, last).await
     }
 
-    async fn erase(&self, session: &SessionId, created_at: Micros) -> Result<(), Trouble> {
-        let id = key(session);
-        if let Some(there) = self.select_of(SELECT_SESSION, &id).await? {
-            let there: String = there.get(0);
-            let damaged = |why| Trouble::Broken(format!("session {id} is damaged: {why}"));
-            let there = SessionDocument::parse(there.as_bytes()).map_err(damaged)?;
-            if !there.is_made_at(created_at) {
-                return Ok(());
-            }
+    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        let id = key(life.session());
+        if self
+            .select_session(SELECT_SESSION, &id)
+            .await?
+            .is_some_and(|there| !there.is_of(&life.life))
+        {
+            return Ok(());
         }
         // The session goes last: a repetition recognizes it by its row.
         for delete in [DELETE_EVENTS, DELETE_SESSION] {

@@ -22,7 +22,7 @@ use rusoto_core::request::HttpResponse;
 use rusoto_core::signature::SignedRequest;
 use rusoto_core::{Client, Region, RusotoError};
 use rusoto_credential::StaticProvider;
-use rusoto_s3::{ListObjectsV2Request, S3, S3Client};
+use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 use wire::Wire;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Place, Put, Tag};
@@ -119,6 +119,33 @@ impl S3Bucket {
         }
     }
 
+    async fn send_list(
+        &self,
+        request: &ListObjectsV2Request,
+    ) -> Result<ListObjectsV2Output, Trouble> {
+        let mut failed = 0;
+        let found = loop {
+            let found = self.lists.list_objects_v2(request.clone()).await;
+            let status = match &found {
+                Ok(_) => Some(200),
+                Err(RusotoError::Unknown(response)) => Some(response.status.as_u16()),
+                Err(_) => None,
+            };
+            count("list", status);
+            failed += 1;
+            if failed == TRIES || status != Some(BUSY) {
+                break found;
+            }
+            retry::pause(failed).await;
+        };
+        found.map_err(|error| match error {
+            RusotoError::Unknown(response) => {
+                S3Response::new(response.status.as_u16(), None, response.body).trouble()
+            }
+            other => Trouble::Passing(format!("S3 cannot list objects: {other}")),
+        })
+    }
+
     /// Sends a write, and detects whether the store throttles this one object. Some stores answer
     /// that with the same status as a general overload. If other requests succeed, only this object
     /// is throttled.
@@ -192,36 +219,30 @@ impl Bucket for S3Bucket {
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
-        let request = ListObjectsV2Request {
+        let mut request = ListObjectsV2Request {
             bucket: self.in_path.clone(),
             prefix: Some(format!("{}{prefix}", self.prefix)),
             start_after: after.map(|after| format!("{}{after}", self.prefix)),
             ..ListObjectsV2Request::default()
         };
-        let mut failed = 0;
-        let found = loop {
-            let found = self.lists.list_objects_v2(request.clone()).await;
-            let status = match &found {
-                Ok(_) => Some(200),
-                Err(RusotoError::Unknown(response)) => Some(response.status.as_u16()),
-                Err(_) => None,
-            };
-            count("list", status);
-            failed += 1;
-            if failed == TRIES || status != Some(BUSY) {
-                break found;
+        // A page may be empty although names follow, for example where many deleted ones come first.
+        loop {
+            let page = self.send_list(&request).await?;
+            let keys = page.contents.into_iter().flatten().filter_map(|object| object.key);
+            let keys: Vec<String> =
+                keys.filter_map(|key| key.strip_prefix(&self.prefix).map(str::to_owned)).collect();
+            let token = page.next_continuation_token.filter(|token| !token.is_empty());
+            let more = page.is_truncated.unwrap_or(token.is_some());
+            if !keys.is_empty() || !more {
+                return Ok(Listing { keys, more });
             }
-            retry::pause(failed).await;
-        };
-        let page = found.map_err(|error| match error {
-            RusotoError::Unknown(response) => {
-                S3Response::new(response.status.as_u16(), None, response.body).trouble()
+            if token.is_none() || token == request.continuation_token {
+                return Err(Trouble::Passing(format!(
+                    "S3 cut the list of {prefix} short, and sent no new continuation token"
+                )));
             }
-            other => Trouble::Passing(format!("S3 cannot list objects: {other}")),
-        })?;
-        let keys = page.contents.unwrap_or_default().into_iter().filter_map(|object| object.key);
-        let keys = keys.filter_map(|key| key.strip_prefix(&self.prefix).map(str::to_owned));
-        Ok(Listing { keys: keys.collect(), more: page.is_truncated.unwrap_or(false) })
+            request.continuation_token = token;
+        }
     }
 
     fn place(&self) -> Option<&Place> {

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime};
 
 use model::config::Adapter;
+use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 use model::metric::Metric;
@@ -48,11 +49,11 @@ struct Inner {
     throttled: Option<(Instant, Instant)>,
     /// Whether the throttling of an object was logged.
     is_throttling_logged: bool,
-    conflicts: BTreeSet<SessionId>,
+    conflicts: BTreeSet<NumberedLife>,
     /// Sessions whose stored events are missing, or differ from those that were written.
-    differing: BTreeSet<SessionId>,
+    differing: BTreeSet<NumberedLife>,
     /// Sessions that the archive cannot store.
-    rejected: BTreeSet<SessionId>,
+    rejected: BTreeSet<NumberedLife>,
 }
 
 /// The kinds of operations. An archive may allow reads and refuse writes.
@@ -93,7 +94,7 @@ impl StatusBoard {
         let inner = self.inner();
         Status {
             error: inner.errors.values().next().cloned(),
-            conflicts: inner.conflicts.union(&inner.differing).cloned().collect(),
+            conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
     }
@@ -169,6 +170,7 @@ impl StatusBoard {
         }
         inner.conflicts.clear();
         inner.differing.clear();
+        inner.count_conflicts();
         metrics::gauge!(Metric::ArchiveUp.name()).set(1.0);
         tracing::info!(archive = inner.status.place, id = %identity.id, "archive found");
         if let Some(known) = known {
@@ -192,18 +194,18 @@ impl StatusBoard {
     }
 
     /// Records whether the archive holds other events of a session.
-    pub(crate) fn conflicts(&self, session: &SessionId, conflicts: bool) {
+    pub(crate) fn conflicts(&self, life: &NumberedLife, conflicts: bool) {
         let mut inner = self.inner();
         let changed = if conflicts {
             inner.conflicts.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
-                && inner.conflicts.insert(session.clone())
+                && inner.conflicts.insert(life.clone())
         } else {
-            inner.rejected.remove(session);
-            inner.conflicts.remove(session)
+            inner.rejected.remove(life);
+            inner.conflicts.remove(life)
         };
         if changed && conflicts {
             tracing::error!(
-                session = session.as_str(),
+                session = life.session().as_str(),
                 "the archive holds different events of this session; the session is not archived"
             );
         }
@@ -213,13 +215,12 @@ impl StatusBoard {
     }
 
     /// The archive works, but cannot store this session.
-    pub(crate) fn rejects(&self, session: &SessionId, error: &str) {
+    pub(crate) fn rejects(&self, life: &NumberedLife, error: &str) {
         let mut inner = self.inner();
-        if inner.rejected.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
-            && inner.rejected.insert(session.clone())
+        if inner.rejected.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && inner.rejected.insert(life.clone())
         {
             tracing::error!(
-                session = session.as_str(),
+                session = life.session().as_str(),
                 error,
                 "the archive rejects this session; its new events stay on the nodes"
             );
@@ -227,15 +228,30 @@ impl StatusBoard {
     }
 
     /// Archived events of a session are missing or differ.
-    pub(crate) fn differs(&self, session: &SessionId) {
+    pub(crate) fn differs(&self, life: &NumberedLife) {
         let mut inner = self.inner();
         if inner.differing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
-            && inner.differing.insert(session.clone())
+            && inner.differing.insert(life.clone())
         {
             tracing::error!(
-                session = session.as_str(),
+                session = life.session().as_str(),
                 "archived events of this session are missing or differ; they are kept on this node"
             );
+            inner.count_conflicts();
+        }
+    }
+
+    /// The sessions that the archive conflicts with or rejects.
+    pub(crate) fn troubled(&self) -> Vec<NumberedLife> {
+        let inner = self.inner();
+        inner.conflicts.union(&inner.differing).chain(&inner.rejected).cloned().collect()
+    }
+
+    /// Forgets the troubles of a session that has ended.
+    pub(crate) fn dismiss(&self, life: &NumberedLife) {
+        let mut inner = self.inner();
+        inner.rejected.remove(life);
+        if inner.conflicts.remove(life) | inner.differing.remove(life) {
             inner.count_conflicts();
         }
     }
@@ -246,8 +262,12 @@ impl StatusBoard {
 }
 
 impl Inner {
+    fn conflicting(&self) -> impl Iterator<Item = &SessionId> {
+        self.conflicts.union(&self.differing).map(NumberedLife::session)
+    }
+
     fn count_conflicts(&self) {
-        let count = self.conflicts.union(&self.differing).count();
+        let count = self.conflicting().count();
         // The lists are bounded.
         metrics::gauge!(Metric::ArchiveConflicts.name()).set(count as f64);
     }

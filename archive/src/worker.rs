@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{self, StreamExt};
 use model::api::{Event, SessionRow};
 use model::config::ArchiveSettings;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::{
     ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_EVENTS_MAX, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE,
     ARCHIVE_WRITES_AT_ONCE, PAGE_BYTES_MAX,
@@ -106,33 +107,38 @@ impl Worker {
 
     pub(crate) async fn perform(&self, job: Job) -> JobOutcome {
         let done = match job {
-            Job::Write { row, first, events } => {
+            Job::Write { row, number, first, events } => {
                 let seqs = (first.0..).map(Seq);
                 let lines: Vec<Line> =
                     seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json)).collect();
                 assert!(!lines.is_empty(), "a write has events");
-                self.write(&row, &lines).await
+                self.write(&row, number, &lines).await
             }
-            Job::Session { row, context } => {
+            Job::Session { row, number, context } => {
+                let life = NumberedLife::of(&row, number);
                 let _turn = self.turn(&row.id).lock().await;
-                if self.deleted.borrow().has(&row) {
+                if self.deleted.borrow().has(&life) {
                     return JobOutcome::Unavailable(DELETED.to_owned());
                 }
                 let _permit = self.writes.acquire().await;
                 let write = async |_| match &context {
-                    Some(context) => self.store.write_context(&row, context).await,
-                    None => self.store.write_session(&row).await,
+                    Some(context) => self.store.write_context(&row, number, context).await,
+                    None => self.store.write_session(&row, number).await,
                 };
                 let written = self.attempts(ArchiveOperation::Write, write).await;
-                self.report_conflict(&row.id, written.as_ref().err());
+                self.report_conflict(&life, written.as_ref().err());
                 written.map(|()| JobOutcome::SessionWritten)
             }
-            Job::Read { archive, session, first, last, .. } => {
+            Job::Read { archive, life, first, last, .. } => {
                 let timeout = Duration::from_secs(ARCHIVE_READ_SECONDS);
                 let read = async {
                     let _permit = self.reads.acquire().await;
                     self.check_archive(archive).await?;
-                    let events = self.read(&session, first, last).await?;
+                    let events = self.read(&life, first, last).await;
+                    if matches!(events, Err(Trouble::Conflict(_))) {
+                        self.board.differs(&life);
+                    }
+                    let events = events?;
                     // The archive may have been replaced in the meantime.
                     self.check_archive(archive).await.map(|()| JobOutcome::Events(events))
                 };
@@ -140,13 +146,11 @@ impl Worker {
                     Err(Trouble::Passing("timeout while reading from the archive".to_owned()))
                 })
             }
-            Job::Compare { archive, session, events } => {
+            Job::Compare { archive, life, events } => {
                 let _permit = self.compares.acquire().await;
-                self.compare(archive, &session, events).await
+                self.compare(archive, &life, events).await
             }
-            Job::Forget { session, created_at, archive } => {
-                self.forget(&session, created_at, archive).await
-            }
+            Job::Forget { life, archive } => self.forget(&life, archive).await,
         };
         done.unwrap_or_else(|trouble| match trouble {
             Trouble::Conflict(seq) => JobOutcome::Conflict { seq },
@@ -154,18 +158,24 @@ impl Worker {
         })
     }
 
-    async fn write(&self, row: &SessionRow, lines: &[Line]) -> Result<JobOutcome, Trouble> {
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        lines: &[Line],
+    ) -> Result<JobOutcome, Trouble> {
+        let life = NumberedLife::of(row, number);
         let _turn = self.turn(&row.id).lock().await;
-        if self.deleted.borrow().has(row) {
+        if self.deleted.borrow().has(&life) {
             return Err(Trouble::Broken(DELETED.to_owned()));
         }
         let _permit = self.writes.acquire().await;
         let start = Instant::now();
-        let write = async |archive| Ok((archive, self.store.write(row, lines).await?));
+        let write = async |archive| Ok((archive, self.store.write(row, number, lines).await?));
         let written = self.attempts(ArchiveOperation::Write, write).await;
         let stored = written.as_ref().ok().map(|(_, stored)| *stored);
         count_write(&row.creator.tenant_id, lines, stored, start.elapsed());
-        self.report_conflict(&row.id, written.as_ref().err());
+        self.report_conflict(&life, written.as_ref().err());
         let (archive, stored) = written?;
         Ok(JobOutcome::Written { archive, last: stored.last })
     }
@@ -174,17 +184,17 @@ impl Worker {
     /// has of it.
     async fn forget(
         &self,
-        session: &SessionId,
-        created_at: Micros,
+        life: &NumberedLife,
         archive: Option<ArchiveId>,
     ) -> Result<JobOutcome, Trouble> {
-        let _turn = self.turn(session).lock().await;
-        self.deleted.borrow_mut().add(session.clone(), created_at);
-        self.cache.borrow_mut().forget(session);
+        let _turn = self.turn(life.session()).lock().await;
+        self.deleted.borrow_mut().add(life.clone());
+        self.cache.borrow_mut().forget(life);
+        self.board.dismiss(life);
         if archive.is_some() {
             self.check_archive(archive).await?;
             let _permit = self.writes.acquire().await;
-            let erase = async |_| self.store.erase(session, created_at).await;
+            let erase = async |_| self.store.erase(life).await;
             self.attempts(ArchiveOperation::Write, erase).await?;
         }
         Ok(JobOutcome::Forgotten)
@@ -194,7 +204,7 @@ impl Worker {
     async fn compare(
         &self,
         archive: ArchiveId,
-        session: &SessionId,
+        life: &NumberedLife,
         events: Vec<Event>,
     ) -> Result<JobOutcome, Trouble> {
         self.check_archive(Some(archive)).await?;
@@ -203,9 +213,13 @@ impl Worker {
         for some in
             lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
         {
-            let found = self.read_whole(session, some[0].seq, some[some.len() - 1].seq).await?;
+            let found = match self.read_whole(life, some[0].seq, some[some.len() - 1].seq).await {
+                // Other sessions can still be evicted.
+                Err(Trouble::Conflict(_) | Trouble::Broken(_)) => Vec::new(),
+                found => found?,
+            };
             if let Some(other) = chunk::first_missing(&found, some) {
-                self.board.differs(session);
+                self.board.differs(life);
                 return Err(Trouble::Conflict(other.seq));
             }
         }
@@ -217,13 +231,13 @@ impl Worker {
     /// Reads events of the same 256 with as many reads as needed: each may return only a part.
     async fn read_whole(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         first: Seq,
         last: Seq,
     ) -> Result<Vec<Line>, Trouble> {
         let (mut found, mut next): (Vec<Line>, Seq) = (Vec::new(), first);
         loop {
-            let read = async |_| self.store.read(session, next, last).await;
+            let read = async |_| self.store.read(&life.life, next, last).await;
             let some = self.attempts(ArchiveOperation::Read, read).await?;
             found.extend(some.into_iter().filter(|line| next <= line.seq));
             match found.last().map(|line| line.seq.next()) {
@@ -245,23 +259,23 @@ impl Worker {
 
     /// Reads the following objects into the cache, some of them concurrently, unless there are many
     /// such reads already.
-    pub(crate) async fn read_ahead(&self, session: &SessionId, after: Seq, last: Seq) {
+    pub(crate) async fn read_ahead(&self, life: &NumberedLife, after: Seq, last: Seq) {
         let Ok(_place) = self.reads_ahead.try_acquire() else { return };
         let next = |start: &Seq| Some(keys::object_end(*start).next());
         let starts = std::iter::successors(Some(keys::object_end(after).next()), next);
         let reads = starts
             .take_while(|start| *start <= last)
             .take(OBJECTS_AHEAD)
-            .map(|start| self.read_chunk(session, start, last.min(keys::object_end(start))));
+            .map(|start| self.read_chunk(life, start, last.min(keys::object_end(start))));
         // A later read reports the error.
         stream::iter(reads).buffer_unordered(OBJECTS_AHEAD).for_each(async |_| {}).await;
     }
 
-    fn report_conflict(&self, session: &SessionId, trouble: Option<&Trouble>) {
+    fn report_conflict(&self, life: &NumberedLife, trouble: Option<&Trouble>) {
         match trouble {
-            None => self.board.conflicts(session, false),
-            Some(Trouble::Conflict(_)) => self.board.conflicts(session, true),
-            Some(Trouble::Broken(why)) => self.board.rejects(session, why),
+            None => self.board.conflicts(life, false),
+            Some(Trouble::Conflict(_)) => self.board.conflicts(life, true),
+            Some(Trouble::Broken(why)) => self.board.rejects(life, why),
             Some(
                 Trouble::Passing(_)
                 | Trouble::Throttled(_)
@@ -273,7 +287,7 @@ impl Worker {
 
     async fn read(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         first: Seq,
         last: Seq,
     ) -> Result<Vec<Event>, Trouble> {
@@ -281,7 +295,7 @@ impl Worker {
         let last = last.min(Seq(first.0 + ARCHIVE_READ_EVENTS_MAX - 1));
         let chunk_last = |first: Seq| last.min(keys::object_end(first));
         let mut page = Page::default();
-        let lines = self.read_chunk(session, first, chunk_last(first)).await?;
+        let lines = self.read_chunk(life, first, chunk_last(first)).await?;
         let small = lines.iter().map(|line| line.json.len()).sum::<usize>() <= SMALL_OBJECT_BYTES;
         let mut more = page.take(lines);
         let starts = std::iter::successors(Some(keys::object_end(first).next()), |start| {
@@ -289,7 +303,7 @@ impl Worker {
         });
         let others = starts
             .take_while(|start| *start <= last)
-            .map(|start| self.read_chunk(session, start, chunk_last(start)));
+            .map(|start| self.read_chunk(life, start, chunk_last(start)));
         let mut others =
             std::pin::pin!(stream::iter(others).buffered(if small { OBJECTS_AHEAD } else { 1 }));
         while more && page.next().is_some_and(|next| next <= last) {
@@ -304,14 +318,14 @@ impl Worker {
     /// Events of the same 256, from `first` to `last` or to the first gap; at least one.
     async fn read_chunk(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         first: Seq,
         last: Seq,
     ) -> Result<Vec<Line>, Trouble> {
         let start = keys::object_start(first);
         // A read-ahead and a read of the same object cause one request.
-        let _one = self.reading[place_of(&(session.as_str(), start.0))].lock().await;
-        let mut lines = self.cache.borrow_mut().get(session, start);
+        let _one = self.reading[place_of(&(life, start.0))].lock().await;
+        let mut lines = self.cache.borrow_mut().get(life, start);
         let here =
             |lines: &[Line], seq: Seq| lines.binary_search_by_key(&seq, |line| line.seq).is_ok();
         let hit = here(&lines, first) && here(&lines, last);
@@ -320,7 +334,7 @@ impl Worker {
         if !hit {
             let from = if here(&lines, first) { lines[lines.len() - 1].seq.next() } else { first };
             let read = async |archive| {
-                let found = self.store.read(session, from, last).await?;
+                let found = self.store.read(&life.life, from, last).await?;
                 self.confirm_archive(archive).await.map(|()| found)
             };
             let found = self.attempts(ArchiveOperation::Read, read).await?;
@@ -330,10 +344,11 @@ impl Worker {
             }
             lines = chunk::run_around(lines, first);
             if lines.is_empty() {
+                let session = life.session();
                 let text = format!("the archive lacks event {first} of session {session}");
                 return Err(Trouble::Broken(text));
             }
-            self.cache.borrow_mut().put(session, start, &lines);
+            self.cache.borrow_mut().put(life, start, &lines);
         }
         lines.retain(|line| first <= line.seq && line.seq <= last);
         Ok(lines)

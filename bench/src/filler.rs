@@ -119,7 +119,7 @@ fn fill(
                     other => _ = tally.failure.get_or_insert(format!("not archived: {other:?}")),
                 }
             });
-            let taken = archiver.submit(Job::Write { row, first, events }, done);
+            let taken = archiver.submit(Job::Write { row, number: 0, first, events }, done);
             taken.map_err(|_| "the archive takes less than is appended".to_owned())?;
         }
         before = last;

@@ -20,7 +20,8 @@ pub trait Bucket {
     /// Deletes an object, if it exists.
     async fn delete(&self, key: &str) -> Result<(), Trouble>;
 
-    /// Returns a page of names after `after` that begin with `prefix`, in byte order.
+    /// Returns a page of names after `after` that begin with `prefix`, in byte order. The page is
+    /// empty only if no name follows.
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble>;
 
     /// The location of the bucket, if the result of the condition test may be stored in it for the

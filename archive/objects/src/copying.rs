@@ -1,13 +1,15 @@
 //! Copying sessions to an archive: which session is next, which events are read from the node, and
 //! up to which event a session may be marked as archived.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, SessionRow, UnarchivedRow};
+use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
 use model::context::Kind;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Seq, SessionId};
+use model::life::Life;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_OBJECT_EVENTS, PAGE_LIMIT_MAX};
 
 use crate::keys::object_start;
@@ -21,24 +23,35 @@ const _: () = assert!(
 /// The node and the archive between which a session is copied.
 #[expect(async_fn_in_trait, reason = "each thread copies the sessions it leads")]
 pub trait Ends {
-    /// Reads events from the node; `None` if they are unavailable now.
-    async fn read(&self, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
+    /// Reads events from the node; `None` if they are unavailable now, or if another life has the id.
+    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
 
     /// Writes a session without its events. Returns false if the archive did not store it.
-    async fn write_session(&self, row: &SessionRow, context: Option<Box<ContextState>>) -> bool;
+    /// `number` is that of the row's life.
+    async fn write_session(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        context: Option<Box<ContextState>>,
+    ) -> bool;
 
     /// Writes events. Returns the archive's id and the last event stored, or `None` if the archive
     /// stored nothing.
-    async fn write(&self, row: &SessionRow, events: Vec<Event>) -> Option<(ArchiveId, Seq)>;
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)>;
 }
 
 /// Copies missing events of a session to the archive, up to a limit. Returns the seq to mark the
 /// session with, or `None` if the mark need not change.
 pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) -> Option<Seq> {
-    let UnarchivedRow { row, life: _, kind, archived_seq, elsewhere, row_changed, context } =
+    let UnarchivedRow { row, life: number, kind, archived_seq, elsewhere, row_changed, context } =
         session;
     // The mark implies that the session row is archived too.
-    if row_changed && !ends.write_session(&row, context).await {
+    if row_changed && !ends.write_session(&row, number, context).await {
         return None;
     }
     // Events that exist only in another archive cannot be copied from here.
@@ -50,14 +63,14 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
         let first = first.max(elsewhere.next());
         let cursor = Seq(first.0 - 1);
         let page = EventsPage { session: row.id.clone(), cursor, limit: PAGE_EVENTS };
-        let Some(events) = ends.read(kind, page).await else { break };
+        let Some(events) = ends.read(&row.life(), kind, page).await else { break };
         let Some(last) = events.last().map(|event| event.seq) else { break };
         if last <= done {
             // With large events the page ends before the first missing event.
             exact = true;
             continue;
         }
-        match ends.write(&row, events).await {
+        match ends.write(&row, number, events).await {
             Some((id, last)) if id == archive && done < last => (done, exact) = (last, false),
             Some(_) | None => break,
         }
@@ -68,6 +81,42 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
     // The first mark of an archive is set with the first events, if there are any.
     let is_marked = 0 < archived_seq.0 || row.last_seq.0 == 0;
     (row_changed && is_marked).then_some(archived_seq)
+}
+
+/// One pass over all sessions that wait for the archive, page by page. Each session has one turn, so
+/// a round ends also if sessions cannot be copied or get new events all the time.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// The sessions that waited when the round began.
+    sessions: Option<u64>,
+    /// Hashes of the ids that had their turn. A million ids would take too much memory.
+    seen: BTreeSet<u64>,
+    is_over: bool,
+}
+
+impl Round {
+    /// Takes the next page, and returns the sessions whose turn it is.
+    pub fn take(&mut self, page: UnarchivedPage) -> Vec<UnarchivedRow> {
+        let sessions = *self.sessions.get_or_insert(page.sessions);
+        let (is_all, before) = (page.sessions <= page.rows.len() as u64, self.seen.len());
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let mut rows = page.rows;
+        // The shard takes the next mark as proof that a changed row on a page was written.
+        rows.retain(|row| self.seen.insert(hasher.hash_one(&row.row.id)) || row.row_changed);
+        self.is_over = is_all || self.seen.len() == before || sessions <= self.seen.len() as u64;
+        rows
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// The part of a round's time that some of its sessions get.
+    pub fn share(&self, time: Duration, sessions: usize) -> Duration {
+        let all = self.sessions.unwrap_or(0).max(1);
+        let permille = (sessions as u64 * 1_000 / all).min(1_000);
+        time * u32::try_from(permille).expect("it is at most 1,000") / 1_000
+    }
 }
 
 /// Orders sessions round-robin by tenant, so that a tenant with many sessions does not delay the
@@ -108,9 +157,13 @@ impl Lingering {
         if linger.is_zero() {
             return rows;
         }
-        let mut before = std::mem::take(&mut self.since);
+        // Sessions that are not on a partial page follow on later pages.
+        if all <= rows.len() as u64 {
+            let waiting: BTreeSet<&SessionId> = rows.iter().map(|row| &row.row.id).collect();
+            self.since.retain(|session, _| waiting.contains(session));
+        }
         let is_due = |row: &UnarchivedRow| {
-            let first = before.remove(&row.row.id).unwrap_or(now);
+            let first = self.since.remove(&row.row.id).unwrap_or(now);
             let next = row.archived_seq.next();
             let is_whole = object_start(next) < object_start(row.row.last_seq.next());
             let is_due = is_whole || row.row_changed || linger <= now.saturating_sub(first);
@@ -119,12 +172,6 @@ impl Lingering {
             }
             is_due
         };
-        let is_all = all <= rows.len() as u64;
-        let due = rows.into_iter().filter(is_due).collect();
-        // The others follow in later rounds.
-        if !is_all {
-            self.since.append(&mut before);
-        }
-        due
+        rows.into_iter().filter(is_due).collect()
     }
 }

@@ -5,9 +5,12 @@ use bytes::Bytes;
 use model::canonical::fingerprint;
 use model::history::ImportedDedupe;
 use model::ids::{Micros, Seq};
+use model::run::without_client_mark;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+
+use crate::timestamp;
 
 /// An event as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +105,7 @@ impl<'a> Members<'a> {
     /// # Errors
     /// If the time is malformed.
     pub fn at(&self) -> Result<Micros, String> {
-        text(Some(self.inserted_at)).unwrap_or_default().parse()
+        timestamp::zoned(&text(Some(self.inserted_at)).unwrap_or_default()).parse()
     }
 
     /// The key that identifies a retry of this append, if it has one.
@@ -119,13 +122,15 @@ impl<'a> Members<'a> {
                 _ => return Ok(None),
             };
         let json = |member: Option<&'a RawValue>| member.map_or("null", RawValue::get);
+        // The server adds its mark after it has hashed the append.
+        let metadata = without_client_mark(json(self.metadata));
         // In the order in which an append is hashed.
         let texts = [
             self.kind.get(),
             self.payload.get(),
             json(self.actor),
             json(self.source),
-            json(self.metadata),
+            &metadata,
             json(self.refs),
             json(self.idempotency_key),
             json(self.producer_id),
@@ -140,7 +145,7 @@ impl<'a> Members<'a> {
         // The first version stored the payload's text as a string. Databases omit the time zone.
         let payload = text(Some(self.payload)).and_then(|text| RawValue::from_string(text).ok());
         let at = self.inserted_at.get().trim_matches('"');
-        let at = format!("\"{}Z\"", at.trim_end_matches('Z'));
+        let at = format!("\"{}\"", timestamp::zoned(at));
         let members = [
             ("payload", Some(payload.as_deref().unwrap_or(self.payload))),
             ("actor", self.actor),
@@ -185,7 +190,7 @@ pub fn is_same(one: &[u8], other: &[u8]) -> bool {
 fn same_members(mut one: Map<String, Value>, mut other: Map<String, Value>) -> bool {
     let mut time = |name| (string(one.remove(name)), string(other.remove(name)));
     let (at, other_at) = time("inserted_at");
-    if !same_time(&at, &other_at) {
+    if !timestamp::is_same(&at, &other_at) {
         return false;
     }
     if !(one.contains_key("tenant_id") && other.contains_key("tenant_id")) {
@@ -206,16 +211,4 @@ fn string(value: Option<Value>) -> String {
         Some(Value::String(text)) => text,
         Some(_) | None => String::new(),
     }
-}
-
-/// Compares times with the precision of the coarser one.
-pub fn same_time(one: &str, other: &str) -> bool {
-    let parts = |text: &str| -> (String, String) {
-        let text = text.trim_end_matches('Z').replace(' ', "T");
-        let (seconds, fraction) = text.split_once('.').unwrap_or((&text, ""));
-        (seconds.to_owned(), fraction.to_owned())
-    };
-    let ((seconds, fraction), (other_seconds, other_fraction)) = (parts(one), parts(other));
-    let precision = fraction.len().min(other_fraction.len());
-    seconds == other_seconds && fraction[..precision] == other_fraction[..precision]
 }

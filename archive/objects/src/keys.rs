@@ -23,6 +23,8 @@ use crate::bucket::Place;
 /// The longest encoded id that is used as a name: file systems allow 255 bytes, including the
 /// extension.
 const NAME_BYTES_MAX: usize = 200;
+/// The longest encoded id that the tenant layout can hold: S3 refuses names above 1,024 bytes.
+const TENANT_NAME_BYTES_MAX: usize = 900;
 /// The prefix of hashed names; Base64 has no dot.
 const HASHED: &str = "blake3.";
 
@@ -74,7 +76,8 @@ pub fn folder(session: &SessionId) -> String {
     format!("{EVENTS}{}/", name(session))
 }
 
-/// The same prefix in later versions of the reference implementation.
+/// The same prefix in the tenant layout, which later versions of the reference implementation
+/// write. It lies inside the folder of a session that is named like the tenant.
 pub fn folder_of_tenant(tenant: &str, session: &SessionId) -> String {
     format!("{EVENTS}{}/{}/", encoded(tenant), encoded(session.as_str()))
 }
@@ -89,9 +92,20 @@ pub fn object(folder: &str, start: Seq) -> String {
     format!("{folder}{start}.ndjson")
 }
 
-/// The object in which later versions of the reference implementation store a session's tenant.
-pub fn tenant(session: &SessionId) -> String {
-    format!("session-tenants/v1/{}.json", encoded(session.as_str()))
+/// The seq in the name of an event object; `None` if the object lies elsewhere or deeper.
+pub fn start_in(folder: &str, key: &str) -> Option<Seq> {
+    key.strip_prefix(folder)?.strip_suffix(".ndjson")?.parse().ok().map(Seq)
+}
+
+/// The object with a session's tenant in the tenant layout; `None` if the id is too long for it.
+pub fn tenant(session: &SessionId) -> Option<String> {
+    let name = encoded(session.as_str());
+    (name.len() <= TENANT_NAME_BYTES_MAX).then(|| format!("session-tenants/v1/{name}.json"))
+}
+
+/// The object with a session in the tenant layout.
+pub fn session_of_tenant(tenant: &str, session: &SessionId) -> String {
+    format!("{SESSIONS}{}/{}.json", encoded(tenant), encoded(session.as_str()))
 }
 
 /// The object with a session as it was created.

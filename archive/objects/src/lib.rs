@@ -3,9 +3,9 @@
 //!
 //! In reading order: [`store`] is the interface of every archive, and [`Objects`] implements it
 //! with a [`bucket`]. [`event`] defines a line, [`chunk`] an object, [`keys`] its name, [`session`]
-//! and [`context`] the data apart from events. `open_objects` caches the objects that are still
-//! growing. `paced` delays writes of objects that the store throttles. [`copying`] copies sessions
-//! from a node to the archive.
+//! and [`context`] the data apart from events, [`timestamp`] their times. `open_objects` caches the
+//! objects that are still growing. `paced` delays writes of objects that the store throttles.
+//! [`copying`] copies sessions from a node to the archive.
 #![forbid(unsafe_code)]
 
 pub mod bucket;
@@ -19,6 +19,7 @@ mod open_objects;
 mod paced;
 pub mod session;
 pub mod store;
+pub mod timestamp;
 
 pub use objects::Objects;
 

@@ -8,6 +8,7 @@ mod conditions;
 mod identity;
 mod listing;
 mod sessions;
+mod tenant_layout;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -15,14 +16,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::api::SessionRow;
+use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Seq, SessionId};
+use model::life::Life;
 
 use crate::bucket::{Bucket, Only, Put, Tag};
 use crate::context::ContextDocument;
 use crate::event::Line;
 use crate::open_objects::{OpenObject, OpenObjects};
 use crate::paced::Paced;
+use crate::session::SessionDocument;
 use crate::store::{Identity, Sessions, Store, Stored, Trouble};
 use crate::{chunk, keys};
 
@@ -67,11 +71,11 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Writes events that belong to the same object, or to several if they are very large.
-    async fn write_chunk(&self, session: &SessionId, lines: &[Line]) -> Result<Stored, Trouble> {
+    async fn write_chunk(&self, life: &NumberedLife, lines: &[Line]) -> Result<Stored, Trouble> {
         let chunk = keys::object_start(lines[0].seq);
         let mut lost = 0;
         'again: loop {
-            let known = self.open.borrow_mut().get(session).cloned();
+            let known = self.open.borrow_mut().get(life).cloned();
             let known = known.filter(|open| keys::object_start(open.start) == chunk);
             let mut start = known.as_ref().map_or(chunk, |open| open.start);
             let mut inserted = 0;
@@ -82,21 +86,21 @@ impl<B: Bucket> Objects<B> {
                 let begins = rest[0].seq == start;
                 let known = known.take().filter(|_| begins);
                 let taken = match &known {
-                    Some(open) => self.extend(session, open, rest).await?,
-                    None if begins && self.conditional() => self.create(session, rest).await?,
+                    Some(open) => self.extend(life, open, rest).await?,
+                    None if begins && self.conditional() => self.create(life, rest).await?,
                     None => None,
                 };
                 // A cached object that still exists proves that the archive is the same one.
                 let is_proven = known.is_some() && taken.is_some();
                 let taken = match taken {
                     Some(taken) => Some(taken),
-                    None => self.merge(session, start, rest).await?,
+                    None => self.merge(life, start, rest).await?,
                 };
                 let Some(taken) = taken else {
-                    self.open.borrow_mut().forget(session);
+                    self.open.borrow_mut().forget(life);
                     lost += 1;
                     if lost == self.tries {
-                        let key = keys::events(session, start);
+                        let key = keys::events(life.session(), start);
                         let text =
                             format!("{lost} writes of {key} lost races against other writers");
                         return Err(Trouble::Passing(text));
@@ -123,7 +127,7 @@ impl<B: Bucket> Objects<B> {
     /// object has other content, or another writer was faster.
     async fn extend(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         open: &OpenObject,
         lines: &[Line],
     ) -> Result<Option<Taken>, Trouble> {
@@ -144,28 +148,28 @@ impl<B: Bucket> Objects<B> {
         }
         let inserted = lines.iter().filter(|line| open.last < line.seq).count();
         let only = Only::IfUnchanged(open.tag.clone());
-        let put = self.put(session, open.start, last, body, &only).await?;
+        let put = self.put(life, open.start, last, body, &only).await?;
         Ok(put.then_some(Taken { last, inserted, full }))
     }
 
     /// Creates an object. Returns `None` if it exists.
-    async fn create(&self, session: &SessionId, lines: &[Line]) -> Result<Option<Taken>, Trouble> {
+    async fn create(&self, life: &NumberedLife, lines: &[Line]) -> Result<Option<Taken>, Trouble> {
         let fitting = chunk::fitting(lines);
         let (lines, left) = lines.split_at(fitting);
         let last = lines[fitting - 1].seq;
         let body = chunk::body(lines);
-        let put = self.put(session, lines[0].seq, last, body, &Only::IfAbsent).await?;
+        let put = self.put(life, lines[0].seq, last, body, &Only::IfAbsent).await?;
         Ok(put.then_some(Taken { last, inserted: fitting, full: !left.is_empty() }))
     }
 
     /// Reads an object and adds the missing events. Returns `None` if another writer was faster.
     async fn merge(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         start: Seq,
         lines: &[Line],
     ) -> Result<Option<Taken>, Trouble> {
-        let key = keys::events(session, start);
+        let key = keys::events(life.session(), start);
         let found = self.bucket.get(&key).await?;
         let (there, only, bytes) = match &found {
             Some(object) => {
@@ -184,7 +188,7 @@ impl<B: Bucket> Objects<B> {
             // Nothing is missing. If the object is full, the following events belong to the next
             // one.
             if let Some(object) = found {
-                self.remember(session, start, last, &object.body, object.tag);
+                self.remember(life, start, last, &object.body, object.tag);
             }
             return Ok(Some(Taken { last, inserted: 0, full }));
         }
@@ -198,32 +202,32 @@ impl<B: Bucket> Objects<B> {
         let body = chunk::body(kept);
         debug_assert!(bytes < body.len(), "an object only grows");
         let inserted = kept.len() - before;
-        let put = self.put(session, start, last, body, &only).await?;
+        let put = self.put(life, start, last, body, &only).await?;
         Ok(put.then_some(Taken { last, inserted, full }))
     }
 
     /// Writes an event object; returns false if the condition did not hold.
     async fn put(
         &self,
-        session: &SessionId,
+        life: &NumberedLife,
         start: Seq,
         last: Seq,
         body: Vec<u8>,
         only: &Only,
     ) -> Result<bool, Trouble> {
         let body = Bytes::from(body);
-        let key = keys::events(session, start);
+        let key = keys::events(life.session(), start);
         let only = if self.conditional() { only } else { &Only::Always };
         match self.bucket.put(&key, body.clone(), only).await? {
             Put::Done(tag) => {
-                self.remember(session, start, last, &body, tag);
+                self.remember(life, start, last, &body, tag);
                 Ok(true)
             }
             Put::Refused if matches!(only, Only::IfUnchanged(_)) => {
                 match self.bucket.get(&key).await? {
                     Some(_) => Ok(false),
                     None => {
-                        self.open.borrow_mut().forget(session);
+                        self.open.borrow_mut().forget(life);
                         Err(Trouble::Vanished(format!("object {key}")))
                     }
                 }
@@ -242,15 +246,15 @@ impl<B: Bucket> Objects<B> {
         Err(Trouble::Vanished("an object that was written before".to_owned()))
     }
 
-    fn remember(&self, session: &SessionId, start: Seq, last: Seq, body: &[u8], tag: Tag) {
+    fn remember(&self, life: &NumberedLife, start: Seq, last: Seq, body: &[u8], tag: Tag) {
         let (bytes, hash, written) = (body.len(), blake3::hash(body), self.bucket.clock());
         let object = OpenObject { start, last, bytes, hash, tag, written };
-        self.open.borrow_mut().put(session.clone(), object);
+        self.open.borrow_mut().put(life.clone(), object);
     }
 
     /// Whether nothing is known about a session, so that it may have no session object yet.
-    fn is_new(&self, session: &SessionId) -> bool {
-        self.open.borrow_mut().get(session).is_none()
+    fn is_new(&self, life: &NumberedLife) -> bool {
+        self.open.borrow_mut().get(life).is_none()
     }
 }
 
@@ -263,16 +267,22 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(identity)
     }
 
-    async fn write(&self, row: &SessionRow, lines: &[Line]) -> Result<Stored, Trouble> {
-        let has_row = self.open.borrow_mut().take_row(&row.id);
-        if !has_row && self.is_new(&row.id) {
-            sessions::write(&self.bucket, row).await?;
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        lines: &[Line],
+    ) -> Result<Stored, Trouble> {
+        let life = NumberedLife::of(row, number);
+        let has_row = self.open.borrow_mut().take_row(&life);
+        if !has_row && self.is_new(&life) {
+            sessions::write(&self.bucket, row, self.conditional()).await?;
         }
         let mut stored = Stored { last: Seq(lines[0].seq.0 - 1), inserted: 0 };
         for some in
             lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
         {
-            let chunk = match self.write_chunk(&row.id, some).await {
+            let chunk = match self.write_chunk(&life, some).await {
                 // The events written so far count; the rest follows when the object may be written
                 // again.
                 Err(Trouble::Throttled(_)) if lines[0].seq <= stored.last => break,
@@ -289,15 +299,20 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(stored)
     }
 
-    async fn write_session(&self, row: &SessionRow) -> Result<(), Trouble> {
-        sessions::write(&self.bucket, row).await?;
-        self.open.borrow_mut().put_row(&row.id);
+    async fn write_session(&self, row: &SessionRow, number: u64) -> Result<(), Trouble> {
+        sessions::write(&self.bucket, row, self.conditional()).await?;
+        self.open.borrow_mut().put_row(&NumberedLife::of(row, number));
         Ok(())
     }
 
-    async fn write_context(&self, row: &SessionRow, state: &ContextState) -> Result<(), Trouble> {
-        sessions::write_context(&self.bucket, row, state).await?;
-        self.open.borrow_mut().put_row(&row.id);
+    async fn write_context(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        state: &ContextState,
+    ) -> Result<(), Trouble> {
+        sessions::write_context(&self.bucket, row, state, self.conditional()).await?;
+        self.open.borrow_mut().put_row(&NumberedLife::of(row, number));
         Ok(())
     }
 
@@ -305,7 +320,35 @@ impl<B: Bucket> Store for Objects<B> {
         sessions::context(&self.bucket, session).await
     }
 
-    async fn read(&self, session: &SessionId, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
+    async fn read(&self, life: &Life, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
+        let lines = self.read_folder(&keys::folder(&life.session), first, last).await?;
+        // The session's object is written before its events and deleted after them. So if it is
+        // still there after the read, no later life has written these lines.
+        match sessions::document(&self.bucket, &keys::session(&life.session)).await? {
+            Some(document) if document.is_of(life) => Ok(lines),
+            Some(_) => Err(Trouble::Conflict(Seq(0))),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
+        for key in [keys::state(session), keys::session(session)] {
+            if let Some(document) = sessions::document(&self.bucket, &key).await? {
+                return Ok(Some(document));
+            }
+        }
+        let Some(names) = tenant_layout::find(&self.bucket, session).await? else {
+            return Ok(None);
+        };
+        sessions::document(&self.bucket, &names.session).await
+    }
+
+    async fn browse(
+        &self,
+        session: &SessionId,
+        first: Seq,
+        last: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
         let lines = self.read_folder(&keys::folder(session), first, last).await?;
         if !lines.is_empty() {
             return Ok(lines);
@@ -316,18 +359,17 @@ impl<B: Bucket> Store for Objects<B> {
         }
     }
 
-    async fn erase(&self, session: &SessionId, created_at: Micros) -> Result<(), Trouble> {
-        self.open.borrow_mut().forget(session);
-        self.open.borrow_mut().take_row(session);
-        if sessions::is_other(&self.bucket, session, created_at).await? {
+    async fn erase(&self, numbered: &NumberedLife) -> Result<(), Trouble> {
+        self.open.borrow_mut().forget(numbered);
+        self.open.borrow_mut().take_row(numbered);
+        self.tenant_folder.replace(None);
+        let life = &numbered.life;
+        tenant_layout::erase(&self.bucket, life).await?;
+        if sessions::is_other(&self.bucket, life).await? {
             return Ok(());
         }
-        let folder_of_tenant = self.folder_of_tenant(session).await?;
-        for folder in [Some(keys::folder(session)), folder_of_tenant].into_iter().flatten() {
-            self.erase_folder(&folder).await?;
-        }
-        self.tenant_folder.replace(None);
-        sessions::erase(&self.bucket, session).await
+        erase_folder(&self.bucket, &keys::folder(&life.session)).await?;
+        sessions::erase(&self.bucket, &life.session).await
     }
 
     async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
@@ -370,20 +412,6 @@ impl<B: Bucket> Objects<B> {
         }
     }
 
-    /// Deletes all objects of a folder, some of them at once.
-    async fn erase_folder(&self, folder: &str) -> Result<(), Trouble> {
-        loop {
-            let listing = self.bucket.list(folder, None).await?;
-            for some in listing.keys.chunks(DELETIONS_AT_ONCE) {
-                let deletions = join_all(some.iter().map(|key| self.bucket.delete(key)));
-                deletions.await.into_iter().collect::<Result<(), Trouble>>()?;
-            }
-            if !listing.more {
-                return Ok(());
-            }
-        }
-    }
-
     /// Reads an object's events; none if it does not exist.
     async fn object(&self, folder: &str, start: Seq) -> Result<Vec<Line>, Trouble> {
         let key = keys::object(folder, start);
@@ -399,11 +427,21 @@ impl<B: Bucket> Objects<B> {
         {
             return Ok(Some(folder.clone()));
         }
-        let tenant = listing::tenant(&self.bucket, session).await?;
-        let folder = tenant.map(|tenant| keys::folder_of_tenant(&tenant, session));
+        let folder = tenant_layout::find(&self.bucket, session).await?.map(|names| names.folder);
         if let Some(folder) = &folder {
             self.tenant_folder.replace(Some((session.clone(), folder.clone())));
         }
         Ok(folder)
     }
+}
+
+/// Deletes the event objects of a folder, some of them at once. Folders inside it stay: they hold
+/// the sessions of a tenant with the same name.
+async fn erase_folder(bucket: &impl Bucket, folder: &str) -> Result<(), Trouble> {
+    for some in listing::starts(bucket, folder).await?.chunks(DELETIONS_AT_ONCE) {
+        let keys: Vec<String> = some.iter().map(|start| keys::object(folder, *start)).collect();
+        let deletions = join_all(keys.iter().map(|key| bucket.delete(key)));
+        deletions.await.into_iter().collect::<Result<(), Trouble>>()?;
+    }
+    Ok(())
 }

@@ -1,9 +1,11 @@
 //! A cache of the objects that sessions are written to now, so that an append needs no read.
+//! Its keys are lives: what it knows of an erased session says nothing about the next one.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use model::ids::{Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::Seq;
 use model::limits::ARCHIVE_OPEN_OBJECTS_MAX;
 
 use crate::bucket::Tag;
@@ -30,43 +32,43 @@ pub(crate) struct OpenObject {
 /// recently is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct OpenObjects {
-    young: HashMap<SessionId, OpenObject>,
-    old: HashMap<SessionId, OpenObject>,
+    young: HashMap<NumberedLife, OpenObject>,
+    old: HashMap<NumberedLife, OpenObject>,
     /// Sessions whose session object was written, and whose events may follow at once.
-    rows: HashSet<SessionId>,
+    rows: HashSet<NumberedLife>,
 }
 
 impl OpenObjects {
-    pub(crate) fn get(&mut self, session: &SessionId) -> Option<&OpenObject> {
-        if let Some((session, object)) = self.old.remove_entry(session) {
-            self.put(session, object);
+    pub(crate) fn get(&mut self, life: &NumberedLife) -> Option<&OpenObject> {
+        if let Some((life, object)) = self.old.remove_entry(life) {
+            self.put(life, object);
         }
-        self.young.get(session)
+        self.young.get(life)
     }
 
-    pub(crate) fn put(&mut self, session: SessionId, object: OpenObject) {
-        if ARCHIVE_OPEN_OBJECTS_MAX / 2 <= self.young.len() && !self.young.contains_key(&session) {
+    pub(crate) fn put(&mut self, life: NumberedLife, object: OpenObject) {
+        if ARCHIVE_OPEN_OBJECTS_MAX / 2 <= self.young.len() && !self.young.contains_key(&life) {
             self.old = std::mem::take(&mut self.young);
         }
-        self.old.remove(&session);
-        self.young.insert(session, object);
+        self.old.remove(&life);
+        self.young.insert(life, object);
     }
 
     /// Records that a session object was written.
-    pub(crate) fn put_row(&mut self, session: &SessionId) {
+    pub(crate) fn put_row(&mut self, life: &NumberedLife) {
         if self.rows.len() < ROWS_MAX {
-            self.rows.insert(session.clone());
+            self.rows.insert(life.clone());
         }
     }
 
     /// Whether the session object was written; forgets it.
-    pub(crate) fn take_row(&mut self, session: &SessionId) -> bool {
-        self.rows.remove(session)
+    pub(crate) fn take_row(&mut self, life: &NumberedLife) -> bool {
+        self.rows.remove(life)
     }
 
-    pub(crate) fn forget(&mut self, session: &SessionId) {
-        self.young.remove(session);
-        self.old.remove(session);
+    pub(crate) fn forget(&mut self, life: &NumberedLife) {
+        self.young.remove(life);
+        self.old.remove(life);
     }
 
     pub(crate) fn forget_all(&mut self) {

@@ -4,13 +4,12 @@ use model::api::SessionRow;
 use model::command::Principal;
 use model::fork::ForkOrigin;
 use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use crate::event::same_time;
+use crate::timestamp;
 
 /// A session as it is archived. Times are text, since other versions write them with other
 /// precisions.
@@ -89,11 +88,8 @@ impl SessionDocument {
             archived: Some(row.hidden),
             closed: row.closed.then_some(true),
             ttl_seconds: row.ttl_seconds,
-            // Else it moves with each event.
-            expires_at: row
-                .expires_at
-                .filter(|_| row.ttl_seconds.is_none())
-                .map(|at| at.to_string()),
+            // With `ttl_seconds` it is the earliest expiry: later events move it.
+            expires_at: row.expires_at.map(|at| at.to_string()),
             forked_from: row.forked_from.as_ref().map(|origin| Origin {
                 session: origin.session.as_str().to_owned(),
                 created_at: origin.created_at.to_string(),
@@ -146,12 +142,13 @@ impl SessionDocument {
     /// Whether both documents belong to the same session. A session with the same id but another
     /// creation time is a different one.
     pub fn is_same_session(&self, other: &SessionDocument) -> bool {
-        self.id == other.id && same_time(&self.created_at, &other.created_at)
+        self.id == other.id && timestamp::is_same(&self.created_at, &other.created_at)
     }
 
-    /// Whether the session was created at this time.
-    pub fn is_made_at(&self, created_at: Micros) -> bool {
-        same_time(&self.created_at, &created_at.to_string())
+    /// Whether the document belongs to this life of its id.
+    pub fn is_of(&self, life: &Life) -> bool {
+        self.id == life.session.as_str()
+            && timestamp::is_same(&self.created_at, &life.created_at.to_string())
     }
 
     /// Whether the other document is newer. A session's version and time of change never decrease.
@@ -160,13 +157,14 @@ impl SessionDocument {
     }
 
     fn changed_at(&self) -> Micros {
-        micros(self.updated_at.as_deref().unwrap_or(&self.created_at)).unwrap_or_default()
+        timestamp::parse(self.updated_at.as_deref().unwrap_or(&self.created_at)).unwrap_or_default()
     }
 
     /// # Errors
     /// If the document is malformed.
     pub fn row(&self, last_seq: Seq) -> Result<SessionRow, String> {
-        let time = |text: &str| micros(text).ok_or_else(|| format!("{text:?} is not a time"));
+        let time =
+            |text: &str| timestamp::parse(text).ok_or_else(|| format!("{text:?} is not a time"));
         let creator = self.creator_principal.as_ref();
         let tenant = creator.and_then(|creator| creator.tenant_id.clone());
         let tenant = self.tenant_id.clone().or(tenant).unwrap_or_else(|| "service".to_owned());
@@ -207,15 +205,4 @@ impl SessionDocument {
             }),
         })
     }
-}
-
-/// Parses a UTC time. Other versions omit the `Z`.
-fn micros(text: &str) -> Option<Micros> {
-    let zoned = if text.ends_with('Z') || text.contains('+') {
-        text.replace(' ', "T")
-    } else {
-        format!("{}Z", text.replace(' ', "T"))
-    };
-    let nanos = OffsetDateTime::parse(&zoned, &Rfc3339).ok()?.unix_timestamp_nanos();
-    Some(Micros(u64::try_from(nanos / 1000).ok()?))
 }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use model::ids::SessionId;
 use objects::store::Trouble;
+use objects::timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio_postgres::types::{ToSql, Type};
@@ -73,25 +74,23 @@ impl Columns {
                 Trouble::Broken(format!("event {} cannot be archived: {error}", line.seq))
             };
             let text = std::str::from_utf8(&line.json).map_err(|error| bad(&error))?;
-            let event: Event<'_> = serde_json::from_str(text).map_err(|error| bad(&error))?;
-            let json = |value: Option<&RawValue>| {
-                value.map_or("{}".to_owned(), |raw| typed_json(raw.get()))
-            };
-            let optional = |text: Option<String>| text.map(|text| plain(&text));
+            let typed = typed_json(text);
+            let event: Event<'_> = serde_json::from_str(&typed).map_err(|error| bad(&error))?;
+            let json = |value: Option<&RawValue>| value.map_or("{}", RawValue::get).to_owned();
+            // The column has no zone, so the database would ignore an offset.
+            let utc = timestamp::parse(&event.inserted_at).map(|at| at.to_string());
             columns.seq.push(i64::try_from(line.seq.0).map_err(|error| bad(&error))?);
-            columns.kind.push(plain(&event.kind));
-            columns.payload.push(typed_json(event.payload.get()));
-            columns.actor.push(optional(event.actor).unwrap_or_default());
-            columns.producer_id.push(optional(event.producer_id));
+            columns.kind.push(event.kind);
+            columns.payload.push(event.payload.get().to_owned());
+            columns.actor.push(event.actor.unwrap_or_default());
+            columns.producer_id.push(event.producer_id);
             columns.producer_seq.push(event.producer_seq.and_then(|seq| i64::try_from(seq).ok()));
-            columns
-                .tenant_id
-                .push(optional(event.tenant_id).unwrap_or_else(|| "service".to_owned()));
-            columns.source.push(optional(event.source));
+            columns.tenant_id.push(event.tenant_id.unwrap_or_else(|| "service".to_owned()));
+            columns.source.push(event.source);
             columns.metadata.push(json(event.metadata));
             columns.refs.push(json(event.refs));
-            columns.idempotency_key.push(optional(event.idempotency_key));
-            columns.inserted_at.push(event.inserted_at);
+            columns.idempotency_key.push(event.idempotency_key);
+            columns.inserted_at.push(utc.unwrap_or(event.inserted_at));
             columns.event_json.push(text.to_owned());
         }
         Ok(columns)

@@ -10,13 +10,18 @@ use bytes::Bytes;
 use model::api::SessionRow;
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
+use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
-use store::{Conditions, MemoryStore, Rate, Rules};
+use store::{Conditions, Lists, MemoryStore, Rate, Rules};
 
-use crate::{Archiver, Job, JobOutcome};
+use crate::{Archiver, Browser, Job, JobOutcome};
 
 /// An archiver that has just started.
 fn open(store: &MemoryStore, bucket: &str) -> Archiver {
+    Archiver::start(&settings(store, bucket)).unwrap()
+}
+
+fn settings(store: &MemoryStore, bucket: &str) -> ArchiveSettings {
     let environment: Environment = [
         ("STARCITE_ARCHIVE_ADAPTER", "s3"),
         ("STARCITE_S3_BUCKET", bucket),
@@ -27,7 +32,7 @@ fn open(store: &MemoryStore, bucket: &str) -> Archiver {
     .map(|(name, value)| (name.to_owned(), value.to_owned()))
     .into_iter()
     .collect();
-    Archiver::start(&ArchiveSettings::read(&environment).unwrap()).unwrap()
+    ArchiveSettings::read(&environment).unwrap()
 }
 
 fn perform(archiver: &Archiver, job: Job) -> JobOutcome {
@@ -36,14 +41,13 @@ fn perform(archiver: &Archiver, job: Job) -> JobOutcome {
     receiver.recv_timeout(Duration::from_secs(60)).expect("a job has an outcome")
 }
 
-/// Writes the events up to `last`, and returns the last one that is stored.
-fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
-    let row = SessionRow {
+fn row(session: &str) -> SessionRow {
+    SessionRow {
         id: SessionId::new(session).unwrap(),
         title: None,
         metadata: "{}".into(),
         creator: Principal { tenant_id: "a".into(), id: "b".into(), kind: "c".into() },
-        last_seq: Seq(last),
+        last_seq: Seq(0),
         created_at: Micros(5),
         updated_at: Micros(5),
         version: 1,
@@ -56,13 +60,18 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
         forked_from: None,
         ttl_seconds: None,
         stream: None,
-    };
+    }
+}
+
+/// Writes the events up to `last`, and returns the last one that is stored.
+fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
+    let row = SessionRow { last_seq: Seq(last), ..row(session) };
     let event = |seq| {
         let json = format!(r#"{{"seq":{seq},"type":"t","payload":{{}},"inserted_at":"2026"}}"#);
         Bytes::from(json)
     };
     let events = (1..=last).map(event).collect();
-    match perform(archiver, Job::Write { row: Box::new(row), first: Seq(1), events }) {
+    match perform(archiver, Job::Write { row: Box::new(row), number: 0, first: Seq(1), events }) {
         JobOutcome::Written { last, .. } => Ok(last.0),
         JobOutcome::Unavailable(why) => Err(why),
         other => panic!("{other:?}"),
@@ -134,4 +143,76 @@ fn a_throttled_object_delays_no_other() {
         assert_eq!(write(&archiver, "other", 3), Ok(3));
         assert_eq!(archiver.status().error, None, "the archive itself works");
     }
+}
+
+fn put_session(archiver: &Archiver, row: SessionRow) -> JobOutcome {
+    perform(archiver, Job::Session { row: Box::new(row), number: 0, context: None })
+}
+
+fn erase(archiver: &Archiver, row: &SessionRow) {
+    let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id);
+    assert_eq!(perform(archiver, Job::Forget { life, archive }), JobOutcome::Forgotten);
+}
+
+#[test]
+fn every_list_continues_after_an_empty_page() {
+    let store = MemoryStore::start(Rules { lists: Lists::Sparse, ..Rules::PLAIN });
+    let archiver = open(&store, "events");
+    let renamed = |id| SessionRow { title: Some("new".into()), version: 2, ..row(id) };
+    for id in ["a", "b", "c"] {
+        assert_eq!(write(&archiver, id, 600), Ok(600));
+        assert_eq!(put_session(&archiver, renamed(id)), JobOutcome::SessionWritten);
+    }
+    let browser = Browser::new(&settings(&store, "events")).unwrap();
+    let first = browser.sessions(None).unwrap();
+    let second = browser.sessions(first.next.as_deref()).unwrap();
+    assert_eq!([first.rows, second.rows].concat(), ["a", "b", "c"].map(renamed));
+    assert_eq!(second.next, None);
+    assert_eq!(browser.bounds(&row("a").id), Ok(Some((Seq(1), Seq(600)))));
+    erase(&archiver, &row("a"));
+    assert_eq!(store.keys("/YQ"), [""; 0]);
+}
+
+#[test]
+fn a_list_that_cannot_continue_fails() {
+    let store = MemoryStore::start(Rules { lists: Lists::Stuck, ..Rules::PLAIN });
+    let error = Browser::new(&settings(&store, "events")).unwrap().sessions(None).unwrap_err();
+    assert!(error.contains("no new continuation token"), "{error}");
+}
+
+#[test]
+fn another_life_is_not_overwritten_where_conditions_are_ignored() {
+    let store = MemoryStore::start(Rules { conditions: Conditions::Ignored, ..Rules::PLAIN });
+    let archiver = open(&store, "events");
+    assert_eq!(put_session(&archiver, row("a")), JobOutcome::SessionWritten);
+    let other = SessionRow { created_at: Micros(6), updated_at: Micros(6), ..row("a") };
+    assert_eq!(put_session(&archiver, other), JobOutcome::Conflict { seq: Seq(0) });
+    let browser = Browser::new(&settings(&store, "events")).unwrap();
+    assert_eq!(browser.session(&row("a").id), Ok(Some(row("a"))));
+}
+
+#[test]
+fn a_deletion_takes_only_its_own_objects_of_the_tenant_layout() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    // The session `old` of the tenant `acme`.
+    let session =
+        r#"{"schema_version":3,"session":{"id":"old","created_at":"2026-03-04T00:00:00Z"}}"#;
+    let objects = [
+        ("events/v1/YWNtZQ/b2xk/1.ndjson", r#"{"seq":1,"type":"t"}"#),
+        ("sessions/v1/YWNtZQ/b2xk.json", session),
+        ("session-tenants/v1/b2xk.json", r#"{"tenant_id":"acme"}"#),
+    ];
+    for (key, text) in objects {
+        store.insert(&format!("/events/starcite/{key}"), text);
+    }
+    let (archiver, before) = (open(&store, "events"), store.keys("/v1/"));
+    for id in ["acme", "old"] {
+        assert_eq!(write(&archiver, id, 600), Ok(600));
+        erase(&archiver, &row(id));
+        assert_eq!(store.keys("/v1/"), before, "{id}");
+    }
+    let browser = Browser::new(&settings(&store, "events")).unwrap();
+    let restored = browser.session(&row("old").id).unwrap().unwrap();
+    erase(&archiver, &restored);
+    assert_eq!(store.keys("/v1/"), [""; 0]);
 }

@@ -140,30 +140,30 @@ fn a_flush_costs_one_request() {
         assert_eq!(cost(), [3, 12, 2], "a new archive: its id is written and read again");
         archive.identify(Some(identity)).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "a look at the id");
-        assert_eq!(archive.write(&row, &lines(1, 10)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&row, 0, &lines(1, 10)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [1, 2, 0], "a session's first events, and a look at the id");
-        assert_eq!(archive.write(&row, &lines(1, 20)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&row, 0, &lines(1, 20)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [0, 1, 0], "more events, from the object's start");
-        assert_eq!(archive.write(&row, &lines(21, 30)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&row, 0, &lines(21, 30)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [2, 1, 0], "more events alone");
-        assert_eq!(archive.write(&row, &lines(1, 260)).await.unwrap().inserted, 230);
+        assert_eq!(archive.write(&row, 0, &lines(1, 260)).await.unwrap().inserted, 230);
         assert_eq!(cost(), [1, 2, 0], "two objects, and a look at the id");
-        assert_eq!(archive.write(&row, &lines(1, 260)).await.unwrap().inserted, 0);
+        assert_eq!(archive.write(&row, 0, &lines(1, 260)).await.unwrap().inserted, 0);
         cost();
         let quick = self::row("quick");
-        archive.write_session(&quick).await.unwrap();
-        archive.write(&quick, &lines(1, 10)).await.unwrap();
+        archive.write_session(&quick, 0).await.unwrap();
+        archive.write(&quick, 0, &lines(1, 10)).await.unwrap();
         assert_eq!(cost(), [1, 2, 0], "a new session whose first events follow");
         let other = open();
         other.identify(None).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "the start of a node");
-        assert_eq!(other.write(&row, &lines(257, 270)).await.unwrap().inserted, 10);
+        assert_eq!(other.write(&row, 0, &lines(257, 270)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [3, 3, 0], "a session that another node wrote before");
         (row.version, row.updated_at) = (2, Micros(6));
-        other.write_session(&row).await.unwrap();
-        assert_eq!(cost(), [1, 2, 0], "a changed session");
-        other.read(&row.id, Seq(1), Seq(256)).await.unwrap();
-        assert_eq!(cost(), [1, 0, 0], "a read");
+        other.write_session(&row, 0).await.unwrap();
+        assert_eq!(cost(), [2, 2, 0], "the first change of a session");
+        other.read(&row.life(), Seq(1), Seq(256)).await.unwrap();
+        assert_eq!(cost(), [2, 0, 0], "a read, and a look at the session");
         let mut talk = ContextState {
             kind: Kind::Conversation,
             context: ImportedContext {
@@ -176,13 +176,13 @@ fn a_flush_costs_one_request() {
         };
         row.id = SessionId::new("talk").unwrap();
         (row.version, row.updated_at) = (1, row.created_at);
-        other.write_context(&row, &talk).await.unwrap();
+        other.write_context(&row, 0, &talk).await.unwrap();
         assert_eq!(cost(), [1, 2, 0], "a new conversation");
-        other.write_context(&row, &talk).await.unwrap();
+        other.write_context(&row, 0, &talk).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "the start of a node that leads it");
         (talk.context.tombstoned, row.updated_at) = (true, Micros(9));
-        other.write_context(&row, &talk).await.unwrap();
-        assert_eq!(cost(), [2, 3, 0], "a changed one");
+        other.write_context(&row, 0, &talk).await.unwrap();
+        assert_eq!(cost(), [3, 3, 0], "its first change");
     });
 }
 
@@ -191,7 +191,7 @@ fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
     let directory = Temporary::new();
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let written = runtime.block_on(archive.write(&row("ses"), &lines(1, 10)));
+    let written = runtime.block_on(archive.write(&row("ses"), 0, &lines(1, 10)));
     let Err(Trouble::Passing(text)) = written else { panic!("{written:?}") };
     assert!(text.starts_with("4 writes of events/"), "{text}");
 }

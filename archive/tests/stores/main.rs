@@ -9,10 +9,12 @@ mod browse;
 mod cache;
 mod connecting;
 mod events;
+mod lives;
 mod place;
 mod postgres;
 mod sessions;
 mod trouble;
+mod values;
 
 /// Creates a test of each case for each kind of archive.
 macro_rules! everywhere {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
+use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use services::{Bucket, Directory, Postgres, Seaweed, Transaction};
 
@@ -186,12 +187,12 @@ impl Client {
 }
 
 pub(crate) fn write(row: &SessionRow, first: u64, events: &[Bytes]) -> Job {
-    Job::Write { row: Box::new(row.clone()), first: Seq(first), events: events.to_vec() }
+    Job::Write { row: Box::new(row.clone()), number: 0, first: Seq(first), events: events.to_vec() }
 }
 
 pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Job {
-    let (session, last) = (row.id.clone(), Seq(last));
-    Job::Read { archive: None, session, first: Seq(first), last, ahead: last }
+    let (life, last) = (NumberedLife::of(row, 0), Seq(last));
+    Job::Read { archive: None, life, first: Seq(first), last, ahead: last }
 }
 
 /// 2026-01-01T00:00:00Z.

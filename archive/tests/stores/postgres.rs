@@ -72,7 +72,7 @@ fn connections_keep_their_permit_until_they_are_closed() {
             });
         }
     });
-    let session = Job::Session { row: Box::new(row.clone()), context: None };
+    let session = Job::Session { row: Box::new(row.clone()), number: 0, context: None };
     assert_eq!(client.perform(session), JobOutcome::SessionWritten);
     assert!(connections() <= 3, "{}", connections());
     drop(lock);

@@ -15,7 +15,7 @@ crate::everywhere! {
 }
 
 fn put(client: &Client, row: &SessionRow) -> JobOutcome {
-    client.perform(Job::Session { row: Box::new(row.clone()), context: None })
+    client.perform(Job::Session { row: Box::new(row.clone()), number: 0, context: None })
 }
 
 fn found(place: &TestArchive) -> Vec<SessionRow> {
@@ -90,7 +90,8 @@ fn a_context_is_there_with_its_settings(place: &TestArchive) {
     let (client, mut row) = (place.open(), row("ctx"));
     let put = |row: &SessionRow, context: &ContextState| {
         let context = Some(Box::new(context.clone()));
-        let outcome = client.perform(Job::Session { row: Box::new(row.clone()), context });
+        let outcome =
+            client.perform(Job::Session { row: Box::new(row.clone()), number: 0, context });
         assert_eq!(outcome, JobOutcome::SessionWritten);
     };
     let there = || place.browse().context(&self::row("ctx").id).unwrap().unwrap().into_state();

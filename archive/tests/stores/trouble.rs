@@ -2,6 +2,7 @@
 
 use archive::{Job, JobOutcome};
 use model::api::Event;
+use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 
 use crate::place::{Kind, TestArchive, check, event, events, read, row, write};
@@ -71,7 +72,7 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     let given = (1..).map(Seq).zip(written.iter().cloned());
     let given: Vec<Event> = given.map(|(seq, json)| Event { seq, json }).collect();
     let compare =
-        |archive| Job::Compare { archive, session: row.id.clone(), events: given.clone() };
+        |archive| Job::Compare { archive, life: NumberedLife::of(&row, 0), events: given.clone() };
     let outcome = client.perform(compare(before));
     assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}");
     for client in [&client, &other] {
@@ -79,8 +80,8 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     }
     let (first, last) = (Seq(1), Seq(256));
     let read = |archive| {
-        let (archive, session) = (Some(archive), row.id.clone());
-        Job::Read { archive, session, first, last, ahead: last }
+        let (archive, life) = (Some(archive), NumberedLife::of(&row, 0));
+        Job::Read { archive, life, first, last, ahead: last }
     };
     assert!(matches!(client.perform(read(before)), JobOutcome::Unavailable(_)));
     assert!(matches!(client.perform(read(after)), JobOutcome::Events(_)));

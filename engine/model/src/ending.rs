@@ -5,9 +5,33 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::api::SessionRow;
 use crate::cluster::MemberId;
 use crate::command::{ArchivedMark, Command, MarkArchived, Principal};
 use crate::ids::{ArchiveId, Micros, SessionId};
+use crate::life::Life;
+
+/// A life with the number that its group gave it. An import of a deleted session keeps
+/// `created_at`, so only the number tells the imported session from the deleted one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NumberedLife {
+    pub life: Life,
+    pub number: u64,
+}
+
+impl NumberedLife {
+    pub fn new(session: SessionId, created_at: Micros, number: u64) -> NumberedLife {
+        NumberedLife { life: Life { session, created_at }, number }
+    }
+
+    pub fn of(row: &SessionRow, number: u64) -> NumberedLife {
+        NumberedLife { life: row.life(), number }
+    }
+
+    pub fn session(&self) -> &SessionId {
+        &self.life.session
+    }
+}
 
 /// Closes a session: it takes no more events.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use model::api::Event;
 use model::doubling::HashRange;
+use model::ending::NumberedLife;
 pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
-use model::ids::{ArchiveId, Micros, Placement, Seq, SessionId};
+use model::ids::{ArchiveId, Placement, Seq, SessionId};
 use raft::NodeId;
 
 use crate::aligned::AlignedBuffer;
@@ -177,8 +178,7 @@ impl EraseBlocks {
 pub struct ArchiveForget {
     /// Identifies the request in its completion.
     pub number: u64,
-    pub session: SessionId,
-    pub created_at: Micros,
+    pub life: NumberedLife,
     /// The archive that must delete all of it; `None` to leave archives as they are.
     pub archive: Option<ArchiveId>,
 }
@@ -189,7 +189,8 @@ pub struct ArchiveRead {
     pub read: ReadId,
     /// The archive that has the events. No other archive is asked.
     pub archive: ArchiveId,
-    pub session: SessionId,
+    /// The archive may hold another life of the id by now, whose events it must not return.
+    pub life: NumberedLife,
     /// The first of them.
     pub first: Seq,
     /// The last event that the reader needs, now or next. An answer may end before it.
@@ -203,7 +204,7 @@ pub struct ArchiveCompare {
     pub number: u64,
     /// The archive that should have the events. No other archive is asked.
     pub archive: ArchiveId,
-    pub session: SessionId,
+    pub life: NumberedLife,
     /// Consecutive events, at least one.
     pub events: Vec<Event>,
 }

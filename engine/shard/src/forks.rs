@@ -73,8 +73,9 @@ impl Source<'_> {
     /// The read of the block behind a cursor; `None` if no block has the next event.
     pub(crate) fn read(&self, purpose: Purpose, cursor: Seq) -> Option<PendingRead> {
         let (extent, last) = self.session.block_of(cursor.next())?;
-        let (session, life, last) = (self.id.clone(), self.session.life, last.min(self.last));
-        Some(PendingRead { purpose, session, life, extent, cursor, last })
+        let (session, last) = (self.id.clone(), last.min(self.last));
+        let Session { life, created_at, .. } = *self.session;
+        Some(PendingRead { purpose, session, life, created_at, extent, cursor, last })
     }
 }
 

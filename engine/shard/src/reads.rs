@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::Event;
-use model::ids::{Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq, SessionId};
 use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
 
 use crate::aligned::AlignedBuffer;
@@ -31,6 +32,8 @@ pub(crate) struct PendingRead {
     pub(crate) session: SessionId,
     /// The life of its id.
     pub(crate) life: u64,
+    /// An archive knows a life by this time.
+    pub(crate) created_at: Micros,
     pub(crate) extent: Extent,
     /// The reader has all events up to here.
     pub(crate) cursor: Seq,
@@ -87,7 +90,7 @@ impl Reads {
             self.ops.push(DiskOp::ArchiveRead(ArchiveRead {
                 read,
                 archive: pending.extent.archive().expect("it waited with those of archives"),
-                session: pending.session.clone(),
+                life: NumberedLife::new(pending.session.clone(), pending.created_at, pending.life),
                 first: pending.cursor.next(),
                 last: pending.last,
             }));

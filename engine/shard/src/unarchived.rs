@@ -20,37 +20,52 @@ use crate::sessions::{Sessions, Slot};
 #[derive(Debug)]
 pub(crate) struct Archiving {
     archive: ArchiveId,
-    /// The number of events that it lacks, for each session that has any.
-    events: BTreeMap<Slot, u64>,
-    /// Sessions whose row may have changed since it was archived. A row is all of a session but its events.
-    rows: BTreeMap<Slot, RowProgress>,
-    /// Rows that changed again before they were marked as archived, in the order of the archiver's requests.
-    marked: VecDeque<(u64, Slot)>,
+    /// What it lacks. A request visits only the groups that this node leads.
+    backlogs: BTreeMap<GroupId, Backlog>,
+    /// Rows that changed again before they were marked as archived, the oldest mark first.
+    marked: VecDeque<Mark>,
     /// The number of requests from the archiver.
     looks: u64,
-    /// The sums over all sessions, by group.
-    sums: BTreeMap<GroupId, Sum>,
     /// The last session of the previous page, for sessions with events and for the others: each continues where it
     /// stopped.
-    last: [Option<Slot>; 2],
+    last: [Option<(GroupId, Slot)>; 2],
     /// `None` once all sessions were visited.
     first_look: Option<FirstLook>,
 }
 
-/// The first scan visits all sessions twice, some each turn: first to find their newest change, then to find what the
-/// archive may lack.
+/// The first scan visits all sessions twice, some each turn: first to find since when the archive may lack
+/// changes, then to find what it may lack.
 #[derive(Debug, Default)]
 struct FirstLook {
+    /// The time of the newest change.
     newest: Micros,
-    is_newest_known: bool,
+    /// The time of the oldest event that is the last of its session and is not archived.
+    oldest_waiting: Option<Micros>,
+    are_times_known: bool,
     cursor: Option<SessionId>,
 }
 
 /// What an archive lacks of a group's sessions.
-#[derive(Debug, Clone, Copy, Default)]
-struct Sum {
-    sessions: u64,
-    events: u64,
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The number of events that it lacks, for each session that has any.
+    events: BTreeMap<Slot, u64>,
+    /// Sessions whose row may have changed since it was archived. A row is all of a session but its events.
+    rows: BTreeMap<Slot, RowProgress>,
+    /// The sessions that are in either map.
+    sessions_count: u64,
+    events_count: u64,
+}
+
+/// The mark of a row in the state [`RowProgress::Marked`].
+#[derive(Debug, Clone, Copy)]
+struct Mark {
+    group: GroupId,
+    slot: Slot,
+    /// The number of the archiver's last request.
+    look: u64,
+    /// In monotonic microseconds.
+    at: u64,
 }
 
 /// The progress of a changed row. The group's leader writes it to the archive, and then has a mark replicated.
@@ -68,13 +83,16 @@ enum RowProgress {
 const SESSIONS_PER_TURN: usize = 512;
 /// Requests for which a member that does not lead remembers a row that was marked.
 const LOOKS_AFTER_MARK: u64 = 3;
+/// The least time for which it remembers the row: an archiver with a backlog requests page after page.
+const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
 /// Rows without new events get this share of a page, as a divisor.
 const SHARE_OF_ROWS: usize = 4;
 /// Bytes of titles, metadata and contexts in one page; the last one may exceed it.
 const BYTES_PER_LOOK: u64 = 4 * 1024 * 1024;
-/// Sessions that one request skips, since other nodes lead their groups or they are on the page already.
+/// Sessions that one request skips, since their ids are still being erased or they are on the page already.
 const PASSED_PER_LOOK: usize = 16 * 1024;
-/// Microseconds before the newest change in which a node may have stopped before it had archived a changed row.
+/// Microseconds for which a changed row may have waited for the archive when the node stopped, without an event that
+/// shows it.
 const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
 
 impl Machine {
@@ -92,8 +110,18 @@ impl Machine {
     /// Records a change of a session's row that does not affect how lists find it, or a new session.
     pub(crate) fn note_row_to_archive(&mut self, id: &str, slot: Slot) {
         if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
-            let group = self.sessions.get(slot).group;
-            archiving.set_row(slot, group, Some(RowProgress::Changed));
+            archiving.note_row(slot, self.sessions.get(slot));
+        }
+    }
+
+    /// Records a row that a snapshot has brought. The snapshot does not say whether the sender had archived its last
+    /// change, however old that is.
+    pub(crate) fn note_installed_row(&mut self, slot: Slot) {
+        let (id, session) = (self.sessions.id(slot).as_str(), self.sessions.get(slot));
+        if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION)
+            && (!session.is_owed_to_archive() || archiving.may_lack_row(session, Micros(0)))
+        {
+            archiving.note_row(slot, session);
         }
     }
 
@@ -102,9 +130,10 @@ impl Machine {
         let session = self.sessions.get(slot);
         let Some(archiving) = &mut self.archiving else { return };
         archiving.count_events(slot, session);
-        match archiving.rows.get(&slot).copied() {
-            Some(RowProgress::Given) => archiving.set_row(slot, session.group, None),
-            Some(RowProgress::Changed) => archiving.remember_mark(slot, session.group),
+        let backlog = archiving.backlog(session.group);
+        match backlog.rows.get(&slot).copied() {
+            Some(RowProgress::Given) => backlog.set_row(slot, None),
+            Some(RowProgress::Changed) => archiving.remember_mark(slot, session.group, self.clock),
             Some(RowProgress::Marked(_)) | None => {}
         }
     }
@@ -120,10 +149,8 @@ impl Machine {
         let Some(mut look) = archiving.first_look.take() else { return true };
         let (cursor, mut left) = (look.cursor.take(), SESSIONS_PER_TURN);
         sessions.visit(cursor.as_ref().map(SessionId::as_str), |id, slot, session| {
-            if look.is_newest_known {
-                archiving.look_at(id, slot, session, look.newest);
-            } else {
-                look.newest = look.newest.max(session.updated_at).max(session.last_at);
+            if id.as_str() != INTENT_SESSION {
+                look.visit(archiving, slot, session);
             }
             left -= 1;
             if left == 0 {
@@ -133,10 +160,10 @@ impl Machine {
             ControlFlow::Continue(())
         });
         let is_through = look.cursor.is_none();
-        if is_through && look.is_newest_known {
+        if is_through && look.are_times_known {
             return true;
         }
-        look.is_newest_known |= is_through;
+        look.are_times_known |= is_through;
         archiving.first_look = Some(look);
         false
     }
@@ -148,46 +175,53 @@ impl Machine {
         ask: Unarchived,
         led: impl Fn(GroupId) -> bool,
     ) -> UnarchivedPage {
-        let Machine { archiving: Some(archiving), sessions, deletions, .. } = self else {
+        let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
             unreachable!("it is known of all")
         };
         assert!(archiving.archive == ask.archive && archiving.first_look.is_none());
         // A request with a limit of 0 only asks for the counts.
         if 0 < ask.limit {
             archiving.looks += 1;
-            archiving.forget_written(|slot| sessions.get(slot).group, &led);
+            archiving.forget_written(&led, *clock);
         }
-        let mut page = UnarchivedPage::default();
-        for (_, sum) in archiving.sums.iter().filter(|(group, _)| led(**group)) {
-            page.sessions += sum.sessions;
-            page.events += sum.events;
+        let Archiving { archive, backlogs, last, .. } = archiving;
+        let groups: Vec<GroupId> = backlogs.keys().copied().filter(|group| led(*group)).collect();
+        let (mut page, mut rows_count) = (UnarchivedPage::default(), 0);
+        for backlog in groups.iter().map(|group| &backlogs[group]) {
+            page.sessions += backlog.sessions_count;
+            page.events += backlog.events_count;
+            rows_count += backlog.rows.len();
         }
-        let Archiving { archive, events, rows, last, .. } = archiving;
         let (limit, mut bytes) = (ask.limit as usize, 0);
-        let mut is_next = |slot: Slot| {
-            let session = sessions.get(slot);
+        let mut is_next = |group: GroupId, slot: Slot| {
             // The archive must be empty of an earlier session before it gets one of the same id.
-            let is_led =
-                led(session.group) && !deletions.is_pending(session.group, sessions.id(slot));
-            if is_led {
-                let context = session.context().filter(|_| rows.contains_key(&slot));
+            let is_free = !deletions.is_pending(group, sessions.id(slot));
+            if is_free {
+                let session = sessions.get(slot);
+                let context =
+                    session.context().filter(|_| backlogs[&group].rows.contains_key(&slot));
                 let title = session.title.as_ref().map_or(0, |title| title.len());
                 let text = (title + session.metadata().len()) as u64;
                 bytes += text + context.map_or(0, Context::bytes);
             }
-            (is_led, bytes < BYTES_PER_LOOK)
+            (is_free, bytes < BYTES_PER_LOOK)
         };
-        let for_events = limit - (limit / SHARE_OF_ROWS).min(rows.len());
-        let mut next = next_turns(events, &mut last[0], for_events, &mut is_next);
+        let for_events = limit - (limit / SHARE_OF_ROWS).min(rows_count);
+        let with_events = after(&groups, last[0], |group| &backlogs[&group].events);
+        let mut next = next_turns(with_events, &mut last[0], for_events, &mut is_next);
         let others = limit - next.len();
-        let without_events =
-            |slot| if events.contains_key(&slot) { (false, true) } else { is_next(slot) };
-        next.extend(next_turns(rows, &mut last[1], others, without_events));
+        let with_rows = after(&groups, last[1], |group| &backlogs[&group].rows);
+        let without_events = |group: GroupId, slot: Slot| {
+            let has_events = backlogs[&group].events.contains_key(&slot);
+            if has_events { (false, true) } else { is_next(group, slot) }
+        };
+        next.extend(next_turns(with_rows, &mut last[1], others, without_events));
         let archive = *archive;
         page.rows.reserve_exact(next.len());
         for slot in next {
             let session = sessions.get(slot);
-            let row_changed = archiving.rows.contains_key(&slot);
+            let backlog = archiving.backlog(session.group);
+            let row_changed = backlog.rows.contains_key(&slot);
             let row = UnarchivedRow {
                 row: session.row(sessions.id(slot).as_str()),
                 life: session.life,
@@ -201,14 +235,53 @@ impl Machine {
                     .map(|context| Box::new(context.state())),
             };
             // If another archive holds its events, and so its mark, no mark will confirm this row.
-            let is_last = row.elsewhere == session.last_seq && archiving.events.contains_key(&slot);
+            let is_last = row.elsewhere == session.last_seq && backlog.events.contains_key(&slot);
             if row_changed {
-                let progress = Some(RowProgress::Given).filter(|_| !is_last);
-                archiving.set_row(slot, session.group, progress);
+                backlog.set_row(slot, Some(RowProgress::Given).filter(|_| !is_last));
             }
             page.rows.push(row);
         }
         page
+    }
+}
+
+impl Session {
+    /// Whether two states of a session have the same row. Messages change a context's row without a trace in these
+    /// fields.
+    pub(crate) fn has_row_of(&self, other: &Session) -> bool {
+        let fields = |it: &Session| (it.life, it.updated_at, it.version, it.hidden, it.closed);
+        fields(self) == fields(other)
+            && self.is_owed_to_archive() == other.is_owed_to_archive()
+            && self.context().is_none()
+    }
+
+    /// No request can read a session that has ended, or a fork that is still being copied.
+    fn is_owed_to_archive(&self) -> bool {
+        !self.has_ended() && !self.is_unfinished_copy()
+    }
+
+    fn is_as_created(&self) -> bool {
+        self.updated_at == self.created_at && self.version == 1 && !self.hidden && !self.closed
+    }
+}
+
+impl FirstLook {
+    fn visit(&mut self, archiving: &mut Archiving, slot: Slot, session: &Session) {
+        if !self.are_times_known {
+            self.newest = self.newest.max(session.updated_at).max(session.last_at);
+            if 0 < archiving.lacking_events(session) {
+                let oldest = self.oldest_waiting.get_or_insert(session.last_at);
+                *oldest = session.last_at.min(*oldest);
+            }
+            return;
+        }
+        // Rows have waited as long as events, for example while the archive was unavailable.
+        let since = self.oldest_waiting.unwrap_or(self.newest).0.saturating_sub(UNWRITTEN_MICROS);
+        if archiving.may_lack_row(session, Micros(since)) {
+            archiving.note_row(slot, session);
+        } else {
+            archiving.count_events(slot, session);
+        }
     }
 }
 
@@ -217,54 +290,11 @@ impl Archiving {
     fn new(archive: ArchiveId) -> Archiving {
         Archiving {
             archive,
-            events: BTreeMap::new(),
-            rows: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
             marked: VecDeque::new(),
             looks: 0,
-            sums: BTreeMap::new(),
             last: [None; 2],
             first_look: Some(FirstLook::default()),
-        }
-    }
-
-    /// Records what the archive may lack of a session: events that are not marked as archived, a row that was never
-    /// written, and a row that may have changed right before the process started. Earlier versions did not archive the
-    /// state of contexts.
-    fn look_at(&mut self, id: &SessionId, slot: Slot, session: &Session, newest: Micros) {
-        if id.as_str() == INTENT_SESSION {
-            return;
-        }
-        self.count_events(slot, session);
-        let is_recent = newest.0.saturating_sub(session.updated_at.0) <= UNWRITTEN_MICROS;
-        if is_recent || session.context().is_some() || !session.is_marked_in(self.archive) {
-            self.set_row(slot, session.group, Some(RowProgress::Changed));
-        }
-    }
-
-    /// Updates the number of a session's events that are not archived.
-    fn count_events(&mut self, slot: Slot, session: &Session) {
-        let lacking = session.last_seq.0 - session.archived_in(self.archive).0;
-        let before = match lacking {
-            0 => self.events.remove(&slot),
-            lacking => self.events.insert(slot, lacking),
-        };
-        let sum = self.sums.entry(session.group).or_default();
-        sum.events = sum.events - before.unwrap_or(0) + lacking;
-        if !self.rows.contains_key(&slot) {
-            sum.sessions = sum.sessions - u64::from(before.is_some()) + u64::from(0 < lacking);
-        }
-    }
-
-    /// Sets the progress of a session's row; `None` if the archive has its present state.
-    fn set_row(&mut self, slot: Slot, group: GroupId, progress: Option<RowProgress>) {
-        let before = match progress {
-            None => self.rows.remove(&slot),
-            Some(progress) => self.rows.insert(slot, progress),
-        };
-        if !self.events.contains_key(&slot) {
-            let sum = self.sums.entry(group).or_default();
-            sum.sessions =
-                sum.sessions - u64::from(before.is_some()) + u64::from(progress.is_some());
         }
     }
 
@@ -274,70 +304,143 @@ impl Archiving {
 
     /// Counts a session for another group.
     pub(crate) fn move_session(&mut self, slot: Slot, from: GroupId, to: GroupId) {
-        let events = self.events.get(&slot).copied();
-        if events.is_none() && !self.rows.contains_key(&slot) {
-            return;
-        }
-        let events = events.unwrap_or(0);
-        let sum = self.sums.entry(from).or_default();
-        (sum.events, sum.sessions) = (sum.events - events, sum.sessions - 1);
-        let sum = self.sums.entry(to).or_default();
-        (sum.events, sum.sessions) = (sum.events + events, sum.sessions + 1);
+        let from = self.backlog(from);
+        let (events, row) = (from.events.get(&slot).copied(), from.rows.get(&slot).copied());
+        from.remove(slot);
+        let to = self.backlog(to);
+        to.set_events(slot, events.unwrap_or(0));
+        // Its mark names the former group, so it would never be removed.
+        let is_marked = matches!(row, Some(RowProgress::Marked(_)));
+        to.set_row(slot, if is_marked { Some(RowProgress::Changed) } else { row });
     }
 
-    /// Forgets a deleted session.
+    /// Forgets a session that has ended.
     pub(crate) fn forget(&mut self, slot: Slot, session: &Session) {
-        self.set_row(slot, session.group, None);
-        if let Some(lacking) = self.events.remove(&slot) {
-            let sum = self.sums.entry(session.group).or_default();
-            (sum.events, sum.sessions) = (sum.events - lacking, sum.sessions - 1);
-        }
+        self.backlog(session.group).remove(slot);
     }
 
-    fn remember_mark(&mut self, slot: Slot, group: GroupId) {
-        self.set_row(slot, group, Some(RowProgress::Marked(self.looks)));
-        self.marked.push_back((self.looks, slot));
+    fn backlog(&mut self, group: GroupId) -> &mut Backlog {
+        self.backlogs.entry(group).or_default()
+    }
+
+    /// Whether a session's row was never written, or has changed since a time. Earlier versions did not archive the
+    /// state of contexts.
+    fn may_lack_row(&self, session: &Session, since: Micros) -> bool {
+        let has_changed = since <= session.updated_at && !session.is_as_created();
+        has_changed || session.context().is_some() || !session.is_marked_in(self.archive)
+    }
+
+    /// Records a changed row. The change may be an expiry, or one that is taken back, so the events are counted again.
+    fn note_row(&mut self, slot: Slot, session: &Session) {
+        let progress = Some(RowProgress::Changed).filter(|_| session.is_owed_to_archive());
+        self.backlog(session.group).set_row(slot, progress);
+        self.count_events(slot, session);
+    }
+
+    fn count_events(&mut self, slot: Slot, session: &Session) {
+        let lacking = self.lacking_events(session);
+        self.backlog(session.group).set_events(slot, lacking);
+    }
+
+    fn lacking_events(&self, session: &Session) -> u64 {
+        if !session.is_owed_to_archive() {
+            return 0;
+        }
+        session.last_seq.0 - session.archived_in(self.archive).0
+    }
+
+    fn remember_mark(&mut self, slot: Slot, group: GroupId, at: u64) {
+        let look = self.looks;
+        self.backlog(group).set_row(slot, Some(RowProgress::Marked(look)));
+        self.marked.push_back(Mark { group, slot, look, at });
     }
 
     /// Removes rows that the leaders of their groups have surely written.
-    fn forget_written(&mut self, group: impl Fn(Slot) -> GroupId, led: impl Fn(GroupId) -> bool) {
-        while let Some((look, slot)) = self.marked.front().copied()
+    fn forget_written(&mut self, led: impl Fn(GroupId) -> bool, now: u64) {
+        while let Some(Mark { group, slot, look, at }) = self.marked.front().copied()
             && look + LOOKS_AFTER_MARK < self.looks
+            && at + MICROS_AFTER_MARK <= now
         {
             self.marked.pop_front();
             // The row may have changed since, or been given to the archiver.
-            if self.rows.get(&slot) != Some(&RowProgress::Marked(look)) {
+            if self.backlog(group).rows.get(&slot) != Some(&RowProgress::Marked(look)) {
                 continue;
             }
-            let group = group(slot);
             if led(group) {
-                self.remember_mark(slot, group);
+                self.remember_mark(slot, group, now);
             } else {
-                self.set_row(slot, group, None);
+                self.backlog(group).set_row(slot, None);
             }
         }
     }
 }
 
-/// The next waiting sessions, at most so many, beginning after `last`. `is_next` returns whether one is taken, and
-/// whether there is room for more.
-fn next_turns<T>(
-    waiting: &BTreeMap<Slot, T>,
-    last: &mut Option<Slot>,
+impl Backlog {
+    /// Sets the number of a session's events that are not archived.
+    fn set_events(&mut self, slot: Slot, lacking: u64) {
+        let before = match lacking {
+            0 => self.events.remove(&slot),
+            lacking => self.events.insert(slot, lacking),
+        };
+        self.events_count = self.events_count - before.unwrap_or(0) + lacking;
+        if !self.rows.contains_key(&slot) {
+            self.recount(before.is_some(), 0 < lacking);
+        }
+    }
+
+    /// Sets the progress of a session's row; `None` if the archive has its present state.
+    fn set_row(&mut self, slot: Slot, progress: Option<RowProgress>) {
+        let before = match progress {
+            None => self.rows.remove(&slot),
+            Some(progress) => self.rows.insert(slot, progress),
+        };
+        if !self.events.contains_key(&slot) {
+            self.recount(before.is_some(), progress.is_some());
+        }
+    }
+
+    fn remove(&mut self, slot: Slot) {
+        self.set_row(slot, None);
+        self.set_events(slot, 0);
+    }
+
+    fn recount(&mut self, was_waiting: bool, is_waiting: bool) {
+        self.sessions_count = self.sessions_count - u64::from(was_waiting) + u64::from(is_waiting);
+    }
+}
+
+/// Each waiting session of some groups once, beginning after `last`. The groups are sorted.
+fn after<'a, T: 'a>(
+    groups: &[GroupId],
+    last: Option<(GroupId, Slot)>,
+    waiting: impl Fn(GroupId) -> &'a BTreeMap<Slot, T>,
+) -> impl Iterator<Item = (GroupId, Slot)> {
+    use Bound::{Excluded, Included, Unbounded};
+    let begin = last.map_or(0, |(last, _)| groups.partition_point(|group| *group < last));
+    let cut = last.filter(|(last, _)| groups.get(begin) == Some(last));
+    let others = groups[begin + usize::from(cut.is_some())..].iter().chain(&groups[..begin]);
+    let ranges = (cut.map(|(group, slot)| (group, (Excluded(slot), Unbounded))).into_iter())
+        .chain(others.map(|group| (*group, (Unbounded, Unbounded))))
+        .chain(cut.map(|(group, slot)| (group, (Unbounded, Included(slot)))));
+    ranges.flat_map(move |(group, range)| waiting(group).range(range).map(move |it| (group, *it.0)))
+}
+
+/// The next waiting sessions, at most so many. `is_next` returns whether one is taken, and whether there is room for
+/// more.
+fn next_turns(
+    waiting: impl Iterator<Item = (GroupId, Slot)>,
+    last: &mut Option<(GroupId, Slot)>,
     most: usize,
-    mut is_next: impl FnMut(Slot) -> (bool, bool),
+    mut is_next: impl FnMut(GroupId, Slot) -> (bool, bool),
 ) -> Vec<Slot> {
     let mut next = Vec::new();
-    let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
-    let before = last.map(|last| waiting.range(..=last));
-    let all = waiting.range((behind, Bound::Unbounded)).chain(before.into_iter().flatten());
-    for (slot, _) in all.take(PASSED_PER_LOOK) {
+    for (group, slot) in waiting.take(PASSED_PER_LOOK) {
         if next.len() == most {
             break;
         }
-        let (is_taken, has_room) = is_next(*slot);
-        *last = Some(*slot);
-        next.extend(Some(*slot).filter(|_| is_taken));
+        let (is_taken, has_room) = is_next(group, slot);
+        *last = Some((group, slot));
+        next.extend(Some(slot).filter(|_| is_taken));
         if !has_room {
             break;
         }

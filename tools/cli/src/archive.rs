@@ -1,15 +1,18 @@
 //! `starcite archive`: reads an archive without a server, and never writes to it.
 
-mod messages;
+pub(crate) mod messages;
 mod restore;
 
 use archive::Browser;
 use clap::{Args, Subcommand};
+use model::api::SessionRow;
 use model::config::{self, ArchiveSettings, Variable};
 use model::error::Fatal;
 use model::fork::is_keeper;
 use model::ids::{Seq, SessionId};
+use serde::Serialize;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 use crate::output;
@@ -42,7 +45,7 @@ enum Action {
 
 /// The location of the archive; missing values are taken from the environment, as `serve` does it.
 #[derive(Debug, Args)]
-struct ArchiveFlags {
+pub(crate) struct ArchiveFlags {
     /// The kind of archive: local, s3 or postgres.
     #[arg(long, global = true, value_name = "WORD")]
     archive_adapter: Option<String>,
@@ -64,7 +67,7 @@ struct ArchiveFlags {
 }
 
 impl ArchiveFlags {
-    fn settings(self) -> Result<ArchiveSettings, Failure> {
+    pub(crate) fn settings(self) -> Result<ArchiveSettings, Failure> {
         let mut environment = ServeFlags::default().over_process()?;
         let flags: [(Variable, Option<String>); 6] = [
             (config::ARCHIVE_ADAPTER, self.archive_adapter),
@@ -88,22 +91,7 @@ impl Archive {
             Browser::new(&settings).map_err(|error| Failure::new(Fatal::Configuration, error))?;
         match self.action {
             Action::Status => status(&browser, &settings),
-            Action::Ls => sessions(&browser, |row| {
-                let creator = &row.creator;
-                let metadata: serde_json::Value =
-                    serde_json::from_str(&row.metadata).map_err(Failure::failed)?;
-                let line = json!({
-                    "id": row.id.as_str(),
-                    "title": row.title,
-                    "tenant_id": creator.tenant_id,
-                    "metadata": metadata,
-                    "created_at": row.created_at.to_string(),
-                    "updated_at": row.updated_at.to_string(),
-                    "version": row.version,
-                    "archived": row.hidden,
-                });
-                output::line(&line.to_string())
-            }),
+            Action::Ls => sessions(&browser, list),
             Action::Cat { session } => {
                 let session = SessionId::new(session).ok_or_else(|| {
                     Failure::new(Fatal::Configuration, "the session's id is empty")
@@ -122,10 +110,39 @@ fn status(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> 
     output::line(&json!({ "archive": place, "reason": settings.reason, "id": id }).to_string())
 }
 
-/// Calls `visit` for each session. Damaged ones are reported, and make the command fail at the end.
+/// A line of `ls`.
+#[derive(Serialize)]
+struct Listed<'a> {
+    id: &'a str,
+    title: Option<&'a str>,
+    tenant_id: &'a str,
+    /// Not parsed: it may hold half a surrogate pair.
+    metadata: &'a RawValue,
+    created_at: String,
+    updated_at: String,
+    version: u64,
+    archived: bool,
+}
+
+fn list(row: &SessionRow) -> Result<(), Failure> {
+    let metadata = row.metadata.replace(['\n', '\r'], " ");
+    let listed = Listed {
+        id: row.id.as_str(),
+        title: row.title.as_deref(),
+        tenant_id: &row.creator.tenant_id,
+        metadata: serde_json::from_str(&metadata).map_err(Failure::failed)?,
+        created_at: row.created_at.to_string(),
+        updated_at: row.updated_at.to_string(),
+        version: row.version,
+        archived: row.hidden,
+    };
+    output::line(&serde_json::to_string(&listed).map_err(Failure::failed)?)
+}
+
+/// Calls `each` for each session. Damaged ones are reported, and make the command fail at the end.
 fn sessions(
     browser: &Browser,
-    mut each: impl FnMut(&model::api::SessionRow) -> Result<(), Failure>,
+    mut each: impl FnMut(&SessionRow) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (mut after, mut damaged) = (None, 0);
     loop {

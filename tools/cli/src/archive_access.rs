@@ -13,23 +13,26 @@ pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
     fn read(&self, ask: ArchiveRead, answer: OnAnswer<Result<Vec<Event>, String>>) {
-        let ArchiveRead { archive, session, first, last: ahead, .. } = ask;
+        let ArchiveRead { archive, life, first, last: ahead, .. } = ask;
         // One object at a time: the following ones are read ahead while the client receives this
         // one.
         let last = ahead.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
-        let job = Job::Read { archive: Some(archive), session, first, last, ahead };
+        let job = Job::Read { archive: Some(archive), life, first, last, ahead };
         self.ask(job, |outcome| {
             answer(match outcome {
                 JobOutcome::Events(events) => Ok(events),
                 JobOutcome::Unavailable(why) => Err(why),
+                JobOutcome::Conflict { .. } => {
+                    Err("the archive holds another life of the id".to_owned())
+                }
                 other => Err(format!("unexpected result of a read: {other:?}")),
             });
         });
     }
 
     fn compare(&self, ask: ArchiveCompare, answer: OnAnswer<Compared>) {
-        let ArchiveCompare { archive, session, events, .. } = ask;
-        self.ask(Job::Compare { archive, session, events }, |outcome| {
+        let ArchiveCompare { archive, life, events, .. } = ask;
+        self.ask(Job::Compare { archive, life, events }, |outcome| {
             answer(match outcome {
                 JobOutcome::Same => Compared::Same,
                 JobOutcome::Conflict { .. } => Compared::Different,
@@ -39,8 +42,8 @@ impl Archive for ArchiveAccess {
     }
 
     fn forget(&self, ask: ArchiveForget, answer: OnAnswer<bool>) {
-        let ArchiveForget { session, created_at, archive, .. } = ask;
-        self.ask(Job::Forget { session, created_at, archive }, |outcome| {
+        let ArchiveForget { life, archive, .. } = ask;
+        self.ask(Job::Forget { life, archive }, |outcome| {
             answer(outcome == JobOutcome::Forgotten);
         });
     }

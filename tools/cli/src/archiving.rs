@@ -8,13 +8,15 @@
 //! If the archive is unavailable, the next round tries again. No client request waits for the
 //! archive.
 
+mod conflicts;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use archive::copying::{Ends, Lingering, copy, in_turns};
+use archive::copying::{Ends, Lingering, Round, copy, in_turns};
 use archive::{Archiver, Job, JobOutcome};
 use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedRow};
 use model::ask::{ContextQuery, Query};
@@ -22,6 +24,7 @@ use model::context::Kind;
 use model::ending::LifeMark;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Seq};
+use model::life::Life;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN, ARCHIVE_WRITES_PER_CORE};
 use model::metric::Metric;
 use node::Gateway;
@@ -73,6 +76,7 @@ impl Archiving {
         let Archiving { archiver, interval, linger, budget, needed } = self;
         if gateway.core() == 0 {
             rt::spawn_local(log_missing_archives(needed, gateway.clone(), archiver.clone()));
+            rt::spawn_local(conflicts::dismiss_ended(gateway.clone(), archiver.clone()));
         }
         rt::spawn_local(evict(gateway.clone(), archiver.clone(), budget));
         let (lingering, began) = (RefCell::default(), Instant::now());
@@ -136,37 +140,68 @@ async fn evict(gateway: Gateway, archiver: Archiver, budget: DiskBudget) {
     }
 }
 
-/// Runs one round: archives missing events of several sessions concurrently. The writes are spread
+/// Runs one round: gives each session that waits for the archive one turn. The writes are spread
 /// over time unless the previous round `was_behind`. Returns whether a session has more events than
 /// one round copies.
 async fn run_round(core: &Rc<Core>, archive: ArchiveId, was_behind: bool) -> bool {
-    let ask = Unarchived { archive, limit: ARCHIVE_SESSIONS_PER_SCAN };
-    let page = core.gateway.unarchived(ask).await;
     // Exact up to 2^53.
     let gauge = |metric: Metric, value: u64| {
         let number = core.gateway.core().to_string();
         metrics::gauge!(metric.name(), "core" => number).set(value as f64);
     };
-    gauge(Metric::ArchivePendingSessions, page.sessions);
-    gauge(Metric::ArchivePendingRows, page.events);
     // Between rounds only whole objects are written. Others would cost a request each time.
     let linger = if was_behind { core.linger.max(core.interval) } else { core.linger };
-    let now = core.began.elapsed();
-    let due = core.lingering.borrow_mut().due(page.rows, page.sessions, linger, now);
-    let queue = in_turns(due);
-    let sessions = u32::try_from(queue.len()).expect("a round is bounded");
-    let all = if was_behind { Duration::ZERO } else { ROUND_PACE.min(core.interval / 2) };
-    let pace = SESSION_PACE.min(all / sessions.max(1));
+    let time = if was_behind { Duration::ZERO } else { ROUND_PACE.min(core.interval / 2) };
+    let (mut round, mut is_behind) = (Round::default(), false);
+    loop {
+        let ask = Unarchived { archive, limit: ARCHIVE_SESSIONS_PER_SCAN };
+        let page = core.gateway.unarchived(ask).await;
+        gauge(Metric::ArchivePendingSessions, page.sessions);
+        gauge(Metric::ArchivePendingRows, page.events);
+        let (all, rows) = (page.sessions, round.take(page));
+        let time = round.share(time, rows.len());
+        let due = core.lingering.borrow_mut().due(rows, all, linger, core.began.elapsed());
+        match copy_page(core, archive, in_turns(due), time).await {
+            Copied::All => {}
+            Copied::Cut => is_behind = true,
+            Copied::Interrupted => return false,
+        }
+        if round.is_over() || core.gateway.stopping() {
+            return is_behind;
+        }
+    }
+}
+
+/// How the copies of a page have ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Copied {
+    /// Each session had its turn.
+    All,
+    /// The same, but a session has more events than one round copies.
+    Cut,
+    /// The archive is unavailable or was replaced.
+    Interrupted,
+}
+
+/// Archives missing events of several sessions concurrently, spread over some time.
+async fn copy_page(
+    core: &Rc<Core>,
+    archive: ArchiveId,
+    queue: VecDeque<UnarchivedRow>,
+    time: Duration,
+) -> Copied {
+    let sessions = u32::try_from(queue.len()).expect("a page is bounded");
+    let pace = SESSION_PACE.min(time / sessions.max(1));
     let dues = std::iter::successors(Some(Instant::now()), |due| Some(*due + pace));
     let queue: VecDeque<(Instant, UnarchivedRow)> = dues.zip(queue).collect();
     let queue = Rc::new(RefCell::new(queue));
     let marks = Rc::new(RefCell::new(Vec::new()));
     let running = Rc::new(Cell::new(0_usize));
-    let is_behind = Rc::new(Cell::new(false));
+    let copied = Rc::new(Cell::new(Copied::All));
     for _ in 0..ARCHIVE_WRITES_PER_CORE.min(queue.borrow().len()) {
         let (core, queue) = (Rc::clone(core), Rc::clone(&queue));
         let (marks, running) = (Rc::clone(&marks), Rc::clone(&running));
-        let is_behind = Rc::clone(&is_behind);
+        let copied = Rc::clone(&copied);
         running.set(running.get() + 1);
         rt::spawn_local(async move {
             loop {
@@ -178,12 +213,16 @@ async fn run_round(core: &Rc<Core>, archive: ArchiveId, was_behind: bool) -> boo
                 let (session, life, from) = (row.row.id.clone(), row.life, row.archived_seq);
                 match copy(&*core, archive, row).await {
                     Some(seq) => {
-                        let is_cut = from.0 + ARCHIVE_EVENTS_PER_SCAN <= seq.0;
-                        is_behind.set(is_behind.get() || is_cut);
+                        if from.0 + ARCHIVE_EVENTS_PER_SCAN <= seq.0 {
+                            copied.set(copied.get().max(Copied::Cut));
+                        }
                         marks.borrow_mut().push(LifeMark { session, life, seq: seq.0 });
                     }
                     // Without the archive, reading further sessions from the disk would be useless.
-                    None if core.archiver.status().error.is_some() => break,
+                    None if !core.can_use(archive) => {
+                        copied.set(Copied::Interrupted);
+                        break;
+                    }
                     None => {}
                 }
             }
@@ -206,30 +245,44 @@ async fn run_round(core: &Rc<Core>, archive: ArchiveId, was_behind: bool) -> boo
     if !are_noted {
         tracing::debug!("some archived events could not be marked yet");
     }
-    are_noted && is_behind.get()
+    match copied.get() {
+        // Without the marks, an immediate round would copy the same events.
+        Copied::Cut if !are_noted => Copied::All,
+        copied => copied,
+    }
 }
 
 impl Ends for Core {
-    async fn read(&self, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
         let request = match kind {
             None => Query::Events(page),
             Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
         };
-        match self.gateway.call(request).await {
+        match self.gateway.call(life.ask(request)).await {
             Reply::Events { events, .. } => Some(events),
             _ => None,
         }
     }
 
-    async fn write_session(&self, row: &SessionRow, context: Option<Box<ContextState>>) -> bool {
-        let job = Job::Session { row: Box::new(row.clone()), context };
+    async fn write_session(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        context: Option<Box<ContextState>>,
+    ) -> bool {
+        let job = Job::Session { row: Box::new(row.clone()), number, context };
         matches!(self.ask(job).await, Some(JobOutcome::SessionWritten))
     }
 
-    async fn write(&self, row: &SessionRow, events: Vec<Event>) -> Option<(ArchiveId, Seq)> {
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)> {
         let first = events.first()?.seq;
         let events = events.into_iter().map(|event| event.json).collect();
-        match self.ask(Job::Write { row: Box::new(row.clone()), first, events }).await {
+        match self.ask(Job::Write { row: Box::new(row.clone()), number, first, events }).await {
             Some(JobOutcome::Written { archive, last }) => Some((archive, last)),
             _ => None,
         }
@@ -237,6 +290,12 @@ impl Ends for Core {
 }
 
 impl Core {
+    /// Whether this archive is the configured one, and is available.
+    fn can_use(&self, archive: ArchiveId) -> bool {
+        let status = self.archiver.status();
+        status.error.is_none() && status.id == Some(archive)
+    }
+
     /// Runs a job of the archiver; `None` if its queue is full.
     async fn ask(&self, job: Job) -> Option<JobOutcome> {
         let answer = Arc::new(Mutex::new(None));

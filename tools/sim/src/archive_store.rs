@@ -30,7 +30,8 @@ pub(crate) enum Given {
     Object(Option<(Bytes, Tag)>),
     Put(Put),
     Deleted,
-    Names(Vec<String>),
+    /// A page of names, and whether more follow.
+    Names(Vec<String>, bool),
 }
 
 impl Given {
@@ -45,7 +46,7 @@ impl Given {
     /// The answer to a request for a list.
     pub(crate) fn names(self) -> Listing {
         match self {
-            Given::Names(keys) => Listing { keys, more: false },
+            Given::Names(keys, more) => Listing { keys, more },
             other => unreachable!("a list was asked for, not {other:?}"),
         }
     }
@@ -70,6 +71,8 @@ pub(crate) struct ArchiveStore {
 
 /// Maximum microseconds of a request to a store without faults.
 const MICROS_MAX: u64 = 20_000;
+/// Few, so that lists have several pages.
+const PAGE_NAMES: usize = 2;
 
 impl ArchiveStore {
     pub(crate) fn new(keeps_conditions: bool, dice: Dice) -> ArchiveStore {
@@ -169,8 +172,10 @@ impl ArchiveStore {
             }
             Asked::List(prefix, after) => {
                 let after = after.unwrap_or_default();
-                let names = store.keys().filter(|key| key.starts_with(&prefix) && after < **key);
-                Given::Names(names.cloned().collect())
+                let mut names =
+                    store.keys().filter(|key| key.starts_with(&prefix) && after < **key);
+                let page = names.by_ref().take(PAGE_NAMES).cloned().collect();
+                Given::Names(page, names.next().is_some())
             }
         }
     }

@@ -2,17 +2,18 @@
 //! left the disks. The shipped code decides what is copied, how it is stored, and what counts as equal.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived};
-use model::ask::Query;
+use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedRow};
+use model::ask::{ContextQuery, Query};
 use model::context::Kind;
-use model::ending::{LifeMark, mark_archived};
+use model::ending::{LifeMark, NumberedLife, mark_archived};
 use model::history::ContextState;
-use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Placement, Seq, SessionId};
+use model::life::Life;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use objects::bucket::{Bucket, Listing, Object, Only, Put};
 use objects::event::Line;
@@ -24,6 +25,7 @@ use shard::effect::{
 };
 
 use crate::archive_store::{Asked, Given};
+use crate::eraser;
 use crate::queue::{MILLI, SECOND};
 use crate::tasks::{Desk, Word};
 
@@ -32,7 +34,10 @@ const TRIES: u32 = 5;
 /// Microseconds for which the archive's identity is trusted without a new check.
 const RECHECK: u64 = 200 * MILLI;
 /// Maximum number of sessions for one query.
-const SESSIONS: u32 = 64;
+const SESSIONS: u32 = 8;
+/// Lives of reused ids that are read again, and the microseconds between two such reads.
+const LIVES_READ: usize = 4;
+const LIFE_READ_INTERVAL: u64 = 50 * MILLI;
 
 #[derive(Debug)]
 pub(crate) struct Archiver {
@@ -47,7 +52,9 @@ pub(crate) struct Archiver {
     /// Sessions that are being written: one job at a time.
     busy: RefCell<BTreeSet<SessionId>>,
     /// Deleted sessions, of which nothing is written.
-    deleted: RefCell<BTreeSet<(SessionId, Micros)>>,
+    deleted: RefCell<BTreeSet<NumberedLife>>,
+    /// The last lives of reused ids that it wrote, each with its archive and its first event.
+    written: RefCell<VecDeque<(ArchiveId, Life, Line)>>,
 }
 
 /// The turn of one job of a session.
@@ -113,8 +120,18 @@ impl Archiver {
         let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
         let objects = Objects::new(way, 4);
         let (known, is_fresh) = (Cell::new(None), Cell::new(false));
-        let (busy, deleted) = (RefCell::default(), RefCell::default());
-        Rc::new(Archiver { desk, objects, known, is_fresh, placement, doublings, busy, deleted })
+        let (busy, deleted, written) = Default::default();
+        Rc::new(Archiver {
+            desk,
+            objects,
+            known,
+            is_fresh,
+            placement,
+            doublings,
+            busy,
+            deleted,
+            written,
+        })
     }
 
     /// Checks the archive's identity repeatedly.
@@ -132,20 +149,49 @@ impl Archiver {
         loop {
             self.desk.rest(interval).await;
             let Some(Identity { id, .. }) = self.known.get() else { continue };
-            let ask = Query::Unarchived(Unarchived { archive: id, limit: SESSIONS }).into();
-            let Reply::Unarchived(page) = self.desk.shard(shard, ask).await else { continue };
-            let mut marks: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
-            for row in copying::in_turns(page.rows) {
-                let (session, life) = (row.row.id.clone(), row.life);
-                let ends = Ends { archiver: &self, shard };
-                if let Some(Seq(seq)) = copying::copy(&ends, id, row).await {
-                    let group = self.placement.group_after(session.as_str(), self.doublings);
-                    marks.entry(group).or_default().push(LifeMark { session, life, seq });
-                }
+            let mut round = copying::Round::default();
+            while !round.is_over() {
+                let ask = Query::Unarchived(Unarchived { archive: id, limit: SESSIONS }).into();
+                let Reply::Unarchived(page) = self.desk.shard(shard, ask).await else { break };
+                self.copy_page(shard, id, round.take(*page)).await;
             }
-            for marks in marks.into_values() {
-                let _noted = self.desk.shard(shard, mark_archived(id, marks).into()).await;
+        }
+    }
+
+    async fn copy_page(&self, shard: u32, archive: ArchiveId, rows: Vec<UnarchivedRow>) {
+        let mut marks: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
+        for row in copying::in_turns(rows) {
+            let (session, life) = (row.row.id.clone(), row.life);
+            let ends = Ends { archiver: self, shard };
+            if let Some(Seq(seq)) = copying::copy(&ends, archive, row).await {
+                let group = self.placement.group_after(session.as_str(), self.doublings);
+                marks.entry(group).or_default().push(LifeMark { session, life, seq });
             }
+        }
+        for marks in marks.into_values() {
+            let _noted = self.desk.shard(shard, mark_archived(archive, marks).into()).await;
+        }
+    }
+
+    /// Reads lives while their ids are erased and used again, as a node does that was restored from a backup. A read
+    /// may fail, but must not return an event of another life.
+    pub(crate) async fn read_earlier_lives(self: Rc<Archiver>) {
+        for turn in 0_usize.. {
+            self.desk.rest(LIFE_READ_INTERVAL).await;
+            let next = self.written.borrow().get(turn % LIVES_READ).cloned();
+            let Some((archive, life, line)) = next else { continue };
+            if let Ok(events) = self.read_events(archive, &life, (line.seq, line.seq)).await {
+                assert!(events[0].json == line.json, "{life:?} has the event of another life");
+            }
+        }
+    }
+
+    fn note_written(&self, archive: ArchiveId, life: Life, first: &Line) {
+        let mut written = self.written.borrow_mut();
+        let is_reused = life.session.as_str().starts_with(eraser::NAME);
+        if is_reused && written.iter().all(|(_, known, _)| *known != life) {
+            written.push_front((archive, life, first.clone()));
+            written.truncate(LIVES_READ);
         }
     }
 
@@ -165,8 +211,8 @@ impl Archiver {
 
     /// Reads events for a shard that only the archive has.
     pub(crate) async fn read(self: Rc<Archiver>, shard: u32, ask: ArchiveRead) {
-        let ArchiveRead { read, archive, session, first, last } = ask;
-        let result = self.read_events(archive, &session, (first, last)).await;
+        let ArchiveRead { read, archive, life, first, last } = ask;
+        let result = self.read_events(archive, &life.life, (first, last)).await;
         let result = result.map_err(|trouble| trouble.to_string());
         self.desk.tell(shard, Word::Done(Completion::ArchiveRead { read, result }));
     }
@@ -174,12 +220,12 @@ impl Archiver {
     async fn read_events(
         &self,
         archive: ArchiveId,
-        session: &SessionId,
+        life: &Life,
         (first, last): (Seq, Seq),
     ) -> Result<Vec<Event>, Trouble> {
         let last = last.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
         self.must_be(archive).await?;
-        let read = async |_| self.objects.read(session, first, last).await;
+        let read = async |_| self.objects.read(life, first, last).await;
         let found = self.attempts(read).await?;
         self.must_have_been(archive).await?;
         let mut found = chunk::run_around(found, first);
@@ -199,13 +245,13 @@ impl Archiver {
 
     /// Writes nothing more of a deleted session, and may delete what the archive has of it.
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
-        let ArchiveForget { number, session, created_at, archive } = ask;
-        let turn = self.turn(&session).await;
-        self.deleted.borrow_mut().insert((session.clone(), created_at));
+        let ArchiveForget { number, life, archive } = ask;
+        let turn = self.turn(life.session()).await;
+        self.deleted.borrow_mut().insert(life.clone());
         let is_done = match archive {
             None => true,
             Some(archive) => {
-                let erase = async |_| self.objects.erase(&session, created_at).await;
+                let erase = async |_| self.objects.erase(&life).await;
                 self.must_be(archive).await.is_ok() && self.attempts(erase).await.is_ok()
             }
         };
@@ -213,16 +259,16 @@ impl Archiver {
         self.desk.tell(shard, Word::Done(Completion::ArchiveForgot { number, is_done }));
     }
 
-    fn is_deleted(&self, row: &SessionRow) -> bool {
-        self.deleted.borrow().contains(&(row.id.clone(), row.created_at))
+    fn is_deleted(&self, row: &SessionRow, number: u64) -> bool {
+        self.deleted.borrow().contains(&NumberedLife::of(row, number))
     }
 
     /// Compares events that a shard wants to evict with the archive's.
     pub(crate) async fn compare(self: Rc<Archiver>, shard: u32, ask: ArchiveCompare) {
-        let ArchiveCompare { number, archive, session, events } = ask;
-        let outcome = match self.has_all(archive, &session, events).await {
+        let ArchiveCompare { number, archive, life, events } = ask;
+        let outcome = match self.has_all(archive, &life.life, events).await {
             Ok(true) => Compared::Same,
-            Ok(false) => Compared::Different,
+            Ok(false) | Err(Trouble::Conflict(_)) => Compared::Different,
             Err(_) => Compared::Unavailable,
         };
         self.desk.tell(shard, Word::Done(Completion::ArchiveCompared { number, outcome }));
@@ -231,14 +277,14 @@ impl Archiver {
     async fn has_all(
         &self,
         archive: ArchiveId,
-        session: &SessionId,
+        life: &Life,
         events: Vec<Event>,
     ) -> Result<bool, Trouble> {
         self.must_be(archive).await?;
         let lines = lines(events);
         for some in lines.chunk_by(|one, next| object_end(one.seq) == object_end(next.seq)) {
             let (first, last) = (some[0].seq, some[some.len() - 1].seq);
-            let read = async |_| self.objects.read(session, first, last).await;
+            let read = async |_| self.objects.read(life, first, last).await;
             if chunk::first_missing(&self.attempts(read).await?, some).is_some() {
                 return Ok(false);
             }
@@ -297,30 +343,52 @@ struct Ends<'a> {
 }
 
 impl copying::Ends for Ends<'_> {
-    async fn read(&self, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
-        match self.archiver.desk.shard(self.shard, Query::Events(page).into()).await {
+    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+        let query = match kind {
+            None => Query::Events(page),
+            Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
+        };
+        match self.archiver.desk.shard(self.shard, life.ask(query)).await {
             Reply::Events { events, .. } => Some(events),
             _ => None,
         }
     }
 
-    async fn write_session(&self, row: &SessionRow, _: Option<Box<ContextState>>) -> bool {
+    async fn write_session(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        context: Option<Box<ContextState>>,
+    ) -> bool {
         let _turn = self.archiver.turn(&row.id).await;
-        if self.archiver.is_deleted(row) {
+        if self.archiver.is_deleted(row, number) {
             return false;
         }
-        let write = async |_| self.archiver.objects.write_session(row).await;
+        let write = async |_| match &context {
+            Some(state) => self.archiver.objects.write_context(row, number, state).await,
+            None => self.archiver.objects.write_session(row, number).await,
+        };
         self.archiver.attempts(write).await.is_ok()
     }
 
-    async fn write(&self, row: &SessionRow, events: Vec<Event>) -> Option<(ArchiveId, Seq)> {
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)> {
         let _turn = self.archiver.turn(&row.id).await;
-        if self.archiver.is_deleted(row) {
+        if self.archiver.is_deleted(row, number) {
             return None;
         }
         let lines = lines(events);
-        let write = async |id| Ok((id, self.archiver.objects.write(row, &lines).await?.last));
-        self.archiver.attempts(write).await.ok()
+        let write =
+            async |id| Ok((id, self.archiver.objects.write(row, number, &lines).await?.last));
+        let (archive, last) = self.archiver.attempts(write).await.ok()?;
+        if lines[0].seq <= last {
+            self.archiver.note_written(archive, row.life(), &lines[0]);
+        }
+        Some((archive, last))
     }
 }
 

@@ -61,6 +61,7 @@ impl World {
         let archiver =
             Archiver::new(tasks.desk().clone(), placement, self.options.doublings, randoms);
         tasks.begin(Rc::clone(&archiver).watch());
+        tasks.begin(Rc::clone(&archiver).read_earlier_lives());
         tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
         for shard in 0..placement.shards() {
             tasks.begin(Rc::clone(&archiver).copy_all(shard, archiving.interval));

@@ -1,10 +1,8 @@
-//! Listing the content of a bucket, for tools that read it without a server. Later versions of the
-//! reference implementation store sessions in a folder of their tenant.
+//! Listing the content of a bucket, for tools that read it without a server.
 
 use std::collections::BTreeSet;
 
-use model::ids::{Seq, SessionId};
-use serde::Deserialize;
+use model::ids::Seq;
 
 use crate::bucket::Bucket;
 use crate::keys;
@@ -67,29 +65,11 @@ pub(super) async fn starts(bucket: &impl Bucket, folder: &str) -> Result<Vec<Seq
     let mut after: Option<String> = None;
     loop {
         let listing = bucket.list(folder, after.as_deref()).await?;
-        let seq = |key: &String| key.strip_prefix(folder)?.strip_suffix(".ndjson")?.parse().ok();
-        starts.extend(listing.keys.iter().filter_map(seq).map(Seq));
+        starts.extend(listing.keys.iter().filter_map(|key| keys::start_in(folder, key)));
         after = listing.keys.last().cloned();
         if !listing.more {
             starts.sort_unstable();
             return Ok(starts);
         }
     }
-}
-
-/// The tenant in whose folder a later version of the reference implementation stores a session.
-pub(super) async fn tenant(
-    bucket: &impl Bucket,
-    session: &SessionId,
-) -> Result<Option<String>, Trouble> {
-    #[derive(Deserialize)]
-    struct Index {
-        tenant_id: String,
-    }
-    let key = keys::tenant(session);
-    let Some(object) = bucket.get(&key).await? else { return Ok(None) };
-    let index: Result<Index, _> = serde_json::from_slice(&object.body);
-    let index =
-        index.map_err(|error| Trouble::Broken(format!("object {key} is damaged: {error}")))?;
-    Ok(Some(index.tenant_id))
 }

@@ -5,7 +5,8 @@
 
 use model::api::SessionRow;
 use model::history::ContextState;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Seq, SessionId};
+use model::life::Life;
 
 use crate::bucket::{Bucket, Object, Only, Put, put_if};
 use crate::context::ContextDocument;
@@ -16,21 +17,39 @@ use crate::store::Trouble;
 /// Attempts of a write that conflicts with other writers.
 const TRIES: usize = 4;
 
-/// Stores a session's current state, unless a newer one is there.
-pub(super) async fn write(bucket: &impl Bucket, row: &SessionRow) -> Result<(), Trouble> {
+/// Stores a session's current state, unless a newer one is there. `is_conditional` says whether the
+/// store supports conditional writes.
+pub(super) async fn write(
+    bucket: &impl Bucket,
+    row: &SessionRow,
+    is_conditional: bool,
+) -> Result<(), Trouble> {
     let document = SessionDocument::of(row);
-    let key = keys::session(&row.id);
-    let first = put_if(bucket, &key, document.as_made().into(), &Only::IfAbsent).await?;
+    let first = keys::session(&row.id);
+    let create = || put_if(bucket, &first, document.as_made().into(), &Only::IfAbsent);
+    // The first object says which life the archive holds, so no other life may overwrite it.
+    let mut is_checked = if is_conditional {
+        create().await? != Put::Refused
+    } else {
+        match self::document(bucket, &first).await? {
+            Some(there) => same(Some(&there), &document).map(|()| true)?,
+            None => create().await? != Put::Refused,
+        }
+    };
+    let mut check_first = async || {
+        if std::mem::replace(&mut is_checked, true) {
+            return Ok(());
+        }
+        same(self::document(bucket, &first).await?.as_ref(), &document)
+    };
     let is_as_made = row.version == 1 && !row.hidden && row.updated_at == row.created_at;
     if is_as_made && !document.has_more_than_made() {
-        let Put::Refused = first else { return Ok(()) };
-        let there = bucket.get(&key).await?.map(|object| read_session(&key, &object));
-        return same(there.transpose()?.as_ref(), &document);
+        return check_first().await;
     }
     let (key, json) = (keys::state(&row.id), document.as_is());
     for _ in 0..TRIES {
         let only = match bucket.get(&key).await? {
-            None => Only::IfAbsent,
+            None => check_first().await.map(|()| Only::IfAbsent)?,
             Some(object) => {
                 let there = read_session(&key, &object)?;
                 same(Some(&there), &document)?;
@@ -62,6 +81,7 @@ pub(super) async fn write_context(
     bucket: &impl Bucket,
     row: &SessionRow,
     state: &ContextState,
+    is_conditional: bool,
 ) -> Result<(), Trouble> {
     let document = ContextDocument::new(row, state).map_err(Trouble::Broken)?;
     let key = keys::context(&row.id);
@@ -81,7 +101,7 @@ pub(super) async fn write_context(
             }
         };
         if !has_session {
-            write(bucket, row).await?;
+            write(bucket, row, is_conditional).await?;
             has_session = true;
         }
         if let Put::Done(_) = put_if(bucket, &key, document.json().into(), &only).await? {
@@ -101,16 +121,18 @@ pub(super) async fn context(
     there.map(|there| read_context(&key, &there)).transpose()
 }
 
-/// Whether the stored session of this id was created at another time.
-pub(super) async fn is_other(
+/// Reads the object of a session.
+pub(super) async fn document(
     bucket: &impl Bucket,
-    session: &SessionId,
-    created_at: Micros,
-) -> Result<bool, Trouble> {
-    for key in [keys::session(session), keys::state(session)] {
-        if let Some(object) = bucket.get(&key).await?
-            && !read_session(&key, &object)?.is_made_at(created_at)
-        {
+    key: &str,
+) -> Result<Option<SessionDocument>, Trouble> {
+    bucket.get(key).await?.map(|object| read_session(key, &object)).transpose()
+}
+
+/// Whether the stored session of this id is another life.
+pub(super) async fn is_other(bucket: &impl Bucket, life: &Life) -> Result<bool, Trouble> {
+    for key in [keys::session(&life.session), keys::state(&life.session)] {
+        if document(bucket, &key).await?.is_some_and(|document| !document.is_of(life)) {
             return Ok(true);
         }
     }
@@ -120,8 +142,7 @@ pub(super) async fn is_other(
 /// Deletes the objects of a session apart from its events.
 pub(super) async fn erase(bucket: &impl Bucket, session: &SessionId) -> Result<(), Trouble> {
     // Those by which a repetition recognizes the session come last.
-    let keys = [keys::context(session), keys::tenant(session), keys::state(session)];
-    for key in keys.into_iter().chain([keys::session(session)]) {
+    for key in [keys::context(session), keys::state(session), keys::session(session)] {
         bucket.delete(&key).await?;
     }
     Ok(())

@@ -6,13 +6,14 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, SessionRow, UnarchivedRow};
+use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
 use model::command::Principal;
 use model::context::Kind;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::life::Life;
 
-use crate::copying::{Ends, Lingering, copy, in_turns};
+use crate::copying::{Ends, Lingering, Round, copy, in_turns};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 
@@ -56,16 +57,16 @@ struct Taking {
 }
 
 impl Ends for Taking {
-    async fn read(&self, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+    async fn read(&self, _: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
         let seqs = page.cursor.0 + 1..=page.cursor.0 + u64::from(page.limit);
         Some(seqs.map(|seq| Event { seq: Seq(seq), json: "{}".into() }).collect())
     }
 
-    async fn write_session(&self, _: &SessionRow, _: Option<Box<ContextState>>) -> bool {
+    async fn write_session(&self, _: &SessionRow, _: u64, _: Option<Box<ContextState>>) -> bool {
         self.rows
     }
 
-    async fn write(&self, _: &SessionRow, events: Vec<Event>) -> Option<(ArchiveId, Seq)> {
+    async fn write(&self, _: &SessionRow, _: u64, events: Vec<Event>) -> Option<(ArchiveId, Seq)> {
         let (first, last) = (events[0].seq, events[events.len() - 1].seq);
         self.given.borrow_mut().push((first.0, last.0));
         Some((ARCHIVE, last.min(Seq(self.last))))
@@ -134,4 +135,25 @@ fn sessions_wait_no_longer_while_others_have_their_turn() {
     };
     assert_eq!([due(0, "a", 2), due(30, "b", 2), due(60, "a", 2)], [0, 0, 1]);
     assert_eq!([due(61, "c", 1), due(90, "b", 1)], [0, 0], "it lacked nothing in between");
+}
+
+/// The turns of a round whose pages have these ids, while so many sessions wait.
+fn turns(pages: &[(u64, &str)]) -> String {
+    let (mut round, mut pages, mut turns) = (Round::default(), pages.iter(), String::new());
+    while !round.is_over() {
+        let (sessions, ids) = *pages.next().expect("the round ends");
+        let rows = ids.split_whitespace().map(|id| lacking(id, "a", 0, 1)).collect();
+        let rows = round.take(UnarchivedPage { rows, sessions, events: sessions });
+        turns.extend(rows.iter().map(|row| row.row.id.as_str()));
+    }
+    turns
+}
+
+#[test]
+fn a_round_gives_each_waiting_session_one_turn() {
+    assert_eq!(turns(&[(0, "")]), "");
+    assert_eq!(turns(&[(5, "a b"), (3, "c d"), (1, "e")]), "abcde");
+    assert_eq!(turns(&[(5, "a b"), (5, "c d"), (5, "e a")]), "abcde", "none can be copied");
+    assert_eq!(turns(&[(3, "a b"), (9, "c d"), (9, "e f")]), "abcd", "more and more arrive");
+    assert_eq!(turns(&[(9, "a b"), (9, "a b")]), "ab", "the others wait for an erasure");
 }

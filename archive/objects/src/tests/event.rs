@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use model::ids::Seq;
 
-use crate::event::{Line, is_same};
+use crate::event::{Line, Members, is_same};
 
 const OWN: &str = r#"{"seq":7,"type":"t","payload":{"n":1.0},"actor":"a","tenant_id":"acme","metadata":{},"refs":{},"idempotency_key":null,"inserted_at":"2026-01-01T00:00:00.123456Z"}"#;
 
@@ -52,4 +52,21 @@ fn equal_events_in_other_formats() {
         assert!(!same(&OWN.replace(from, to)), "{from} is not {to}");
     }
     assert!(!is_same(b"{}", b"x"));
+}
+
+#[test]
+fn a_time_counts_with_its_offset() {
+    let at = |time: &str| OWN.replace("2026-01-01T00:00:00.123456Z", time);
+    let own = Members::read(OWN.as_bytes()).unwrap().at().unwrap();
+    for time in [
+        "2026-01-01T02:00:00.123456+02:00",
+        "2025-12-31T19:00:00.123456-05:00",
+        "2026-01-01 00:00:00.123456",
+    ] {
+        assert!(is_same(OWN.as_bytes(), at(time).as_bytes()), "{time}");
+        let foreign = at(time).replace(r#""seq":7,"type":"t""#, r#""type":"t","seq":7"#);
+        let line = Line::stored(foreign.into()).unwrap();
+        assert_eq!(Members::read(&line.json).unwrap().at(), Ok(own), "{time}");
+    }
+    assert!(!is_same(OWN.as_bytes(), at("2026-01-01T00:00:00.123456+02:00").as_bytes()));
 }

@@ -16,6 +16,16 @@ pub(super) enum Conditions {
     Refused,
 }
 
+/// How it divides lists into pages of two names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lists {
+    Plain,
+    /// Two empty pages come before each page with names.
+    Sparse,
+    /// Each page is empty, and has the same continuation token.
+    Stuck,
+}
+
 /// The most writes of one object in a time, and the response to further ones.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rate {
@@ -27,6 +37,7 @@ pub(super) struct Rate {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     pub(super) conditions: Conditions,
+    pub(super) lists: Lists,
     pub(super) rate: Option<Rate>,
     /// Whether a write needs a checksum.
     pub(super) wants_checksum: bool,
@@ -36,8 +47,13 @@ pub(super) struct Rules {
 
 impl Rules {
     /// The rules of a store without limits.
-    pub(super) const PLAIN: Rules =
-        Rules { conditions: Conditions::Kept, rate: None, wants_checksum: false, busy: None };
+    pub(super) const PLAIN: Rules = Rules {
+        conditions: Conditions::Kept,
+        lists: Lists::Plain,
+        rate: None,
+        wants_checksum: false,
+        busy: None,
+    };
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +99,16 @@ impl MemoryStore {
         requests.iter().filter(|request| request.contains(with)).count()
     }
 
+    pub(super) fn insert(&self, path: &str, text: &str) {
+        self.inner.lock().unwrap().objects.insert(path.to_owned(), (text.into(), 0));
+    }
+
+    /// The paths of the objects that have this in their path.
+    pub(super) fn keys(&self, with: &str) -> Vec<String> {
+        let inner = self.inner.lock().unwrap();
+        inner.objects.keys().filter(|key| key.contains(with)).cloned().collect()
+    }
+
     pub(super) fn copy(&self, from: &str, to: &str) {
         let mut inner = self.inner.lock().unwrap();
         let copies: Vec<_> = inner
@@ -106,6 +132,34 @@ impl MemoryStore {
         Ok(())
     }
 
+    fn list(&self, inner: &Inner, bucket: &str, target: &str) -> String {
+        let parameter = |name: &str| {
+            let value = target.split(['?', '&', ' ']).find_map(|pair| pair.strip_prefix(name));
+            value.unwrap_or_default().replace("%2F", "/")
+        };
+        let page = |names: &str, token: Option<&str>| {
+            let is_cut = token.is_some();
+            let token =
+                token.map(|it| format!("<NextContinuationToken>{it}</NextContinuationToken>"));
+            let token = token.unwrap_or_default();
+            format!(
+                "<ListBucketResult><IsTruncated>{is_cut}</IsTruncated>{token}{names}</ListBucketResult>"
+            )
+        };
+        match (self.rules.lists, parameter("continuation-token=").as_str()) {
+            (Lists::Stuck, _) | (Lists::Sparse, "") => return page("", Some("first")),
+            (Lists::Sparse, "first") => return page("", Some("second")),
+            _ => {}
+        }
+        let (prefix, after) = (parameter("prefix="), parameter("start-after="));
+        let bucket = format!("{}/", bucket.trim_end_matches('/'));
+        let keys = inner.objects.keys().filter_map(|key| key.strip_prefix(&bucket));
+        let mut keys = keys.filter(|key| key.starts_with(&prefix) && after.as_str() < *key);
+        let name = |key: &str| ["<Contents><Key>", key, "</Key></Contents>"].concat();
+        let names: String = keys.by_ref().take(2).map(name).collect();
+        page(&names, keys.next().map(|_| "more"))
+    }
+
     /// Status, tag and body.
     fn answer(&self, request: &Request) -> (&'static str, Option<u64>, Vec<u8>) {
         let refused = |status: &'static str| {
@@ -122,6 +176,9 @@ impl MemoryStore {
         }
         let there = inner.objects.get(&key).cloned();
         match method {
+            "GET" if rest.contains("list-type=2") => {
+                ("200 OK", None, self.list(&inner, &key, rest).into_bytes())
+            }
             "GET" => match there {
                 Some((body, tag)) => ("200 OK", Some(tag), body),
                 None => refused("404 NoSuchKey"),

@@ -24,9 +24,9 @@ use std::sync::Arc;
 
 use model::cluster::{MemberId, PROTOCOL_4};
 use model::command::Command;
-use model::ending::{ErasedSession, Holder, MarkErased};
+use model::ending::{ErasedSession, Holder, MarkErased, NumberedLife};
 use model::fork::is_keeper;
-use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
+use model::ids::{ArchiveId, GroupId, Now, SessionId};
 use model::limits::{ERASED_PER_PASS, ERASURES_IN_ARCHIVE};
 use raft::{Index, NodeId, Role};
 
@@ -78,8 +78,8 @@ struct Pass {
     /// The last entry of each group that was dropped, or had a session whose deletion others have completed.
     applied: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
-    /// Sessions that the archiver has yet to forget, with the times of their creation.
-    to_forget: Vec<(SessionId, Micros)>,
+    /// Sessions that the archiver has yet to forget.
+    to_forget: Vec<NumberedLife>,
     /// The numbers of requests that it has not answered.
     asked: BTreeSet<u64>,
     /// The batch that makes the deletions durable.
@@ -235,7 +235,7 @@ impl Shard {
                 }
                 up_to.insert(group, index);
                 let record = self.machine.deletions.get(key).expect("what is pending is there");
-                to_forget.push((key.1.clone(), record.created_at));
+                to_forget.push(NumberedLife::new(key.1.clone(), record.created_at, key.2));
                 sessions.insert(key.1.clone());
             }
         }
@@ -364,12 +364,12 @@ impl Shard {
             return true;
         }
         while pass.asked.len() < ARCHIVER_REQUESTS
-            && let Some((session, created_at)) = pass.to_forget.pop()
+            && let Some(life) = pass.to_forget.pop()
         {
             self.erasure.newest += 1;
             let number = self.erasure.newest;
             pass.asked.insert(number);
-            let forget = ArchiveForget { number, session, created_at, archive: None };
+            let forget = ArchiveForget { number, life, archive: None };
             self.turn.ops.push(DiskOp::ArchiveForget(forget));
         }
         pass.asked.is_empty()
@@ -474,8 +474,8 @@ impl Shard {
         if archive.is_some() && !is_other && !self.erasure.in_archive.values().any(|it| it == key) {
             self.erasure.newest += 1;
             let number = self.erasure.newest;
-            let (session, created_at) = (key.1.clone(), record.created_at);
-            let forget = ArchiveForget { number, session, created_at, archive };
+            let life = NumberedLife::new(key.1.clone(), record.created_at, key.2);
+            let forget = ArchiveForget { number, life, archive };
             self.turn.ops.push(DiskOp::ArchiveForget(forget));
             self.erasure.in_archive.insert(number, key.clone());
         }

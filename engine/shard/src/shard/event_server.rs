@@ -83,12 +83,18 @@ impl Plan {
                 return self.pieces.push(Piece::Lost);
             };
             let purpose = Purpose::EventRequest(self.id, self.pieces.len());
-            let (session, cursor, life) = (want.session.clone(), have, want.life);
+            let cursor = have;
             have = last.min(end);
-            let read =
-                PendingRead { purpose, session: session.clone(), life, extent, cursor, last: have };
-            self.reads.push(read);
-            self.pieces.push(Piece::Read(session, have));
+            self.reads.push(PendingRead {
+                purpose,
+                session: want.session.clone(),
+                life: want.life,
+                created_at: session.created_at,
+                extent,
+                cursor,
+                last: have,
+            });
+            self.pieces.push(Piece::Read(want.session.clone(), have));
             self.bytes = match extent.archive() {
                 // The size of a block's events is not known before it is read, so a block ends the answer.
                 Some(_) => 0,

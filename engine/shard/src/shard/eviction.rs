@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::Event;
+use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
 use model::limits::{EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS};
 
@@ -112,9 +113,7 @@ enum Step {
 
 #[derive(Debug)]
 struct Block {
-    session: SessionId,
-    /// The life of its id.
-    life: u64,
+    owner: NumberedLife,
     slot: Slot,
     extent: Extent,
     last: Seq,
@@ -275,8 +274,7 @@ impl Sweep {
         for (place, extent) in session.extents.iter().enumerate() {
             if self.chunks.contains(&extent.chunk) {
                 self.waiting.push_back(Block {
-                    session: id.clone(),
-                    life: session.life,
+                    owner: NumberedLife::new(id.clone(), session.created_at, session.life),
                     slot,
                     extent: *extent,
                     last: Seq(session.end_of(place).0 - 1),
@@ -294,7 +292,7 @@ impl Sweep {
         if !leave.is_empty() {
             after.push(Extent::in_archive(block.extent.first, self.archive));
         }
-        after.extend(self.writer.put(block.session.as_str(), stay));
+        after.extend(self.writer.put(block.owner.session().as_str(), stay));
         let evicted_bytes = leave.iter().map(|event| event.json.len() as u64).sum();
         self.moves.push(Move { slot: block.slot, before: block.extent, after, evicted_bytes });
     }
@@ -450,8 +448,9 @@ impl Shard {
             let number = self.eviction.newest;
             self.reads.request(PendingRead {
                 purpose: Purpose::Eviction(number),
-                session: block.session.clone(),
-                life: block.life,
+                session: block.owner.session().clone(),
+                life: block.owner.number,
+                created_at: block.owner.life.created_at,
                 extent: block.extent,
                 cursor: Seq(block.extent.first.0 - 1),
                 last: block.last,
@@ -509,8 +508,8 @@ impl Shard {
             }
             self.eviction.newest += 1;
             let number = self.eviction.newest;
-            let session = blocks[0].session.clone();
-            let compare = ArchiveCompare { number, archive: sweep.archive, session, events };
+            let life = blocks[0].owner.clone();
+            let compare = ArchiveCompare { number, archive: sweep.archive, life, events };
             self.turn.ops.push(DiskOp::ArchiveCompare(compare));
             sweep.comparing.insert(number, blocks);
         }

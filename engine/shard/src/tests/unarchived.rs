@@ -2,16 +2,20 @@
 
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;
-use model::command::{ArchivedMark, Command, Create, MarkArchived, Principal, decode};
+use model::command::{ArchivedMark, Command, Create, MarkArchived, Principal, SetHidden, decode};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
-use model::ids::{ArchiveId, GroupId};
-use raft::Index;
+use model::expiry::{CreateExpiring, Expiry};
+use model::ids::{ArchiveId, GroupId, Micros};
+use raft::{Index, NodeId};
 use rkyv::util::AlignedVec;
 
-use super::world::{World, append, id};
+use super::cluster::{Net, founders, options};
+use super::world::{FakeDisk, World, append, create, id};
 use crate::machine::Place;
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
+const SECOND: u64 = 1_000_000;
+const HOUR: u64 = 3_600 * SECOND;
 
 fn look(world: &mut World, limit: u32) -> UnarchivedPage {
     match world.answer(Query::Unarchived(Unarchived { archive: ARCHIVE, limit })) {
@@ -112,11 +116,16 @@ fn sessions_are_counted_and_take_turns() {
         world.append(append(name, None, "x")).unwrap();
         world.append(append(name, None, "y")).unwrap();
     }
-    assert_eq!(counted(&look(&mut world, 2)), (3, 6, vec!["a", "b"]));
-    assert_eq!(counted(&look(&mut world, 2)), (3, 6, vec!["c", "a"]));
+    let pages = [(); 3].map(|()| look(&mut world, 2));
+    assert!(pages.iter().all(|page| (page.sessions, page.events) == (3, 6)));
+    let turns: Vec<&str> = pages.iter().flat_map(|page| counted(page).2).collect();
+    assert_eq!(turns[..3], turns[3..]);
+    assert!(["a", "b", "c"].iter().all(|name| turns.contains(name)), "{turns:?}");
     mark(&mut world, "a", 2);
     mark(&mut world, "b", 1);
-    assert_eq!(counted(&look(&mut world, 9)), (2, 3, vec!["b", "c"]));
+    let mut page = look(&mut world, 9);
+    page.rows.sort_by_key(|row| row.row.id.clone());
+    assert_eq!(counted(&page), (2, 3, vec!["b", "c"]));
 }
 
 #[test]
@@ -154,4 +163,82 @@ fn the_first_look_at_many_sessions_takes_many_turns() {
     assert_eq!((page.sessions, page.rows.len()), (1_500, 1_000));
     let page = look(&mut world, 0);
     assert_eq!((page.sessions, page.events), (1_500, 2));
+}
+
+#[test]
+fn an_expired_session_is_no_backlog_until_its_expiry_is_taken_back() {
+    for restarts in [false, true] {
+        let mut world = World::new(1, 1 << 20);
+        look(&mut world, 0);
+        let (right, Command::Create(create)) = (world.now.wall, create("s")) else { panic!() };
+        let expiry = Expiry::At(Micros(right.0 + 10 * HOUR));
+        world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+        world.append(append("s", None, "one")).unwrap();
+        assert_eq!(counted(&look(&mut world, 9)), (1, 1, vec!["s"]));
+        world.now.wall.0 += 100 * HOUR;
+        world.pass(SECOND);
+        if restarts {
+            world = world.restart();
+        }
+        assert_eq!(look(&mut world, 9), UnarchivedPage::default());
+        world.now.wall = right;
+        world.now.monotonic += HOUR;
+        world.pass(2 * SECOND);
+        assert_eq!(names(&lacking(&mut world)), [("s", 1, true)]);
+        assert_eq!(look(&mut world, 0).events, 1);
+    }
+}
+
+fn hide(name: &str) -> Command {
+    Command::SetHidden(SetHidden { session: id(name), hidden: true, at: 0 })
+}
+
+#[test]
+fn a_start_gives_changes_that_have_waited_as_long_as_events() {
+    let mut world = World::new(1, 1 << 20);
+    for name in ["hidden", "early", "late"] {
+        world.create(name);
+        mark(&mut world, name, 0);
+    }
+    world.answer(hide("hidden"));
+    world.append(append("early", None, "one")).unwrap();
+    world.pass(HOUR);
+    world.append(append("late", None, "one")).unwrap();
+    let mut world = world.restart();
+    let expected = [("early", 1, false), ("late", 1, false), ("hidden", 0, true)];
+    assert_eq!(names(&lacking(&mut world)), expected);
+}
+
+#[test]
+fn changes_that_came_by_a_snapshot_are_given() {
+    let mut net = Net::new(1, 64 * 1024);
+    net.pass(1_500);
+    let mark = |name, seq| {
+        let marks = vec![ArchivedMark { session: id(name), seq }];
+        Command::MarkArchived(Box::new(MarkArchived { archive: ARCHIVE.0, marks }))
+    };
+    for name in ["hidden", "busy"] {
+        net.call(&create(name));
+        net.call(&mark(name, 0));
+    }
+    net.call(&create("empty"));
+    net.call(&hide("hidden"));
+    for number in 0..700 {
+        net.append("busy", &format!("{number:0300}"));
+    }
+    net.call(&mark("busy", 700));
+    let lost = founders().into_iter().find(|own| *own != net.leaders()[&0]).unwrap();
+    net.kill(lost);
+    net.nodes.remove(&lost);
+    let new = NodeId(lost.0 + 1);
+    net.add(options(new, 1, 64 * 1024), FakeDisk::default());
+    let ask = Unarchived { archive: ARCHIVE, limit: 9 };
+    assert!(net.ask(new, Query::Unarchived(ask)).is_some(), "the archiver asks from the start");
+    net.pass_until_counted(10_000, new);
+    let shard = net.nodes.get_mut(&new).unwrap().shard.as_mut().unwrap();
+    assert!(0 < shard.facts().snapshots_installed);
+    let rows = shard.machine.unarchived(ask, |_| true).rows;
+    let mut names = names(&rows);
+    names.sort_unstable();
+    assert_eq!(names, [("empty", 0, true), ("hidden", 0, true)]);
 }

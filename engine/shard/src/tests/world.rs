@@ -62,7 +62,7 @@ pub(super) struct FakeArchive {
 
 impl FakeArchive {
     fn read(&self, ask: &ArchiveRead) -> Result<Vec<Event>, String> {
-        let known = self.events.get(&ask.session).ok_or("it has no such session")?;
+        let known = self.events.get(ask.life.session()).ok_or("it has no such session")?;
         // No more than an object at a time.
         let last = ask.last.0.min((ask.first.0 - 1) / 256 * 256 + 256);
         let events: Vec<Event> =
@@ -71,7 +71,7 @@ impl FakeArchive {
     }
 
     fn compare(&self, ask: &ArchiveCompare) -> Compared {
-        let known = self.events.get(&ask.session);
+        let known = self.events.get(ask.life.session());
         let has = |event: &Event| known.and_then(|known| known.get(&event.seq)) == Some(event);
         if ask.events.iter().all(has) { Compared::Same } else { Compared::Different }
     }

@@ -148,11 +148,15 @@ impl Shard {
             let of_known = known.map(|slot| self.machine.sessions.get(slot));
             let is_other = of_known.is_some_and(|known| known.life != session.life);
             let is_moved = of_known.is_some_and(|known| known.creator().tenant_id != tenant);
+            let is_same_row = of_known.is_some_and(|known| known.has_row_of(&session));
             if is_other {
                 self.drop_session(&id);
             }
             let place = self.machine.install(id, session);
             self.machine.sessions.get_mut(place).captured = import.file;
+            if !is_same_row {
+                self.machine.note_installed_row(place);
+            }
             if is_moved && !is_other {
                 self.tails.close_session(place, TailEnd::Lost, &mut self.machine);
             }

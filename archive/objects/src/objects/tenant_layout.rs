@@ -1,0 +1,53 @@
+//! Sessions that later versions of the reference implementation stored in a folder of their tenant.
+//! This version reads and erases them, and never writes there.
+
+use model::ids::SessionId;
+use model::life::Life;
+use serde::Deserialize;
+
+use super::{erase_folder, listing, sessions};
+use crate::bucket::Bucket;
+use crate::keys;
+use crate::store::Trouble;
+
+/// The names of a session's objects.
+pub(super) struct Names {
+    pub(super) folder: String,
+    pub(super) session: String,
+    /// The object that names the tenant.
+    index: String,
+}
+
+/// The objects of the session with this id, if the layout has one.
+pub(super) async fn find(
+    bucket: &impl Bucket,
+    session: &SessionId,
+) -> Result<Option<Names>, Trouble> {
+    #[derive(Deserialize)]
+    struct Index {
+        tenant_id: String,
+    }
+    let Some(index) = keys::tenant(session) else { return Ok(None) };
+    let Some(object) = bucket.get(&index).await? else { return Ok(None) };
+    let Index { tenant_id } = serde_json::from_slice(&object.body)
+        .map_err(|error| Trouble::Broken(format!("object {index} is damaged: {error}")))?;
+    let folder = keys::folder_of_tenant(&tenant_id, session);
+    Ok(Some(Names { folder, session: keys::session_of_tenant(&tenant_id, session), index }))
+}
+
+/// Deletes the objects of a life that was restored from this layout. Any client can create a
+/// session with the id of one that was never restored, so the id proves nothing.
+pub(super) async fn erase(bucket: &impl Bucket, life: &Life) -> Result<(), Trouble> {
+    let Some(names) = find(bucket, &life.session).await? else { return Ok(()) };
+    let is_own = match sessions::document(bucket, &names.session).await? {
+        Some(document) => document.is_of(life),
+        // An interrupted erasure leaves only the index.
+        None => listing::starts(bucket, &names.folder).await?.is_empty(),
+    };
+    if !is_own {
+        return Ok(());
+    }
+    erase_folder(bucket, &names.folder).await?;
+    bucket.delete(&names.session).await?;
+    bucket.delete(&names.index).await
+}

@@ -1,0 +1,90 @@
+//! Ids that are used again: no job takes one life for another.
+
+use archive::{Job, JobOutcome};
+use bytes::Bytes;
+use model::api::{Event, SessionRow};
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq};
+
+use crate::place::{Client, TestArchive, check, event, events, read, row, write};
+
+crate::everywhere! {
+    an_earlier_life_gets_no_events_of_a_later_one
+    a_cache_that_missed_the_deletion_serves_no_erased_events
+    a_deleted_session_is_archived_again_after_an_import
+    a_changed_earlier_life_writes_nothing
+    sessions_with_long_ids_are_erased
+}
+
+const OTHER_LIFE: JobOutcome = JobOutcome::Conflict { seq: Seq(0) };
+
+/// The next life of a session's id, and its events.
+fn next_life(earlier: &SessionRow) -> (SessionRow, Vec<Bytes>) {
+    let at = Micros(earlier.created_at.0 + 1);
+    let events = (1..=3).map(|seq| event(seq, r#"{"text":"later"}"#)).collect();
+    (SessionRow { created_at: at, updated_at: at, ..earlier.clone() }, events)
+}
+
+fn erase(client: &Client, row: &SessionRow) {
+    let (life, archive) = (NumberedLife::of(row, 0), client.status().id);
+    assert_eq!(client.perform(Job::Forget { life, archive }), JobOutcome::Forgotten);
+}
+
+fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
+    let (leader, restored, earlier) = (place.open(), place.open(), row("chat"));
+    let (later, written) = next_life(&earlier);
+    let archive = leader.write(&later, 1, &written).0;
+    assert_eq!(restored.perform(read(&earlier, 1, 3)), OTHER_LIFE);
+    let life = NumberedLife::of(&earlier, 0);
+    let events = vec![Event { seq: Seq(1), json: written[0].clone() }];
+    let compared = restored.perform(Job::Compare { archive, life, events });
+    assert_eq!(compared, JobOutcome::Conflict { seq: Seq(1) }, "they could not be read again");
+    assert_eq!(restored.status().conflicts, std::slice::from_ref(&earlier.id));
+    erase(&restored, &earlier);
+    assert_eq!(restored.status().conflicts, []);
+    check(&restored.read(&later, 1, 3), 1, &written);
+}
+
+fn a_cache_that_missed_the_deletion_serves_no_erased_events(place: &TestArchive) {
+    let (leader, former, earlier) = (place.open(), place.open(), row("chat"));
+    leader.write(&earlier, 1, &events(1, 3));
+    check(&former.read(&earlier, 1, 3), 1, &events(1, 3));
+    erase(&leader, &earlier);
+    let (later, written) = next_life(&earlier);
+    leader.write(&later, 1, &written);
+    check(&former.read(&later, 1, 3), 1, &written);
+}
+
+fn a_deleted_session_is_archived_again_after_an_import(place: &TestArchive) {
+    let (leader, former) = (place.open(), place.open());
+    // The second writer misses the deletion, and remembers the object that it wrote.
+    for (writer, row) in [(&leader, row("told")), (&former, row("untold"))] {
+        let archive = writer.write(&row, 1, &events(1, 3)).0;
+        erase(&leader, &row);
+        let late = leader.perform(write(&row, 1, &events(1, 3)));
+        assert!(matches!(late, JobOutcome::Unavailable(_)), "{late:?}");
+        let (first, imported) = (Seq(1), Box::new(row.clone()));
+        let job = Job::Write { row: imported, number: 9, first, events: events(1, 3) };
+        assert_eq!(writer.perform(job), JobOutcome::Written { archive, last: Seq(3) });
+        check(&place.browse().events(&row.id, first).unwrap(), 1, &events(1, 3));
+        assert_eq!(place.browse().session(&row.id), Ok(Some(row)));
+    }
+}
+
+fn a_changed_earlier_life_writes_nothing(place: &TestArchive) {
+    let (client, earlier) = (place.open(), SessionRow { version: 2, ..row("chat") });
+    let (later, written) = next_life(&row("chat"));
+    client.write(&later, 1, &written);
+    assert_eq!(client.perform(write(&earlier, 257, &events(257, 260))), OTHER_LIFE);
+    assert_eq!(place.browse().bounds(&later.id), Ok(Some((Seq(1), Seq(3)))));
+    assert_eq!(place.browse().session(&later.id), Ok(Some(later)));
+}
+
+fn sessions_with_long_ids_are_erased(place: &TestArchive) {
+    let client = place.open();
+    for row in [300, 5_000].map(|bytes| row(&"x".repeat(bytes))) {
+        client.write(&row, 1, &events(1, 3));
+        erase(&client, &row);
+        assert_eq!(place.browse().bounds(&row.id), Ok(None));
+    }
+}
