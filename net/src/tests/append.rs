@@ -125,7 +125,8 @@ fn a_refusal_names_the_field_and_what_it_may_be() {
 #[test]
 fn half_of_a_pair_is_kept_in_a_payload_and_refused_in_a_name() {
     let half = |unit: &str| {
-        append(&format!(r#"{{"type":"a","payload":{{"x":"\u{unit}"}},"idempotency_key":"k"}}"#))
+        let body = format!(r#"{{"type":"a","payload":{{"x":"\u{unit}"}},"idempotency_key":"k"}}"#);
+        parse(&body).unwrap().append
     };
     assert!(half("d800").fragment.contains(r#"{"x":"\ud800"}"#));
     assert_eq!(half("d800").fingerprint, half("D800").fingerprint);

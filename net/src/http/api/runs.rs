@@ -223,8 +223,8 @@ fn start(fields: &Fields<'_>) -> Result<StartRun, Problem> {
     })
 }
 
-/// The event that tells readers that a run was lost: its type is that of its payload, unless readers
-/// would then take it for the server's own event about the run.
+/// The event that tells readers that a run was lost: its type is that of its payload, unless
+/// readers would then take it for the server's own event about the run.
 fn on_lost(fields: &Fields<'_>) -> Result<Option<Box<str>>, Problem> {
     let Some(payload) = fields.get("on_lost") else { return Ok(None) };
     let rule = format!("a payload: an object of {RUN_LOST_BYTES_MAX} bytes at most");
