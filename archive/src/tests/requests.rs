@@ -137,7 +137,7 @@ fn a_flush_costs_one_request() {
         let cost = || requests.replace([0; 3]);
         let archive = open();
         let identity = archive.identify(None).await.unwrap();
-        assert_eq!(cost(), [3, 12, 2], "a new archive: its id is written and read again");
+        assert_eq!(cost(), [4, 12, 2], "a new archive: its id is written and read again");
         archive.identify(Some(identity)).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "a look at the id");
         assert_eq!(archive.write(&row, 0, &lines(1, 10)).await.unwrap().inserted, 10);

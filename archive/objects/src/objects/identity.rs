@@ -18,6 +18,9 @@ pub(super) async fn find(
         return Ok(known);
     }
     let conditional = conditions::are_kept(bucket).await?;
+    // The test of conditions takes long. A store without conditions would let this node overwrite
+    // an id that another node has created meanwhile.
+    let id = if id.is_none() { read(bucket).await? } else { id };
     let id = match id {
         Some(id) => id,
         None => make(bucket).await?,
