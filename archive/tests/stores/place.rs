@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use archive::{Archiver, Browser, Job, JobOutcome, Status};
 use bytes::Bytes;
@@ -164,16 +164,10 @@ impl Client {
     /// Reads events, with as many jobs as needed.
     pub(crate) fn read(&self, row: &SessionRow, first: u64, last: u64) -> Vec<Event> {
         let mut events: Vec<Event> = Vec::new();
-        let (mut next, began) = (first, Instant::now());
+        let mut next = first;
         while next <= last {
             match self.perform(read(row, next, last)) {
                 JobOutcome::Events(some) => events.extend(some),
-                // On a busy machine the store may take longer than a read waits. A client would ask again too.
-                JobOutcome::Unavailable(why)
-                    if why.starts_with("timeout") && began.elapsed() < TIMEOUT =>
-                {
-                    continue;
-                }
                 other => panic!("{} {next}..{last}: {other:?}", row.id),
             }
             next = events.last().expect("an answer has events").seq.0 + 1;
