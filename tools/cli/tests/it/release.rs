@@ -1,4 +1,4 @@
-//! A data directory of an older version, with that version's responses (written by
+//! A data directory of each release, with that version's responses (written by
 //! `release/write`). The current server must give the same responses, recognize retries, and accept
 //! new events.
 
@@ -34,20 +34,46 @@ fn answer(directory: &Path, name: &str) -> Value {
     serde_json::from_slice(&text).expect("an answer is JSON")
 }
 
+/// The sessions of a list that every release has written.
+fn numbered(list: &Value) -> Vec<Value> {
+    let sessions = list["sessions"].as_array().expect("a list").iter();
+    let is_numbered =
+        |session: &&Value| session["id"].as_str().is_some_and(|id| id.starts_with("old-"));
+    sessions.filter(is_numbered).cloned().collect()
+}
+
+/// Repeats the reads of contexts, runs, forks, deleted sessions and streams; returns their number.
+fn check_features(server: &Server) -> usize {
+    let answers = fs::read_to_string(server.directory().join("answers/features"));
+    let answers = answers.unwrap_or_default();
+    for line in answers.lines() {
+        let cells: Vec<&str> = line.split('\t').collect();
+        let [body, status, target] = cells[..] else { panic!("three cells: {line}") };
+        let response = server.api().get(target);
+        assert_eq!(response.status.to_string(), status, "{target}: {response:?}");
+        let json = |text: &str| serde_json::from_str::<Value>(text).expect("a response is JSON");
+        assert_eq!(json(&response.text()), json(body), "{target}");
+    }
+    answers.lines().count()
+}
+
 /// Compares everything with the responses of the older server, followed by the events `more`.
 fn check(server: &Server, more: &[Value]) {
     let api = server.api();
     for (list, query) in [("all", "archived=all&limit=1000"), ("shown", "limit=1000")] {
-        let mut sessions = api.get(&format!("/v1/sessions?{query}")).expect(200)["sessions"].take();
-        for session in sessions.as_array_mut().expect("a list") {
-            let added = session["last_seq"].as_u64().expect("a number") - 65;
-            session["last_seq"] = json!(65);
-            // Came later than that version.
-            let times = session.as_object_mut().expect("a session is an object");
-            assert!(times.remove("last_event_at").is_some_and(|time| time.is_string()));
-            assert_eq!(added, more.len() as u64, "{session}");
+        let sessions = numbered(&api.get(&format!("/v1/sessions?{query}")).expect(200));
+        let mut before = numbered(&answer(server.directory(), list));
+        assert_eq!(sessions.len(), before.len(), "{list}");
+        for (session, before) in sessions.iter().zip(&mut before) {
+            assert_eq!(session["last_seq"], 65 + more.len(), "{session}");
+            assert!(session["last_event_at"].is_string(), "{session}");
+            before["last_seq"] = session["last_seq"].clone();
+            // The first releases lack this time, and a new event changes it.
+            if !more.is_empty() || before.get("last_event_at").is_none() {
+                before["last_event_at"] = session["last_event_at"].clone();
+            }
         }
-        assert_eq!(sessions, answer(server.directory(), list)["sessions"], "{list}");
+        assert_eq!(sessions, before, "{list}");
     }
     for session in 1..=SESSIONS {
         let id = format!("old-{session}");
@@ -74,10 +100,11 @@ fn repeat(api: &Api, id: &str, event: &Value) {
     assert_eq!(api.append(id, &body).status, 409, "the same number for another event");
 }
 
-#[test]
-fn a_data_directory_of_the_first_release_is_complete_and_usable() {
-    let mut server = unpacked("0.1.0");
+/// Opens the directory of a version that has recorded so many reads of later features.
+fn is_complete_and_usable(version: &str, feature_reads: usize) {
+    let mut server = unpacked(version);
     server.run();
+    assert_eq!(check_features(&server), feature_reads);
     check(&server, &[]);
     let api = server.api();
     for session in 1..=SESSIONS {
@@ -102,4 +129,20 @@ fn a_data_directory_of_the_first_release_is_complete_and_usable() {
     server.kill();
     server.run();
     check(&server, &more);
+    assert_eq!(check_features(&server), feature_reads);
+}
+
+#[test]
+fn a_data_directory_of_the_first_release_is_complete_and_usable() {
+    is_complete_and_usable("0.1.0", 0);
+}
+
+#[test]
+fn a_data_directory_of_the_second_release_is_complete_and_usable() {
+    is_complete_and_usable("0.1.0-second", 6);
+}
+
+#[test]
+fn a_data_directory_of_the_third_release_is_complete_and_usable() {
+    is_complete_and_usable("0.2.0", 32);
 }
