@@ -2,10 +2,10 @@
 
 use std::thread;
 
-use archive::JobOutcome;
+use archive::{Archiver, JobOutcome};
 use model::ids::Seq;
 
-use crate::place::{TestArchive, check, event, events, read, row, write};
+use crate::place::{Client, TestArchive, check, event, events, read, row, write};
 
 crate::everywhere! {
     b22_b23_events_come_back_as_they_were
@@ -104,7 +104,12 @@ fn very_large_events(place: &TestArchive) {
     // once.
     let last = client.write(&row, 1, &written).1;
     assert!((3..=5).contains(&last), "{last}");
-    check(&place.open().read(&row, 1, last), 1, &written[..usize::try_from(last).unwrap()]);
+    // The cache unpacks a whole object for each read. Unoptimized and at the archiver's low
+    // priority, that takes longer than a read may.
+    let mut settings = place.settings();
+    settings.read_cache.compressed = false;
+    let reader = Client(Archiver::start(&settings).unwrap());
+    check(&reader.read(&row, 1, last), 1, &written[..usize::try_from(last).unwrap()]);
 }
 
 fn two_writers_of_one_session(place: &TestArchive) {
