@@ -222,10 +222,18 @@ fn a_sidebar_is_one_request() {
             id
         })
         .collect();
-    for (chat, kind) in [(3, "message"), (1, "message"), (1, "run.ended"), (4, "message")] {
-        let body = json!({"type": kind, "payload": {"chat": chat}});
+    let run_and_end = |id: &str| {
+        let runs = format!("/v1/sessions/{id}/runs");
+        let run = api.post(&runs, &json!({})).expect(201)["run"].clone();
+        api.post(&format!("{runs}/{run}/end"), &json!({"status": "done"})).expect(200);
+    };
+    for chat in [3, 1, 4] {
+        let body = json!({"type": "message", "payload": {"chat": chat}});
         let path = format!("/v1/sessions/{}/append", ids[chat]);
         api.call(&Request::post(&path).json(&body)).expect(201);
+        if chat == 1 {
+            run_and_end(&ids[chat]);
+        }
     }
     let list = |more: &str| {
         let target = format!("/v1/sessions?order=recent&metadata.user={user}{more}");
@@ -249,8 +257,7 @@ fn a_sidebar_is_one_request() {
         api.call(&Request::post(&format!("/v1/sessions/{}/append", ids[4])).json(&body))
             .expect(201);
     }
-    let body = json!({"type": "run.ended", "payload": {}});
-    api.call(&Request::post(&format!("/v1/sessions/{}/append", ids[4])).json(&body)).expect(201);
+    run_and_end(&ids[4]);
     let row = &list("&include=last_event&limit=1")["sessions"][0];
     assert_eq!(row["last_event"]["payload"]["n"], 9);
     // Page by page.
