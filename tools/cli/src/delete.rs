@@ -1,25 +1,27 @@
 //! `starcite delete`: deletes sessions, one by one or all with some metadata.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+mod search;
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use clap::Args;
 use model::error::{Code, Fatal};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::failure::Failure;
-use crate::output;
 use crate::remote::{Client, Server, ServerReply, escape, unreachable};
-
-/// Sessions in one page of a list.
-const PAGE: u32 = 1_000;
+use crate::{output, text};
+use search::Search;
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// The sessions' ids.
     #[arg(required_unless_present_any = ["metadata", "from"], value_name = "SESSION")]
     sessions: Vec<String>,
-    /// Delete all sessions whose metadata has this text, hidden ones too. If given several times, a
-    /// session must have all of them.
+    /// Delete all sessions whose metadata has this text or number, hidden ones too, and their forks
+    /// that lack the key. If given several times, a session must have all of them.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
     metadata: Vec<(String, String)>,
     /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as this
@@ -41,16 +43,10 @@ fn pair(text: &str) -> Result<(String, String), String> {
 
 /// A session, and when it was created. A repeated request never deletes a later session of the same
 /// id.
+#[derive(Deserialize)]
 struct Target {
     id: String,
     created_at: Option<String>,
-}
-
-impl Target {
-    fn of(row: &Value) -> Option<Target> {
-        let text = |name: &str| row.get(name).and_then(Value::as_str).map(str::to_owned);
-        Some(Target { id: text("id")?, created_at: text("created_at") })
-    }
 }
 
 impl Delete {
@@ -71,6 +67,9 @@ impl Delete {
                 }
             }
         }
+        if !self.metadata.is_empty() {
+            targets.iter().try_for_each(|target| self.name_keepers(&client, target))?;
+        }
         if failed == 0 {
             return Ok(());
         }
@@ -85,35 +84,35 @@ impl Delete {
                 // It may have been deleted before, and then that is no error.
                 return Ok(Target { id: id.clone(), created_at: None });
             }
-            let row: Value = serde_json::from_str(&reply.success()?).unwrap_or_default();
-            Target::of(&row).ok_or_else(|| Failure::failed("the server sent no session"))
+            serde_json::from_str(&reply.success()?)
+                .map_err(|_| Failure::failed("the server sent no session"))
         };
         self.sessions.iter().map(target).collect()
     }
 
     /// All sessions with the metadata, if the user agrees.
     fn found(&self, client: &Client) -> Result<Vec<Target>, Failure> {
-        let filter = |(key, value): &(String, String)| {
-            format!("&metadata.{}={}", escape(key), escape(value))
-        };
-        let filters: String = self.metadata.iter().map(filter).collect();
-        let list = self.server.v1(&["sessions"])?;
-        let (mut targets, mut cursor) = (Vec::new(), String::new());
-        loop {
-            let url = format!("{list}?archived=all&limit={PAGE}{filters}{cursor}");
-            let page = self.ask(client.get(&url))?.success()?;
-            let page: Value = serde_json::from_str(&page).unwrap_or_default();
-            let rows = page.get("sessions").and_then(Value::as_array);
-            targets.extend(rows.into_iter().flatten().filter_map(Target::of));
-            match page.get("next_cursor").and_then(Value::as_str) {
-                Some(next) => cursor = format!("&cursor={}", escape(next)),
-                None => break,
-            }
+        let targets = Search { client, server: &self.server, wanted: &self.metadata }.targets()?;
+        if targets.is_empty() {
+            output::note("no session has this metadata");
         }
         if !self.yes && !targets.is_empty() {
             agree(targets.len())?;
         }
         Ok(targets)
+    }
+
+    /// Names the sessions that still have text of a deleted one. No list leads to a fork whose
+    /// parent was deleted earlier, and it may belong to another person.
+    fn name_keepers(&self, client: &Client, target: &Target) -> Result<(), Failure> {
+        let reply = self.ask(client.get(&self.server.v1(&["deletions", &target.id])?))?;
+        let receipt: Value = serde_json::from_str(&reply.text).unwrap_or_default();
+        let keepers = receipt["kept_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let keepers = keepers.collect::<Vec<&str>>().join(", ");
+        if !keepers.is_empty() {
+            output::note(&format!("text of {} is kept by: {keepers}", target.id));
+        }
+        Ok(())
     }
 
     fn delete(&self, client: &Client, target: &Target) -> Result<String, Failure> {
@@ -139,14 +138,15 @@ fn read(file: &str) -> Result<Vec<Target>, Failure> {
     let cannot = |why: &dyn std::fmt::Display| {
         Failure::new(Fatal::Configuration, format!("cannot read {file}: {why}"))
     };
-    let text =
-        if file == "-" { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(file) };
+    let text = match file {
+        "-" => text::read(io::stdin().lock()),
+        file => File::open(file).and_then(|file| text::read(BufReader::new(file))),
+    };
     let text = text.map_err(|error| cannot(&error))?;
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let target = |(line, number): (&str, usize)| {
-        let row: Option<Value> = serde_json::from_str(line).ok();
-        let target = row.as_ref().and_then(Target::of);
-        target.ok_or_else(|| cannot(&format!("line {number} is no JSON object with an id")))
+        serde_json::from_str(line)
+            .map_err(|_| cannot(&format!("line {number} is no JSON object with an id")))
     };
     lines.map(target).collect()
 }

@@ -112,11 +112,16 @@ impl Agent {
         let newest = self.get(&["sessions", id, "events"], types)?;
         let newest = newest["events"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is = |event: &Value, kind: &str| event["type"] == kind;
+        // A client's own events of these types say nothing about runs.
+        let is_servers = |event: &&Value| {
+            let metadata = &event["metadata"];
+            !metadata["starcite_run"].is_null() && metadata["starcite_client"].is_null()
+        };
         let Some(question) = newest.iter().rposition(|event| is(event, "message")) else {
             return Ok(false);
         };
         // A run that began after the question answers it, unless it was lost.
-        let since = &newest[question + 1..];
+        let since: Vec<&Value> = newest[question + 1..].iter().filter(is_servers).collect();
         let is_lost = since.last().is_some_and(|last| last["payload"]["status"] == "lost");
         if since.iter().any(|event| is(event, "run.started")) && !is_lost {
             return Ok(false);

@@ -1,10 +1,11 @@
 //! The failure of a command, and its single error line.
 
 use std::fmt;
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use model::error::Fatal;
+
+use crate::output;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
@@ -52,8 +53,7 @@ impl Failure {
     /// Prints the message if that has not been done, and returns the exit status.
     pub(crate) fn exit_code(self) -> ExitCode {
         if let Some(message) = self.message {
-            // If this fails, there is no other output.
-            let _ = writeln!(io::stderr(), "starcite: {message}");
+            output::note(&message);
         }
         ExitCode::from(self.end.status())
     }

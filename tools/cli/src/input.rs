@@ -4,9 +4,7 @@ use std::fmt;
 use std::io::{BufRead, Read};
 
 use crate::failure::Failure;
-
-/// The byte order mark that some programs write before UTF-8 text.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+use crate::text;
 
 #[derive(Debug)]
 pub(crate) struct TextLines<R> {
@@ -41,17 +39,14 @@ impl<R: BufRead> TextLines<R> {
             }
         }
         let line = self.line.trim_ascii();
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        // Each of several files that are read together may begin with a byte-order mark.
+        let line =
+            &line[text::mark_bytes(line).map_err(|error| self.wrong(self.number, error))?..];
         if self.bytes_max < line.len() as u64 {
             let most = self.bytes_max;
             return Err(
                 self.wrong(self.number, format_args!("it is longer than {most} bytes, the limit"))
             );
-        }
-        if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] = line {
-            let text =
-                "it is UTF-16; save it as UTF-8, or convert it with `iconv -f UTF-16 -t UTF-8`";
-            return Err(self.wrong(self.number, text));
         }
         match std::str::from_utf8(line) {
             Ok(text) => Ok(Some((self.number, text))),

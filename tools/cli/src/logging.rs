@@ -16,8 +16,10 @@ use model::config::{LogFormat, LogLevel};
 #[cfg(test)]
 pub(crate) use queue::write;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::failure::Failure;
 pub(crate) use queue::{Line, Queue};
@@ -46,7 +48,7 @@ pub(crate) fn start(format: LogFormat, level: LogLevel) -> Result<(), Failure> {
         LogFormat::Auto if !terminal => builder.json().flatten_event(true).init(),
         LogFormat::Auto | LogFormat::Text => {
             let colour = terminal && env::var_os("NO_COLOR").is_none();
-            builder.with_ansi(colour).with_target(false).init();
+            builder.fmt_fields(EscapedFields).with_ansi(colour).with_target(false).init();
         }
     }
     runtime::fatal::before_exit(finish);
@@ -65,6 +67,17 @@ pub(crate) fn start(format: LogFormat, level: LogLevel) -> Result<(), Failure> {
 /// process ends: the last lines contain the reason.
 pub(crate) fn finish() {
     QUEUE.finish(FINISH);
+}
+
+/// The fields of a line of text. They may have users' text, such as the id of a session.
+struct EscapedFields;
+
+impl<'a> FormatFields<'a> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'a>, fields: R) -> std::fmt::Result {
+        let mut line = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut line), fields)?;
+        out.write_str(&crate::text::escaped(&line))
+    }
 }
 
 /// The subscriber's writer.

@@ -1,7 +1,8 @@
 //! Standard output, for programs to read. If the reader closes a pipe, the command ends without an
 //! error, as other commands do.
 
-use std::io::{self, BufWriter, StdoutLock, Write};
+use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
+use std::sync::LazyLock;
 use std::thread;
 
 use model::error::Fatal;
@@ -9,6 +10,10 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 
 use crate::failure::Failure;
+use crate::text;
+
+/// Programs get users' bytes as they are. A terminal would obey their control characters.
+static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
 /// Prints a line at once.
 ///
@@ -16,11 +21,34 @@ use crate::failure::Failure;
 /// If standard output cannot be written.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    let written = out
-        .write_all(text.as_bytes())
-        .and_then(|()| out.write_all(b"\n"))
-        .and_then(|()| out.flush());
+    let written = write_line(&mut out, text.as_bytes()).and_then(|()| out.flush());
     written.map_err(|error| unwritten(&error))
+}
+
+/// Prints one line for people. It may have users' text, whose control characters are escaped.
+///
+/// # Errors
+/// If standard output cannot be written.
+pub(crate) fn escaped_line(text: &str) -> Result<(), Failure> {
+    line(&text::escaped(text))
+}
+
+/// Clears the screen, if standard output is a terminal.
+///
+/// # Errors
+/// If it cannot be written.
+pub(crate) fn clear() -> Result<(), Failure> {
+    let clear: &[u8] = if *IS_TERMINAL { b"\x1b[H\x1b[J" } else { b"" };
+    io::stdout().write_all(clear).map_err(|error| unwritten(&error))
+}
+
+fn write_line(out: &mut impl Write, line: &[u8]) -> io::Result<()> {
+    if *IS_TERMINAL {
+        out.write_all(text::for_terminal(&String::from_utf8_lossy(line)).as_bytes())?;
+    } else {
+        out.write_all(line)?;
+    }
+    out.write_all(b"\n")
 }
 
 /// Buffered lines on standard output.
@@ -33,8 +61,7 @@ impl Lines {
     }
 
     pub(crate) fn line(&mut self, text: &[u8]) -> Result<(), Failure> {
-        let written = self.0.write_all(text).and_then(|()| self.0.write_all(b"\n"));
-        written.map_err(|error| unwritten(&error))
+        write_line(&mut self.0, text).map_err(|error| unwritten(&error))
     }
 
     /// Flushes the buffer.
@@ -75,5 +102,5 @@ pub(crate) fn end_with_reader() -> Result<(), Failure> {
 
 /// Prints a line for the user on standard error; errors are ignored.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "starcite: {text}");
+    let _ = writeln!(io::stderr(), "starcite: {}", text::escaped(text));
 }

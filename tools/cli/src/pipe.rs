@@ -1,19 +1,22 @@
 //! Pipes bytes into a session as they come, in one request. If the connection breaks, all of them are sent again: the
 //! session skips what it has.
 
+mod content;
+
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use net::ClientStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use serde_json::{Map, Value};
 
 use crate::failure::Failure;
 use crate::remote::{Server, ServerReply, authorization};
 use crate::tail::{other, reach_server, read_answer};
+
+pub(crate) use content::{Content, Format};
 
 /// Bytes that are kept to be sent again.
 const KEPT_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -23,42 +26,14 @@ const TRIES: u32 = 8;
 const BACKOFF: Duration = Duration::from_millis(200);
 /// Bytes that are read at once.
 const PART_BYTES: usize = 16 * 1024;
-
-/// What a stream consists of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Format {
-    /// A JSON object in each line.
-    Json,
-    /// Server-sent events.
-    Events,
-    /// Anything else. Each part that comes is a payload with a `text`.
-    Text,
-}
+/// While a source brings bytes that cannot be sent yet, the server hears of it this often.
+const HELD_SIGN: Duration = Duration::from_millis(300);
 
 impl Format {
-    /// The format of a stream with this beginning; `None` if that is too short to tell. `is_whole` is set if nothing
-    /// follows it.
-    fn of(beginning: &[u8], is_whole: bool) -> Option<Format> {
-        const FIELDS: [&[u8]; 5] = [b"data:", b"event:", b"id:", b"retry:", b":"];
-        let text = beginning.trim_ascii_start();
-        if FIELDS.iter().any(|field| text.starts_with(field)) {
-            return Some(Format::Events);
-        }
-        let line = text.iter().position(|byte| *byte == b'\n').map(|end| &text[..end]);
-        let line = line.or(is_whole.then_some(text));
-        if text.starts_with(b"{") {
-            // Programs also print JSON on several lines, or other text with braces.
-            let is_object = |line| serde_json::from_slice::<Map<String, Value>>(line).is_ok();
-            return line.map(|line| if is_object(line) { Format::Json } else { Format::Text });
-        }
-        let may_follow = text.is_empty() || FIELDS.iter().any(|field| field.starts_with(text));
-        if may_follow && !is_whole { None } else { Some(Format::Text) }
-    }
-
     fn content_type(self) -> &'static str {
         match self {
             Format::Json | Format::Text => "application/x-ndjson",
-            Format::Events => "text/event-stream",
+            Format::Sse => "text/event-stream",
         }
     }
 
@@ -66,7 +41,7 @@ impl Format {
     fn sign_of_life(self) -> &'static [u8] {
         match self {
             Format::Json | Format::Text => b"\n",
-            Format::Events => b":\n",
+            Format::Sse => b":\n",
         }
     }
 }
@@ -77,6 +52,8 @@ pub(crate) struct Pipe<'a> {
     pub(crate) server: &'a Server,
     /// The path and the query, which names a producer.
     pub(crate) target: String,
+    /// `None` if the beginning of the source decides.
+    pub(crate) format: Option<Format>,
     /// The type of its events. Server-sent events may have their own.
     pub(crate) kind: Option<&'a str>,
     /// The type of all others if none is given.
@@ -88,13 +65,11 @@ pub(crate) struct Pipe<'a> {
 /// The state of one.
 struct Upload<'a> {
     pipe: &'a Pipe<'a>,
-    /// Known once the source has brought enough.
-    format: Option<Format>,
+    content: Content,
     stream: Option<ClientStream>,
     /// All bytes so far.
     sent: Vec<u8>,
-    /// The beginning of a line, or of a character, that is not complete yet.
-    rest: Vec<u8>,
+    sent_at: Instant,
 }
 
 impl Pipe<'_> {
@@ -103,16 +78,23 @@ impl Pipe<'_> {
     /// # Errors
     /// If the source cannot be read, or the server cannot be reached.
     pub(crate) fn send(&self, source: &mut (impl Read + AsFd)) -> Result<ServerReply, Failure> {
-        let (sent, rest) = (Vec::new(), Vec::new());
-        let mut upload = Upload { pipe: self, format: None, stream: None, sent, rest };
+        let (content, sent, sent_at) = (Content::new(self.format), Vec::new(), Instant::now());
+        let mut upload = Upload { pipe: self, content, stream: None, sent, sent_at };
         let mut part = vec![0; PART_BYTES];
         loop {
             if let Some(answer) = upload.wait(source)? {
                 return Ok(answer);
             }
-            match read_some(source, &mut part)? {
-                0 => return upload.finish(),
-                read => upload.add(&part[..read])?,
+            let read = read_some(source, &mut part)?;
+            if let Err(cause) = upload.add(&part[..read])? {
+                // What came before the error is stored.
+                if !upload.sent.is_empty() {
+                    upload.finish()?.success()?;
+                }
+                return Err(Failure::failed(format!("the input is refused: {cause}")));
+            }
+            if read == 0 {
+                return upload.finish();
             }
         }
     }
@@ -159,51 +141,33 @@ impl Upload<'_> {
                 continue;
             }
             if came == 0 {
-                let format = self.format.unwrap_or(Format::Json);
-                self.put(format.sign_of_life(), false)?;
+                self.put(self.format().sign_of_life(), false)?;
                 continue;
             }
             return Ok(None);
         }
     }
 
-    /// Adds the next part of the source. What is not complete waits: a sign of life must not come in between.
-    fn add(&mut self, part: &[u8]) -> Result<(), Failure> {
-        self.rest.extend_from_slice(part);
-        let Some(format) = self.find_format(false) else { return Ok(()) };
-        let whole = match format {
-            Format::Text => match std::str::from_utf8(&self.rest) {
-                Err(error) if error.error_len().is_none() => error.valid_up_to(),
-                Ok(_) | Err(_) => self.rest.len(),
-            },
-            Format::Json | Format::Events => {
-                self.rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)
-            }
-        };
-        let whole: Vec<u8> = self.rest.drain(..whole).collect();
-        self.put_content(format, &whole)
+    /// The format of the request. Until that of the source is known, it carries only signs of life.
+    fn format(&self) -> Format {
+        self.content.format().unwrap_or(Format::Json)
     }
 
-    fn find_format(&mut self, is_whole: bool) -> Option<Format> {
-        if self.format.is_none() {
-            self.format = Format::of(&self.rest, is_whole);
-            if self.format == Some(Format::Events) {
-                // Signs of life may have begun a request with another format.
-                self.stream = None;
-            }
+    /// Adds the next part of the source, or its end. What is not complete waits: a sign of life
+    /// must not come in between. The inner error is one of the source.
+    fn add(&mut self, part: &[u8]) -> Result<Result<(), String>, Failure> {
+        let (before, mut body) = (self.format(), Vec::new());
+        let outcome = self.content.add(part, &mut body);
+        if before.content_type() != self.format().content_type() {
+            // Signs of life may have begun a request with another format.
+            self.stream = None;
         }
-        self.format
-    }
-
-    fn put_content(&mut self, format: Format, content: &[u8]) -> Result<(), Failure> {
-        if content.is_empty() {
-            return Ok(());
+        if !body.is_empty() {
+            self.put(&body, true)?;
+        } else if outcome.is_ok() && HELD_SIGN <= self.sent_at.elapsed() {
+            self.put(self.format().sign_of_life(), false)?;
         }
-        if format != Format::Text {
-            return self.put(content, true);
-        }
-        let text = Value::from(String::from_utf8_lossy(content));
-        self.put(format!("{{\"text\":{text}}}\n").as_bytes(), true)
+        Ok(outcome)
     }
 
     /// Sends bytes. `counts` is set if they belong to the stream.
@@ -215,6 +179,7 @@ impl Upload<'_> {
             }
             self.sent.extend_from_slice(bytes);
         }
+        self.sent_at = Instant::now();
         let written = match &mut self.stream {
             Some(stream) => write_chunk(stream, bytes),
             None => Err(io::ErrorKind::NotConnected.into()),
@@ -256,10 +221,10 @@ impl Upload<'_> {
         let mut stream = reach_server(server)?;
         let kind = match kind {
             Some(kind) => format!("&type={}", crate::remote::escape(kind)),
-            None if self.format == Some(Format::Events) => String::new(),
+            None if self.format() == Format::Sse => String::new(),
             None => format!("&type={kind_default}"),
         };
-        let content = self.format.unwrap_or(Format::Json).content_type();
+        let content = self.format().content_type();
         let mut head = format!(
             "POST {target}{kind} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content}\r\n\
              connection: close\r\ntransfer-encoding: chunked\r\n"
@@ -276,9 +241,6 @@ impl Upload<'_> {
 
     /// Sends the end, and reads the answer.
     fn finish(mut self) -> Result<ServerReply, Failure> {
-        let format = self.find_format(true).expect("nothing follows");
-        let rest = std::mem::take(&mut self.rest);
-        self.put_content(format, &rest)?;
         let mut pause = BACKOFF;
         for attempt in 1.. {
             if self.stream.is_none() {

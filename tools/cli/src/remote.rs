@@ -4,12 +4,12 @@ mod append;
 mod payloads;
 mod proxy;
 
+use std::convert::Infallible;
 use std::env;
 use std::time::Duration;
 
 use clap::Args;
-use model::canonical::canonicalize;
-use model::config::TOKEN;
+use model::config::{TOKEN, URL};
 use model::error::{Code, Fatal};
 use model::json::too_deep;
 use model::limits::JSON_DEPTH_MAX;
@@ -32,14 +32,21 @@ pub(crate) use proxy::{pass_on, proxy};
 /// The timeout of a request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
+const URL_DEFAULT: &str = "http://127.0.0.1:4000";
+
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Server {
     /// The server's address, `http://` or `https://`. The token in `STARCITE_TOKEN` is sent with
     /// each request. The server's certificate must be signed by an authority that the system
     /// trusts, or one in the file that `SSL_CERT_FILE` names. Remote servers are reached through
     /// the proxy in `http_proxy`, `https_proxy` or `all_proxy`, except for those in `no_proxy`.
-    #[arg(long, default_value = "http://127.0.0.1:4000", value_name = "URL")]
+    #[arg(long, env = URL.name, default_value = URL_DEFAULT, value_name = "URL", value_parser = url)]
     url: String,
+}
+
+/// An empty variable counts as absent, as it does for a server.
+fn url(text: &str) -> Result<String, Infallible> {
+    Ok(if text.is_empty() { URL_DEFAULT } else { text }.to_owned())
 }
 
 impl Server {
@@ -156,7 +163,7 @@ impl ServerReply {
         body.get("error").and_then(Value::as_str) == Some(code.name())
     }
 
-    fn refusal(&self) -> String {
+    pub(crate) fn refusal(&self) -> String {
         let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
         let text = |name| body.get(name).and_then(Value::as_str);
         let code = text("error").unwrap_or("no reason given");
@@ -280,12 +287,6 @@ fn object(text: &str) -> Result<Box<RawValue>, String> {
     }
     if too_deep(text.as_bytes()) {
         return Err(format!("it nests deeper than {JSON_DEPTH_MAX} levels"));
-    }
-    // All other JSON has a canonical form.
-    if text.contains('\\') && canonicalize(text, &mut Vec::with_capacity(text.len())).is_none() {
-        return Err(
-            "a string in it has an unpaired surrogate (`\\ud83d` without `\\ude00`)".to_owned()
-        );
     }
     Ok(value)
 }

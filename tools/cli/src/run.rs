@@ -14,7 +14,7 @@ use signal_hook::iterator::Signals;
 
 use crate::failure::Failure;
 use crate::output;
-use crate::pipe::Pipe;
+use crate::pipe::{Format, Pipe};
 use crate::remote::{Client, Server, escape, unreachable};
 
 #[derive(Debug, Args)]
@@ -28,6 +28,10 @@ pub(crate) struct Run {
     /// The events' type. Without it, that of server-sent events is their own, and all others are `token`.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
+    /// What the output consists of. Without it, only what is certain counts as JSON or server-sent
+    /// events, and all else is kept as text.
+    #[arg(long)]
+    format: Option<Format>,
     /// The worker's name, for those who follow the session.
     #[arg(long)]
     worker: Option<String>,
@@ -58,6 +62,7 @@ impl Run {
         let pipe = Pipe {
             server: &self.server,
             target: format!("/v1/sessions/{session}/append?run={run}&producer_id=run"),
+            format: self.format,
             kind: self.kind.as_deref(),
             kind_default: "token",
             alive_every: Some(Duration::from_millis(ttl * 1000 / 3)),

@@ -1,6 +1,5 @@
 //! `status`: an aligned table of the cluster's nodes, a verdict, and an exit status for scripts.
 
-use std::io::{self, IsTerminal};
 use std::thread;
 use std::time::Duration;
 
@@ -11,11 +10,10 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::ops::LocalServer;
 use crate::output;
+use crate::text::escaped;
 
 /// The refresh interval of `--watch`.
 const POLL: Duration = Duration::from_secs(1);
-/// Moves the cursor to the top of the terminal and clears the screen.
-const CLEAR: &str = "\x1b[H\x1b[J";
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
@@ -35,14 +33,14 @@ impl Status {
         let console = self.server.console()?;
         loop {
             let overview = console.overview().map_err(Failure::from);
-            if self.watch && !self.json && io::stdout().is_terminal() {
-                output::line(CLEAR)?;
+            if self.watch && !self.json {
+                output::clear()?;
             }
             match &overview {
                 Ok(overview) if self.json => output::line(&overview.to_string())?,
                 Ok(overview) => output::line(&text(overview))?,
                 // A restarting server will answer again soon.
-                Err(failure) if self.watch => output::line(&failure.to_string())?,
+                Err(failure) if self.watch => output::escaped_line(&failure.to_string())?,
                 Err(_) => {}
             }
             if !self.watch {
@@ -77,7 +75,9 @@ pub(crate) fn text(overview: &Value) -> String {
     let many = if count == 1 { "" } else { "s" };
     lines.push(format!("\n{verdict}: {count} node{many}, {groups} groups{on_the_move}"));
     let problems = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
-    lines.extend(problems.iter().filter_map(Value::as_str).map(|problem| format!("- {problem}")));
+    lines.extend(
+        problems.iter().filter_map(Value::as_str).map(|problem| format!("- {}", escaped(problem))),
+    );
     let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
     lines.extend(archives.iter().map(archive));
     if overview["groups_doubling"] == true {
@@ -103,13 +103,13 @@ fn archive(archive: &Value) -> String {
         }
         _ => "the number of unarchived events is unknown".to_owned(),
     };
-    let advice = archive["advice"].as_str().map(|advice| format!("\n  {advice}"));
+    let advice = archive["advice"].as_str().map(|advice| format!("\n  {}", escaped(advice)));
     format!("archive: {place}; {behind}{}", advice.unwrap_or_default())
 }
 
 fn row(node: &Value) -> Vec<String> {
     let report = &node["report"];
-    let word = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let word = |value: &Value| escaped(value.as_str().unwrap_or("-")).into_owned();
     let known = |key: &str| report[key].as_u64().filter(|number| 0 < *number);
     let state = match report["reason"].as_str() {
         Some(reason) if node["state"] == "starting" => format!("starting ({reason})"),

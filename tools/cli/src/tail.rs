@@ -12,6 +12,8 @@ use std::{io, thread};
 
 use clap::Args;
 use model::api::GapReason;
+use model::error::Code;
+use model::ids::Micros;
 use net::{ClientStream, ClientTls};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -34,6 +36,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The close code for a cursor that the server cannot continue from.
 const GAP: u16 = 4009;
+/// The close codes after which no event follows.
+const CLOSED: u16 = 1000;
+const DELETED: u16 = 4004;
 /// The most events in one frame.
 const BATCH: u32 = 256;
 /// The most events in a page.
@@ -46,6 +51,10 @@ pub(crate) struct Tail {
     /// The last seq already received; 0 prints all events.
     #[arg(long, default_value_t = 0, value_name = "SEQ")]
     cursor: u64,
+    /// The `created_at` of the session that the cursor belongs to. If the id has been used for
+    /// another session since, the command fails.
+    #[arg(long, value_name = "TIME")]
+    created_at: Option<Micros>,
     /// Begin so many events before the end, counted as they are printed.
     #[arg(long, value_name = "COUNT", conflicts_with = "cursor")]
     last: Option<u32>,
@@ -56,6 +65,9 @@ pub(crate) struct Tail {
     /// the payload, such as `text` or `choices.0.delta.content`.
     #[arg(long, value_name = "PATH")]
     join: Option<String>,
+    /// Members of payloads that do not count when `--join` compares them, beside the usual ones.
+    #[arg(long, value_name = "NAMES", requires = "join")]
+    join_ignore: Option<String>,
     /// Print only payloads, without the events around them.
     #[arg(long)]
     payload: bool,
@@ -76,6 +88,8 @@ pub(crate) struct Tail {
 enum Ended {
     /// All requested events are printed.
     Done,
+    /// The server ended the response. The next request shows whether the session has ended.
+    Over,
     /// It was lost for this reason; a reconnect may succeed.
     Lost(String),
 }
@@ -88,12 +102,17 @@ enum Connection {
     Raw(Box<Socket>),
     /// Those that are shown.
     Stream(EventStream<ClientStream>),
+    /// The session is closed, and has no event after the cursor.
+    Over,
 }
 
 impl Tail {
     /// Prints events until all requested ones are printed.
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
         output::end_with_reader()?;
+        if self.created_at.is_none() {
+            self.created_at = self.find_life()?;
+        }
         if self.run {
             return self.follow_run();
         }
@@ -115,9 +134,11 @@ impl Tail {
                     let ended = match connection {
                         Connection::Raw(mut socket) => printer.drain(&mut socket)?,
                         Connection::Stream(mut stream) => printer.drain_stream(&mut stream)?,
+                        Connection::Over => Ended::Done,
                     };
                     match ended {
                         Ended::Done => return Ok(()),
+                        Ended::Over => {}
                         Ended::Lost(why) => self.report(&why),
                     }
                 }
@@ -136,7 +157,7 @@ impl Tail {
     /// over.
     fn follow_run(&self) -> Result<(), Failure> {
         let host = self.server.authority()?;
-        let view = self.view().replacen('&', "?", 1);
+        let view = (self.view() + &self.life()).replacen('&', "?", 1);
         let session = escape(&self.session);
         let target = format!("/v1/sessions/{session}/runs/current/stream{view}");
         let (authorization, mut last, mut wait) = (authorization()?, None, BACKOFF_MIN);
@@ -184,13 +205,40 @@ impl Tail {
         }
     }
 
+    /// When the session was created, so that no later request reads a successor with its id.
+    /// `None` if there is no such session: the next request then says what that means.
+    fn find_life(&self) -> Result<Option<Micros>, Failure> {
+        let (client, url) =
+            (Client::new(&self.server)?, self.server.v1(&["sessions", &self.session])?);
+        let mut wait = BACKOFF_MIN;
+        loop {
+            let reply = client.get(&url).map_err(|error| unreachable(&self.server, &error))?;
+            if reply.is(Code::SessionNotFound) {
+                return Ok(None);
+            }
+            if !matches!(reply.status, 429 | 500..) {
+                let row: Created = serde_json::from_str(&reply.success()?).map_err(unclear)?;
+                return row.created_at.parse().map(Some).map_err(Failure::failed);
+            }
+            self.report(&reply.refusal());
+            thread::sleep(wait);
+            wait = BACKOFF_MAX.min(wait * 2);
+        }
+    }
+
+    /// The parameter that names the session's life, with `&` before it.
+    fn life(&self) -> String {
+        self.created_at.map(|at| format!("&created_at={at}")).unwrap_or_default()
+    }
+
     fn report(&self, why: &str) {
         output::note(&format!("lost session {}: {why}; resuming", self.session));
     }
 
     /// What is shown of the session, as a query says it, with `&` before each parameter.
     fn view(&self) -> String {
-        let named = [("types", &self.types), ("join", &self.join)];
+        let named =
+            [("types", &self.types), ("join", &self.join), ("join_ignore", &self.join_ignore)];
         let named = named.iter().filter_map(|(name, value)| {
             value.as_ref().map(|value| format!("&{name}={}", escape(value)))
         });
@@ -222,7 +270,7 @@ impl Tail {
         let (mut missing, mut last) = (count as usize, None);
         let mut place = format!("?last={}", missing.min(PAGE));
         loop {
-            let page = self.get(&["events"], &format!("{place}{view}"))?;
+            let page = self.get(&["events"], &format!("{place}{view}{}", self.life()))?;
             let page: Page<'_> = serde_json::from_str(&page).map_err(unclear)?;
             if let (None, Some(event)) = (last, page.events.last()) {
                 last = number(event.get(), "seq")?;
@@ -247,7 +295,7 @@ impl Tail {
     ) -> Result<Result<Connection, String>, Failure> {
         let (host, session) = (self.server.authority()?, escape(&self.session));
         let (authorization, proxy) = (authorization()?, self.server.proxy()?);
-        let target = format!("/v1/sessions/{session}/tail?cursor={cursor}");
+        let target = format!("/v1/sessions/{session}/tail?cursor={cursor}{}", self.life());
         let view = self.view();
         let opened = if view.is_empty() && !self.payload {
             let url = format!("ws://{host}{target}&batch_size={BATCH}");
@@ -259,6 +307,7 @@ impl Tail {
         };
         match opened {
             Ok(connection) => Ok(Ok(connection)),
+            Err(Unopened::Refused(204, _)) => Ok(Ok(Connection::Over)),
             Err(Unopened::Refused(status, text)) => {
                 let why = format!("the server refused with status {status}: {text}");
                 if matches!(status, 429 | 500..) { Ok(Err(why)) } else { Err(Failure::failed(why)) }
@@ -269,6 +318,12 @@ impl Tail {
             }
         }
     }
+}
+
+/// What is read of a session.
+#[derive(Debug, Deserialize)]
+struct Created {
+    created_at: String,
 }
 
 /// What is read of a page of events.
@@ -398,6 +453,15 @@ impl Printer {
                 Ok(Message::Close(Some(frame))) if u16::from(frame.code) == GAP => {
                     return Err(self.gap(frame.reason.as_str()));
                 }
+                Ok(Message::Close(Some(frame))) if u16::from(frame.code) == DELETED => {
+                    return Err(Failure::failed("the session was deleted"));
+                }
+                Ok(Message::Close(Some(frame)))
+                    if u16::from(frame.code) == CLOSED
+                        && frame.reason == Code::SessionClosed.name() =>
+                {
+                    return Ok(Ended::Done);
+                }
                 Ok(Message::Close(frame)) => {
                     let why = frame.map_or_else(String::new, |frame| frame.to_string());
                     return Ok(Ended::Lost(format!("the server closed the tail {why}")));
@@ -419,11 +483,11 @@ impl Printer {
     }
 
     fn drain_stream(&mut self, stream: &mut EventStream<ClientStream>) -> Result<Ended, Failure> {
-        let mut why = "the server ended the stream".to_owned();
+        let mut why = None;
         loop {
             let block = match stream.next() {
                 Ok(Some(block)) => block,
-                Ok(None) => return Ok(Ended::Lost(why)),
+                Ok(None) => return Ok(why.map_or(Ended::Over, Ended::Lost)),
                 Err(error) => return Ok(lost(&error)),
             };
             if self.block(&block, &mut |line| output::line(line))? {
@@ -431,7 +495,7 @@ impl Printer {
             }
             // What is refused for now is a comment with a code and a text: browsers give up at any status but 200.
             if block.comment.contains(": ") {
-                why = block.comment;
+                why = Some(block.comment);
             }
         }
     }
@@ -445,6 +509,15 @@ impl Printer {
         let gaps = [GapReason::ResumeInvalidated, GapReason::CursorExpired];
         if gaps.iter().any(|reason| reason.name() == block.name) {
             return Err(self.gap(&block.name));
+        }
+        if block.name == "closed" {
+            let is_deleted =
+                block.data.as_ref().is_some_and(|data| data.contains("session_deleted"));
+            return if is_deleted {
+                Err(Failure::failed("the session was deleted"))
+            } else {
+                Ok(true)
+            };
         }
         let Some(id) = block.id.filter(|id| self.cursor < *id) else { return Ok(false) };
         if let Some(event) = &block.data {

@@ -6,6 +6,7 @@ mod logging;
 mod memory;
 mod notify;
 mod ops;
+mod pipe;
 mod ports;
 mod proxy;
 mod setting_warnings;

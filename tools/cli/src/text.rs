@@ -18,12 +18,8 @@ const OTHER_MARKS: [(&[u8], &str); 4] = [
 /// # Errors
 /// Those of the input, and `InvalidData` with the encoding's name if it is UTF-16 or UTF-32.
 pub(crate) fn utf_8<R: BufRead>(mut input: R) -> io::Result<io::Chain<Cursor<Vec<u8>>, R>> {
-    let is_undecided = |head: &[u8]| {
-        let mut marks = OTHER_MARKS.iter().map(|(mark, _)| *mark).chain([UTF_8_MARK]);
-        marks.any(|mark| head.len() < mark.len() && mark.starts_with(head))
-    };
     let mut head = Vec::new();
-    while is_undecided(&head) {
+    while may_begin_mark(&head) {
         let ready = match input.fill_buf() {
             Ok([]) => break,
             Ok(ready) => ready,
@@ -34,14 +30,43 @@ pub(crate) fn utf_8<R: BufRead>(mut input: R) -> io::Result<io::Chain<Cursor<Vec
         head.extend_from_slice(&ready[..count]);
         input.consume(count);
     }
-    if let Some(name) = other_encoding(&head) {
+    head.drain(..mark_bytes(&head)?);
+    Ok(Cursor::new(head).chain(input))
+}
+
+/// Whether more bytes could make the beginning of a text a byte-order mark.
+pub(crate) fn may_begin_mark(head: &[u8]) -> bool {
+    let mut marks = OTHER_MARKS.iter().map(|(mark, _)| *mark).chain([UTF_8_MARK]);
+    marks.any(|mark| head.len() < mark.len() && mark.starts_with(head))
+}
+
+/// The length of the byte-order mark at the beginning of a text; 0 if it has none.
+///
+/// # Errors
+/// `InvalidData` with the encoding's name if it is UTF-16 or UTF-32.
+pub(crate) fn mark_bytes(head: &[u8]) -> io::Result<usize> {
+    if let Some(name) = other_encoding(&head[..head.len().min(4)]) {
         let text = format!(
             "it is {name}; save it as UTF-8, or convert it with `iconv -f {name} -t UTF-8`"
         );
         return Err(io::Error::new(ErrorKind::InvalidData, text));
     }
-    let head = head.strip_prefix(UTF_8_MARK).unwrap_or(&head).to_vec();
-    Ok(Cursor::new(head).chain(input))
+    Ok(if head.starts_with(UTF_8_MARK) { UTF_8_MARK.len() } else { 0 })
+}
+
+/// The whole text of an input, without its byte-order mark.
+///
+/// # Errors
+/// Those of [`utf_8`], and `InvalidData` with the line of a byte that is not UTF-8.
+pub(crate) fn read(input: impl BufRead) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    utf_8(input)?.read_to_end(&mut bytes)?;
+    String::from_utf8(bytes).map_err(|error| {
+        let (valid, rest) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
+        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+        let text = format!("byte {:#04x} in line {line} is not UTF-8", rest[0]);
+        io::Error::new(ErrorKind::InvalidData, text)
+    })
 }
 
 fn other_encoding(head: &[u8]) -> Option<&'static str> {
@@ -57,9 +82,6 @@ fn other_encoding(head: &[u8]) -> Option<&'static str> {
 /// A text for one line of a terminal. Control characters, line breaks and the marks that change
 /// the direction of text are written as escapes, such as `\n` and `\u{1b}`.
 pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
-    let is_control = |letter: char| {
-        letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
     if !text.contains(is_control) {
         return Cow::Borrowed(text);
     }
@@ -72,6 +94,24 @@ pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
         }
     }
     Cow::Owned(shown)
+}
+
+/// Output for a terminal. Line breaks and tabs stay. Other control characters are written as JSON
+/// escapes them, so a line of JSON keeps its meaning.
+pub(crate) fn for_terminal(text: &str) -> Cow<'_, str> {
+    let is_unsafe = |letter| is_control(letter) && !matches!(letter, '\n' | '\t');
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let shown = |letter| match is_unsafe(letter) {
+        true => format!("\\u{:04x}", u32::from(letter)),
+        false => String::from(letter),
+    };
+    Cow::Owned(text.chars().map(shown).collect())
+}
+
+fn is_control(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

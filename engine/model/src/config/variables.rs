@@ -118,6 +118,7 @@ macro_rules! without_effect {
         /// Every variable without effect, in the order of the documentation.
         pub const WITHOUT_EFFECT: &[WithoutEffect] = &[
             WithoutEffect { variable: TOKEN, notice: Notice::Debug },
+            WithoutEffect { variable: URL, notice: Notice::Debug },
             $(WithoutEffect { variable: bare($name, $kind, $meaning), notice: Notice::$notice }),*
         ];
     };
@@ -126,6 +127,12 @@ macro_rules! without_effect {
 /// The token of the commands that are clients of a server.
 pub const TOKEN: Variable =
     bare("STARCITE_TOKEN", Secret, "The commands that are clients of a server send it.");
+/// The server of those commands.
+pub const URL: Variable = bare(
+    "STARCITE_URL",
+    Text,
+    "The commands that are clients of a server use it in place of `--url`.",
+);
 
 const fn bare(name: &'static str, kind: Kind, meaning: &'static str) -> Variable {
     Variable { name, flag: "", kind, default: "none", meaning }

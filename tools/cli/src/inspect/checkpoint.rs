@@ -31,10 +31,10 @@ impl Checkpoint {
     }
 
     fn show(&self, shard: &ShardFiles) -> Result<(), Failure> {
-        output::line(&format!("shard {}", shard.identity.shard.0))?;
+        output::escaped_line(&format!("shard {}", shard.identity.shard.0))?;
         let checkpoints = shard.checkpoints()?;
         if checkpoints.is_empty() {
-            output::line("  no checkpoint: a start replays the log from its beginning")?;
+            output::escaped_line("  no checkpoint: a start replays the log from its beginning")?;
         }
         for (number, bytes) in checkpoints {
             let damaged = |what: String| shard.damaged(number, &what);
@@ -54,7 +54,7 @@ impl Checkpoint {
                     lines.push(format!("    session {id} last_seq {}", session.last_seq));
                 }
             }
-            output::line(&format!(
+            output::escaped_line(&format!(
                 "  checkpoint {number}: {sessions} sessions with {events} events, {} groups, \
                  chunks {:?}, log from segment {} batch {}",
                 head.groups.len(),
@@ -62,8 +62,8 @@ impl Checkpoint {
                 head.floor.segment.0,
                 head.floor.batch.0
             ))?;
-            lines.iter().try_for_each(|line| output::line(line))?;
+            lines.iter().try_for_each(|line| output::escaped_line(line))?;
         }
-        output::line(&format!("  chunks on disk: {:?}", shard.chunks()?))
+        output::escaped_line(&format!("  chunks on disk: {:?}", shard.chunks()?))
     }
 }

@@ -29,7 +29,10 @@ impl Session {
         let group = placement.founding_group(&self.id);
         let shard = files.shard(placement.shard(group));
         let (group_number, shard_number) = (group.0, shard.identity.shard.0);
-        output::line(&format!("session {} group {group_number} shard {shard_number}", self.id))?;
+        output::escaped_line(&format!(
+            "session {} group {group_number} shard {shard_number}",
+            self.id
+        ))?;
         let seen = self.checkpoint(&shard, group)? | self.log(&shard)?;
         if seen { Ok(()) } else { Err(Failure::failed(format!("there is no session {}", self.id))) }
     }
@@ -43,16 +46,21 @@ impl Session {
             if id.as_str() != self.id {
                 continue;
             }
-            output::line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
+            output::escaped_line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
             if session.group != group {
-                output::line(&format!("  in group {} since groups were doubled", session.group.0))?;
+                output::escaped_line(&format!(
+                    "  in group {} since groups were doubled",
+                    session.group.0
+                ))?;
             }
             if let Some(base) = session.base() {
                 let (last, base) = (session.shared_seq(), base.as_str());
-                output::line(&format!("  events up to {last} shared with session {base:?}"))?;
+                output::escaped_line(&format!(
+                    "  events up to {last} shared with session {base:?}"
+                ))?;
             }
             for extent in &session.extents {
-                output::line(&match extent.archive() {
+                output::escaped_line(&match extent.archive() {
                     Some(archive) => format!("  events from {} in archive {archive}", extent.first),
                     None => format!(
                         "  events from {} in chunk {} at byte {}, {} bytes",
@@ -76,7 +84,7 @@ impl Session {
                 lines.push(describe(record));
             }
         })?;
-        lines.iter().try_for_each(|line| output::line(&format!("log: {line}")))?;
+        lines.iter().try_for_each(|line| output::escaped_line(&format!("log: {line}")))?;
         Ok(!lines.is_empty())
     }
 }

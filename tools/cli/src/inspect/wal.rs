@@ -63,7 +63,7 @@ impl Wal {
 
     fn show(&self, shard: &ShardFiles) -> Result<(), Failure> {
         let identity = shard.identity;
-        output::line(&format!("shard {} log {:016x}", identity.shard.0, identity.log_id))?;
+        output::escaped_line(&format!("shard {} log {:016x}", identity.shard.0, identity.log_id))?;
         let images = shard.segments()?;
         for (number, image) in &images {
             if self.segment.is_some_and(|only| only != number.0) {
@@ -80,7 +80,7 @@ impl Wal {
                     Err(place) => end = format!("ends at byte {}: {}", place.offset, place.found),
                 }
             }
-            output::line(&format!("  segment {} {sums}, {end}", number.0))?;
+            output::escaped_line(&format!("  segment {} {sums}, {end}", number.0))?;
         }
         let mut records = 0_u64;
         let recovered = shard.recover(&images, &mut |_| records += 1)?;
@@ -88,7 +88,7 @@ impl Wal {
             let (segment, offset) = (cut.segment.0, cut.offset);
             format!("; segment {segment} will be truncated at byte {offset}, nothing after it was acknowledged")
         });
-        output::line(&format!(
+        output::escaped_line(&format!(
             "  intact: a start replays {records} records and continues with batch {} in segment {}{cut}",
             recovered.next.batch.0, recovered.next.segment.0
         ))
@@ -99,7 +99,7 @@ impl Wal {
             return Ok(());
         }
         let header = &batch.header;
-        output::line(&format!(
+        output::escaped_line(&format!(
             "    batch {} segment {segment} byte {offset} bytes {} records {} durable {} follows {:016x}",
             header.batch.0, batch.bytes, header.records, header.durable.0, header.previous
         ))?;
@@ -108,8 +108,8 @@ impl Wal {
         }
         for record in batch.records() {
             match record {
-                Ok(record) => output::line(&format!("      {}", describe(&record)))?,
-                Err(damage) => output::line(&format!("      unreadable: {damage}"))?,
+                Ok(record) => output::escaped_line(&format!("      {}", describe(&record)))?,
+                Err(damage) => output::escaped_line(&format!("      unreadable: {damage}"))?,
             }
         }
         Ok(())

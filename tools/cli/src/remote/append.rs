@@ -15,7 +15,7 @@ use super::payloads::{Next, Payloads};
 use super::{Client, Server, escape, object, unreachable};
 use crate::failure::Failure;
 use crate::output;
-use crate::pipe::Pipe;
+use crate::pipe::{Format, Pipe};
 
 /// The number of attempts for each request.
 const TRIES: u32 = 6;
@@ -39,6 +39,10 @@ pub(crate) struct Append {
     /// The event's type; `message` if omitted. Server-sent events that are piped in may have their own.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
+    /// With `-`, what standard input consists of. Without it, only what is certain counts as JSON
+    /// or server-sent events, and all else is kept as text.
+    #[arg(long)]
+    format: Option<Format>,
     /// The event's actor.
     #[arg(long)]
     actor: Option<String>,
@@ -68,6 +72,9 @@ impl Append {
     pub(crate) fn run(self) -> Result<(), Failure> {
         if let Some(Input::Stream) = self.payload {
             return self.pipe();
+        }
+        if self.format.is_some() {
+            return Err(Failure::failed("--format needs `-` in place of the payload"));
         }
         let mut writer = Writer {
             url: self.server.v1(&["sessions", &self.session, "append"])?,
@@ -110,6 +117,7 @@ impl Append {
         let pipe = Pipe {
             server: &self.server,
             target: format!("/v1/sessions/{session}/append?producer_id={producer}{run}"),
+            format: self.format,
             kind: self.kind.as_deref(),
             kind_default: "message",
             alive_every: None,

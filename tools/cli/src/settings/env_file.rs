@@ -1,12 +1,14 @@
 //! Files of settings in the format of systemd (systemd.exec, `EnvironmentFile=`). A shell treats
 //! `&`, `$` and blanks differently.
 
-use std::fs;
+use std::fs::File;
+use std::io::BufReader;
 use std::path::Path;
 
 use model::error::Fatal;
 
 use crate::failure::Failure;
+use crate::{output, text};
 
 /// The characters that a backslash escapes between double quotes. Before any other one the
 /// backslash stays.
@@ -17,30 +19,46 @@ const ESCAPED: [char; 4] = ['"', '\\', '`', '$'];
 /// # Errors
 /// If the file cannot be read, or is not UTF-8.
 pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Failure> {
-    let text = fs::read_to_string(path);
+    let text = File::open(path).and_then(|file| text::read(BufReader::new(file)));
     let text = text.map_err(|error| {
         Failure::new(Fatal::Configuration, format!("cannot read {}: {error}", path.display()))
     })?;
-    Ok(parse(&text))
+    Ok(parse(&text, |line, what| output::note(&format!("{}, line {line}: {what}", path.display()))))
 }
 
-/// The variables in a text. Lines without `=` are ignored, as systemd does.
-pub(crate) fn parse(text: &str) -> Vec<(String, String)> {
+/// The variables in a text. `warn` gets the number of each line that systemd would ignore.
+pub(crate) fn parse(text: &str, mut warn: impl FnMut(usize, &str)) -> Vec<(String, String)> {
     let (mut found, mut rest) = (Vec::new(), text);
+    let (mut line, mut counted) = (1, 0);
     loop {
         rest = rest.trim_start();
         if rest.is_empty() {
             return found;
         }
         let end = rest.find(['\n', '\r']).unwrap_or(rest.len());
+        let start = text.len() - rest.len();
+        line += text[std::mem::replace(&mut counted, start)..start].matches('\n').count();
         let is_comment = rest.starts_with(['#', ';']);
-        match rest[..end].split_once('=').filter(|_| !is_comment) {
-            Some((name, _)) => {
-                let (value, left) = value(&rest[name.len() + 1..]);
-                found.push((name.trim_end().to_owned(), value));
-                rest = left;
+        let Some((name, _)) = rest[..end].split_once('=').filter(|_| !is_comment) else {
+            // The line is not quoted: it may be the rest of a secret.
+            if !is_comment {
+                warn(line, "ignored, since it has no `=`");
             }
-            None => rest = &rest[end..],
+            rest = &rest[end..];
+            continue;
+        };
+        let (value, left) = value(&rest[name.len() + 1..]);
+        rest = left;
+        match name.split_whitespace().collect::<Vec<_>>()[..] {
+            [name] => found.push((name.to_owned(), value)),
+            ["export", name] => {
+                warn(
+                    line,
+                    &format!("{name} is used here, but systemd ignores lines with `export`"),
+                );
+                found.push((name.to_owned(), value));
+            }
+            _ => warn(line, &format!("ignored, since `{}` is no variable", name.trim_end())),
         }
     }
 }

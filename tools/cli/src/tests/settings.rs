@@ -62,7 +62,7 @@ fn values_that_are_not_text_are_refused_only_where_they_matter() {
 
 #[track_caller]
 fn check_file(text: &str, expected: &[(&str, &str)]) {
-    let found = env_file::parse(text);
+    let found = env_file::parse(text, |_, _| ());
     let found: Vec<(&str, &str)> = found.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
     assert_eq!(found, expected, "{text:?}");
 }
@@ -87,6 +87,20 @@ fn files_are_read_as_systemd_reads_them() {
     check_file("A=one\\\n line\nB=a\\ b\\ \n", &[("A", "one line"), ("B", "a b ")]);
     // Quotes within a word belong to it.
     check_file("A=it's\r\nB='a' 'b'c", &[("A", "it's"), ("B", "abc")]);
+}
+
+#[test]
+fn lines_that_systemd_ignores_are_named() {
+    let mut warnings = Vec::new();
+    let text = "A='1\n2'\r\nexport B=2\r\n\r\n# C\nset D=4\nE\n";
+    let found = env_file::parse(text, |line, what| warnings.push(format!("{line}: {what}")));
+    assert_eq!(found, [("A".into(), "1\n2".into()), ("B".into(), "2".into())]);
+    let expected = [
+        "3: B is used here, but systemd ignores lines with `export`",
+        "6: ignored, since `set D` is no variable",
+        "7: ignored, since it has no `=`",
+    ];
+    assert_eq!(warnings, expected);
 }
 
 fn environment_of(settings: &[(&str, &str)]) -> Environment {

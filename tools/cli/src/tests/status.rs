@@ -30,3 +30,9 @@ fn sizes_and_times_are_short() {
     assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "10 MiB", "16777215 TiB"]);
     assert_eq!([0, 61, 3_600, 90_000].map(time), ["0s", "1m 1s", "1h 0m", "1d 1h"]);
 }
+
+#[test]
+fn users_text_adds_no_line_and_controls_no_terminal() {
+    let overview = json!({"verdict": "degraded", "problems": ["subscription x\u{1b}[2J\nhealthy"]});
+    assert!(text(&overview).ends_with("\n- subscription x\\u{1b}[2J\\nhealthy"));
+}

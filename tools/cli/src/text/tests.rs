@@ -1,6 +1,6 @@
 use std::io::{self, BufReader};
 
-use super::{escaped, utf_8};
+use super::{escaped, for_terminal, utf_8};
 
 /// Reads an input that arrives in pieces of this size.
 fn read(input: &[u8], piece: usize) -> Result<String, String> {
@@ -40,4 +40,13 @@ fn other_encodings_are_refused_by_name() {
 fn control_characters_are_escaped() {
     assert_eq!(escaped("caf\u{e9} \"a\\b\""), "caf\u{e9} \"a\\b\"");
     assert_eq!(escaped("x\x1b[2J\n\u{9b}\u{202e}\u{e9}"), "x\\u{1b}[2J\\n\\u{9b}\\u{202e}\u{e9}");
+}
+
+#[test]
+fn json_for_a_terminal_keeps_its_meaning() {
+    let json = "{\"a\":\t\"\u{9b}2J\u{7f}\u{202e}ü\"}\n";
+    let shown = for_terminal(json);
+    assert_eq!(shown, "{\"a\":\t\"\\u009b2J\\u007f\\u202eü\"}\n");
+    let value = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+    assert_eq!(value(&shown), value(json));
 }
