@@ -36,7 +36,8 @@ use model::claims::Reach;
 use model::command::{Command, Principal};
 use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
-use model::ids::SessionId;
+use model::ids::{Seq, SessionId};
+use model::life::Life;
 use node::{Gateway, Tail};
 
 use crate::channel::changes::Audience;
@@ -239,19 +240,25 @@ impl Caller {
     ///
     /// # Errors
     /// Why the tail cannot be opened.
-    pub(crate) async fn follow(&self, gateway: &Gateway, open: TailOpen) -> Result<Tail, Refusal> {
-        let Some(fence) = &self.fence else { return gateway.follow(open).await };
-        let session = open.session.clone();
-        self.refusals.check(&self.token, session.as_str().as_bytes())?;
-        let tail = gateway.follow(open).await;
+    pub(crate) async fn follow(
+        &self,
+        gateway: &Gateway,
+        life: &Life,
+        cursor: Seq,
+    ) -> Result<Tail, Refusal> {
+        let session = life.session.clone();
+        if self.fence.is_some() {
+            self.refusals.check(&self.token, session.as_str().as_bytes())?;
+        }
+        let tail = gateway.follow(TailOpen { session: session.clone(), cursor }).await;
         if let Err(refusal) = &tail
             && refusal.code != Code::SessionClosed
         {
             return tail;
         }
-        // Checked after the tail is open: if the session moves to another tenant from now on, the
-        // shard that serves the tail ends it.
-        match self.reach(gateway, fence, Query::Session(session).into()).await {
+        // Checked after the tail is open: if the session is deleted or moves to another tenant from
+        // now on, the shard that serves the tail ends it.
+        match self.call(gateway, life.ask(Query::Session(session))).await {
             Reply::Session(_) => tail,
             Reply::Refused(refusal) => Err(*refusal),
             _ => Err(Code::RaftUnavailable.into()),

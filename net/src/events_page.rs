@@ -1,14 +1,16 @@
 //! A page of a session's events as a client asks for it: behind a cursor, before a place, or at the end.
 
 use model::api::{Event, EventsBefore, EventsPage, Reply};
-use model::ask::Query;
+use model::ask::{Ask, Query};
 use model::error::Code;
-use model::ids::{Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
 use node::Gateway;
 
 use crate::auth::Caller;
 use crate::http::api::{ClientConnection, unexpected};
+use crate::life;
 use crate::problem::Problem;
 use crate::view::{Selection, View};
 
@@ -31,11 +33,41 @@ pub(crate) enum Place {
 /// What a client asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PageRequest {
-    pub(crate) session: SessionId,
+    pub(crate) life: Life,
     pub(crate) place: Place,
     /// Events wanted, in `[1, PAGE_LIMIT_MAX]`, as they are shown.
     pub(crate) limit: u32,
     pub(crate) view: View,
+}
+
+/// The query of a request for a page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PageQuery {
+    pub(crate) place: Place,
+    /// Events to read, and how many of the first of them to show.
+    pub(crate) wanted: u32,
+    pub(crate) shown: usize,
+    pub(crate) view: View,
+    pub(crate) created_at: Option<Micros>,
+}
+
+impl PageQuery {
+    /// Reads the page, and returns it with the life that it belongs to.
+    ///
+    /// # Errors
+    /// The shard's refusal.
+    pub(crate) async fn read(
+        self,
+        client: &impl AsksShards,
+        session: SessionId,
+    ) -> Result<(Page, Life), Problem> {
+        let PageQuery { place, wanted, shown, view, created_at } = self;
+        let life = life::find(client, session, created_at).await?;
+        let request = PageRequest { life: life.clone(), place, limit: wanted, view };
+        let mut page = request.read(client).await?;
+        page.truncate(shown);
+        Ok((page, life))
+    }
 }
 
 /// The events that are shown, and where others are.
@@ -58,7 +90,7 @@ struct Looked {
 
 impl Page {
     /// Keeps the first events alone.
-    pub(crate) fn truncate(&mut self, limit: usize) {
+    fn truncate(&mut self, limit: usize) {
         if limit < self.events.len() {
             self.events.truncate(limit);
             self.next_cursor = self.events.last().map(|event| event.seq);
@@ -83,22 +115,19 @@ impl PageRequest {
     /// The shard's refusal.
     pub(crate) async fn cursor_before_last(
         client: &impl AsksShards,
-        session: &SessionId,
+        life: &Life,
         count: u32,
         view: &View,
     ) -> Result<Seq, Problem> {
-        let session = session.clone();
         if view.is_of_all() || count == 0 {
-            let Reply::Session(row) = client.ask(Query::Session(session)).await? else {
-                return Err(unexpected());
-            };
+            let row = life::row(client, life.ask(Query::Session(life.session.clone()))).await?;
             return Ok(Seq(row.last_seq.0.saturating_sub(count.into())));
         }
         let mut missing = count.min(PAGE_LIMIT_MAX);
         let mut place = Place::Newest;
         for _ in 0..PAGES_BEFORE_TAIL {
             let page =
-                PageRequest { session: session.clone(), place, limit: missing, view: view.clone() };
+                PageRequest { life: life.clone(), place, limit: missing, view: view.clone() };
             let Page { events, previous_cursor, .. } = page.read(client).await?;
             let Some(first) = previous_cursor else { return Ok(Seq(0)) };
             place = Place::Before(first);
@@ -124,14 +153,14 @@ impl PageRequest {
     }
 
     async fn after(self, client: &impl AsksShards, from: Seq) -> Result<Page, Problem> {
-        let PageRequest { session, limit, view, .. } = self;
+        let PageRequest { life, limit, view, .. } = self;
         let wanted = limit as usize;
         let at_once = if view.is_of_all() { limit } else { PAGE_LIMIT_MAX };
         let (mut selection, mut effort) = (Selection::new(&view), Effort::default());
         let mut cursor = from;
         let last_seq = loop {
-            let page = EventsPage { session: session.clone(), cursor, limit: at_once };
-            let (events, last_seq) = ask(client, Query::Events(page)).await?;
+            let page = EventsPage { session: life.session.clone(), cursor, limit: at_once };
+            let (events, last_seq) = ask(client, life.ask(Query::Events(page))).await?;
             let mut is_over = events.is_empty() || view.is_of_all();
             for event in events {
                 if !effort.takes(&event) {
@@ -161,13 +190,13 @@ impl PageRequest {
     }
 
     async fn before(self, client: &impl AsksShards, before: Option<Seq>) -> Result<Page, Problem> {
-        let PageRequest { session, limit, view, .. } = self;
+        let PageRequest { life, limit, view, .. } = self;
         let wanted = limit as usize;
         let at_once = if view.is_of_all() { limit } else { PAGE_LIMIT_MAX };
         let (mut selection, mut effort) = (Selection::new(&view), Effort::default());
         let (mut first, mut end) = (None, None);
         let (last, last_seq) = loop {
-            let part = newest(client, &session, first.or(before), at_once).await?;
+            let part = newest(client, &life, first.or(before), at_once).await?;
             let last = *end.get_or_insert(part.end);
             let mut is_over = part.events.is_empty() || view.is_of_all();
             for event in part.events.into_iter().rev() {
@@ -228,13 +257,13 @@ pub(crate) struct Newest {
 /// The newest events before a place. Where they are more than a page may hold, the oldest are left out.
 pub(crate) async fn newest(
     client: &impl AsksShards,
-    session: &SessionId,
+    life: &Life,
     mut before: Option<Seq>,
     mut limit: u32,
 ) -> Result<Newest, Problem> {
     loop {
-        let page = EventsBefore { session: session.clone(), before, limit };
-        let (events, last_seq) = ask(client, Query::EventsBefore(page)).await?;
+        let page = EventsBefore { session: life.session.clone(), before, limit };
+        let (events, last_seq) = ask(client, life.ask(Query::EventsBefore(page))).await?;
         let wanted =
             before.map_or(last_seq, |before| Seq(before.0.saturating_sub(1)).min(last_seq));
         let end = events.last().map_or(Seq(0), |last| last.seq);
@@ -257,18 +286,18 @@ pub(crate) async fn newest(
 /// Asks a shard on behalf of a client.
 pub(crate) trait AsksShards {
     /// The answer to a question that changes nothing.
-    async fn ask(&self, query: Query) -> Result<Reply, Problem>;
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem>;
 }
 
 impl AsksShards for ClientConnection<'_> {
-    async fn ask(&self, query: Query) -> Result<Reply, Problem> {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
         ClientConnection::ask(self, query).await
     }
 }
 
 /// Without a connection that gives up waiting: its caller does.
 impl AsksShards for (&Gateway, &Caller) {
-    async fn ask(&self, query: Query) -> Result<Reply, Problem> {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
         let (gateway, caller) = self;
         answered(caller.call(gateway, query).await)
     }
@@ -276,7 +305,7 @@ impl AsksShards for (&Gateway, &Caller) {
 
 /// On behalf of an operator, who reaches all sessions.
 impl AsksShards for Gateway {
-    async fn ask(&self, query: Query) -> Result<Reply, Problem> {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
         answered(self.call(query).await)
     }
 }
@@ -285,11 +314,12 @@ fn answered(reply: Reply) -> Result<Reply, Problem> {
     match reply {
         Reply::Refused(refusal) => Err(refusal.into()),
         Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),
+        Reply::Session(row) if row.is_unfinished_copy() => Err(Code::SessionNotFound.into()),
         reply => Ok(reply),
     }
 }
 
-async fn ask(client: &impl AsksShards, query: Query) -> Result<(Vec<Event>, Seq), Problem> {
+async fn ask(client: &impl AsksShards, query: Ask) -> Result<(Vec<Event>, Seq), Problem> {
     match client.ask(query).await? {
         Reply::Events { events, last_seq } => Ok((events, last_seq)),
         _ => Err(unexpected()),

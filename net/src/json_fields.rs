@@ -69,6 +69,7 @@ members! {
     starcite_run "starcite_run",
     starcite_client "starcite_client",
     fork "fork",
+    share "share",
     session "session",
     seq "seq",
     encoding "encoding",

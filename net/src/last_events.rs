@@ -47,7 +47,7 @@ async fn last_shown(shards: &impl AsksShards, row: &SessionRow) -> Option<Bytes>
     }
     // Mostly the last event is one that is shown.
     for limit in [1, LOOKED_AT] {
-        let page = events_page::newest(shards, &row.id, None, limit).await.ok()?;
+        let page = events_page::newest(shards, &row.life(), None, limit).await.ok()?;
         if let Some(event) =
             page.events.iter().rev().find(|event| RunEvent::by_server(event).is_none())
         {

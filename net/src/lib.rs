@@ -55,6 +55,7 @@ mod json_error;
 mod json_fields;
 mod json_scan;
 mod last_events;
+mod life;
 mod lines;
 mod meters;
 mod multipart;

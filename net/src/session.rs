@@ -20,7 +20,7 @@ use model::limits::{
 };
 use serde_json::Value;
 
-use crate::events_page::{PageRequest, Place};
+use crate::events_page::{PageQuery, Place};
 use crate::identity::Identity;
 use crate::json_fields::{
     JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
@@ -124,7 +124,7 @@ pub(crate) fn metadata(json: &str) -> Result<&str, Problem> {
 }
 
 /// `ses_` and the bytes in URL-safe base64.
-fn generated_id(random: [u8; ID_BYTES]) -> SessionId {
+pub(crate) fn generated_id(random: [u8; ID_BYTES]) -> SessionId {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut id = String::from("ses_");
     for three in random.chunks_exact(3) {
@@ -303,11 +303,11 @@ fn parameter(code: Code, name: &str, value: &Value, must_be: &str) -> Problem {
     Problem::field(code, name, Some(&value.to_string()), must_be)
 }
 
-/// Builds a page of events, and says how many of its events are wanted if those are fewer than it has.
+/// Reads the query of a page of events.
 ///
 /// # Errors
 /// `InvalidCursor`, `InvalidLimit` or `InvalidParameter`.
-pub(crate) fn events(session: SessionId, params: &Params) -> Result<(PageRequest, usize), Problem> {
+pub(crate) fn events(params: &Params) -> Result<PageQuery, Problem> {
     one_place(params, &["cursor", "before", "last"])?;
     let limit = limit(params, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX)?;
     let view = View::read(|name| params.get(name))?;
@@ -324,7 +324,7 @@ pub(crate) fn events(session: SessionId, params: &Params) -> Result<(PageRequest
         (Place::After(cursor(params)?), limit)
     };
     let shown = if params.contains_key("limit") { limit } else { wanted };
-    Ok((PageRequest { session, place, limit: wanted, view }, shown as usize))
+    Ok(PageQuery { place, wanted, shown: shown as usize, view, created_at: created_at(params)? })
 }
 
 /// Refuses a request that names more than one place to begin at, of those that its route knows.

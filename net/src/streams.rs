@@ -29,6 +29,7 @@ use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
 
+use self::offset::Offsets;
 use crate::auth::Scope;
 use crate::http::api::{ClientConnection, unexpected};
 use crate::http::reply::{self, Reply};
@@ -155,6 +156,10 @@ impl Stream<'_> {
         }
     }
 
+    fn offsets(&self, created_at: Micros) -> Offsets {
+        Offsets::of(&self.client.connection.shared.gateway, created_at)
+    }
+
     async fn find(&self) -> Result<Found, Problem> {
         let missing = match self.client.ask(Query::Session(self.session.clone())).await {
             Ok(api::Reply::Session(row)) if row.importing => {
@@ -253,9 +258,9 @@ fn now() -> Micros {
 }
 
 /// Tells how far a stream goes.
-fn tell_end(reply: &mut Reply, last: Seq, closed: bool) {
+fn tell_end(reply: &mut Reply, offsets: Offsets, last: Seq, closed: bool) {
     let headers = reply.headers_mut();
-    headers.insert(NEXT_OFFSET, header(&offset::text(last)));
+    headers.insert(NEXT_OFFSET, header(&offsets.text(last)));
     if closed {
         headers.insert(CLOSED, TRUE);
     }

@@ -118,11 +118,6 @@ impl View {
         View { is_payload: true, runs: Some(runs), ..self }
     }
 
-    /// The events of one type.
-    pub(crate) fn of_type(kind: &str) -> View {
-        View { types: vec![TypeFilter::Is(kind.into())], ..View::default() }
-    }
-
     /// Whether every event is shown by itself.
     pub(crate) fn is_of_all(&self) -> bool {
         self.types.is_empty() && self.join.is_none() && self.runs.is_none()

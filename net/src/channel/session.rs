@@ -8,9 +8,10 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use model::api::{Event, TailEnd, TailMessage, TailOpen};
+use model::api::{Event, TailEnd, TailMessage};
 use model::error::{Code, Refusal};
-use model::ids::{Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_BATCH_MAX};
 use node::Tail;
 use serde_json::Value;
@@ -21,9 +22,10 @@ use crate::channel::{Payload, TopicOutput};
 use crate::events_page::PageRequest;
 use crate::http::Shared;
 use crate::http::link::Link;
-use crate::render;
+use crate::problem::Problem;
 use crate::session::Start;
 use crate::view::View;
+use crate::{life, render};
 
 /// Between two messages that tell a client how far the topic is, where it shows nothing of what comes.
 const CURSOR: Duration = Duration::from_secs(10);
@@ -36,6 +38,7 @@ pub(super) struct Params {
     pub(super) start: Start,
     pub(super) batch_size: usize,
     pub(super) view: View,
+    pub(super) created_at: Option<Micros>,
 }
 
 impl Params {
@@ -65,7 +68,13 @@ impl Params {
         };
         let given = |name: &str| payload.get(name).filter(|_| name != "view");
         let view = View::read(given).map_err(|problem| problem.code())?;
-        Ok(Params { start, batch_size, view })
+        let created_at = match payload.get("created_at") {
+            None | Some(Value::Null) => None,
+            Some(time) => Some(
+                time.as_str().and_then(|time| time.parse().ok()).ok_or(Code::InvalidParameter)?,
+            ),
+        };
+        Ok(Params { start, batch_size, view, created_at })
     }
 }
 
@@ -76,6 +85,8 @@ pub(super) struct SessionTopic {
     /// On whose behalf the session is followed.
     caller: Rc<Caller>,
     session: SessionId,
+    /// Known once the client has joined, so the topic never goes on in a later session.
+    created_at: Option<Micros>,
     batch_size: usize,
     /// What of the events is shown.
     view: View,
@@ -95,8 +106,8 @@ pub(super) struct SessionTopic {
     state: TopicState,
 }
 
-/// A tail that is being opened, and the cursor that it begins with.
-type Opening = Pin<Box<dyn Future<Output = Result<(Tail, Seq), Refusal>>>>;
+/// A tail that is being opened, the cursor that it begins with, and its life.
+type Opening = Pin<Box<dyn Future<Output = Result<(Tail, Seq, Life), Refusal>>>>;
 
 enum TopicState {
     /// The session is being looked for, until then.
@@ -120,8 +131,8 @@ impl SessionTopic {
         session: SessionId,
         params: Params,
     ) -> SessionTopic {
-        let Params { start, batch_size, view } = params;
-        let state = open(&shared, &link, &caller, &session, start, &view);
+        let Params { start, batch_size, view, created_at } = params;
+        let state = open(&shared, &link, &caller, (&session, created_at), start, &view);
         let opened_at = link.now();
         let cursor = match start {
             Start::After(cursor) => cursor,
@@ -133,6 +144,7 @@ impl SessionTopic {
             link,
             caller,
             session,
+            created_at,
             batch_size,
             view,
             cursor,
@@ -156,7 +168,7 @@ impl SessionTopic {
                         Poll::Pending if *until <= self.link.now() => Err(Code::RaftTimeout.into()),
                         Poll::Pending => return Poll::Pending,
                     };
-                    let (tail, cursor) = match opened {
+                    let (tail, cursor, life) = match opened {
                         Ok(opened) => opened,
                         Err(refusal) if refusal.code == Code::SessionClosed => {
                             self.state = TopicState::Ended(TailEnd::SessionClosed);
@@ -166,7 +178,13 @@ impl SessionTopic {
                             self.shared.meters.of(&self.caller).tail_opened(self.cursor.0 == 0);
                             return Poll::Ready(TopicOutput::Joined);
                         }
-                        Err(refusal) if self.is_joined && refusal.code == Code::SessionNotFound => {
+                        Err(refusal)
+                            if self.is_joined
+                                && matches!(
+                                    refusal.code,
+                                    Code::SessionNotFound | Code::ResumeInvalidated
+                                ) =>
+                        {
                             self.state = TopicState::Ended(TailEnd::SessionDeleted);
                             continue;
                         }
@@ -178,7 +196,7 @@ impl SessionTopic {
                             return Poll::Ready(TopicOutput::Refused(refusal.code.name()));
                         }
                     };
-                    self.opened_at = self.link.now();
+                    (self.opened_at, self.created_at) = (self.link.now(), Some(life.created_at));
                     (self.cursor, self.cursor_sent) = (cursor, (cursor, self.opened_at));
                     let inbox = Inbox::new(tail, &self.caller.identity);
                     let events = Vec::new().into_iter();
@@ -243,7 +261,7 @@ impl SessionTopic {
                                     &self.shared,
                                     &self.link,
                                     &self.caller,
-                                    &self.session,
+                                    (&self.session, self.created_at),
                                     Start::After(self.cursor),
                                     &self.view,
                                 );
@@ -319,7 +337,7 @@ fn open(
     shared: &Rc<Shared>,
     link: &Link,
     caller: &Rc<Caller>,
-    session: &SessionId,
+    (session, created_at): (&SessionId, Option<Micros>),
     start: Start,
     view: &View,
 ) -> TopicState {
@@ -327,17 +345,16 @@ fn open(
     let (session, view) = (session.clone(), view.clone());
     let until = link.now() + Duration::from_secs(CHANNEL_JOIN_SECONDS);
     let opening = async move {
+        let (client, refusal) = ((&gateway, &*caller), |problem: Problem| problem.refusal());
+        let life = life::find(&client, session, created_at).await.map_err(refusal)?;
         let cursor = match start {
             Start::After(cursor) => cursor,
             Start::Last(count) => {
-                let client = (&gateway, &*caller);
-                PageRequest::cursor_before_last(&client, &session, count, &view)
-                    .await
-                    .map_err(|problem| Refusal::from(problem.code()))?
+                let cursor = PageRequest::cursor_before_last(&client, &life, count, &view).await;
+                cursor.map_err(refusal)?
             }
         };
-        let tail = caller.follow(&gateway, TailOpen { session, cursor }).await?;
-        Ok((tail, cursor))
+        Ok((caller.follow(&gateway, &life, cursor).await?, cursor, life))
     };
     TopicState::Opening(Box::pin(opening), until)
 }

@@ -1,5 +1,7 @@
 //! From a request to a response: routes, what every route has in common, and the handlers.
 
+mod copy;
+mod create;
 mod deletion;
 mod event;
 mod fork;
@@ -11,9 +13,9 @@ mod runs;
 mod sessions;
 mod tail;
 pub(crate) mod websocket;
+pub(crate) use copy::{SessionBeginning, begin, inserted_at};
+pub(crate) use create::new_session;
 pub(crate) use event::append_batch;
-pub(crate) use fork::{SessionBeginning, begin, inserted_at};
-pub(crate) use sessions::new_session;
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -27,8 +29,11 @@ use input::{EVENT_FORM_BYTES_MAX, Input};
 use model::api;
 use model::ask::Ask;
 use model::error::Code;
+use model::ids::Seq;
+use model::life::Life;
 use model::limits::ANSWER_SECONDS;
 use model::route::Operation;
+use node::Tail;
 use runtime::rt;
 
 use crate::auth::{Caller, Head};
@@ -41,7 +46,7 @@ use crate::http::{Shared, compress, origin};
 use crate::problem::Problem;
 use crate::streams::subscriptions;
 use crate::upgrade::Upgrade;
-use crate::{context, openai, openapi, page, sse, streams};
+use crate::{context, life, openai, openapi, page, sse, streams};
 
 /// Which of the listeners a connection came through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -321,7 +326,7 @@ async fn change(
     request: Request<RequestBody>,
 ) -> Result<Reply, Problem> {
     if route.operation == Operation::CreateSession {
-        return sessions::create(client, Input::read(client.connection, request).await).await;
+        return create::session(client, Input::read(client.connection, request).await).await;
     }
     let session = route.session()?;
     let input = Input::read(client.connection, request).await;
@@ -412,8 +417,24 @@ impl ClientConnection<'_> {
             None => Err(Code::RaftTimeout.into()),
             Some(api::Reply::Refused(refusal)) => Err(refusal.into()),
             Some(api::Reply::NotLeader { .. }) => Err(Code::RaftUnavailable.into()),
+            Some(api::Reply::Session(row)) if is_read && row.is_unfinished_copy() => {
+                Err(Code::SessionNotFound.into())
+            }
             Some(reply) => Ok(reply),
         }
+    }
+
+    /// The same for a request whose reply is a session's row.
+    pub(crate) async fn row(&self, ask: impl Into<Ask>) -> Result<Box<api::SessionRow>, Problem> {
+        life::row(self, ask.into()).await
+    }
+
+    /// Opens a tail, and waits no longer for that than for a reply.
+    pub(crate) async fn follow(&self, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
+        let Connection { shared, link, .. } = self.connection;
+        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
+        let opening = pin!(self.caller.follow(&shared.gateway, life, cursor));
+        Ok(link.until(deadline, opening).await.ok_or(Code::RaftTimeout)?.map_err(Box::new)?)
     }
 }
 

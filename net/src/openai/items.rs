@@ -197,8 +197,8 @@ impl<'a> Items<'a> {
     }
 
     async fn read(&self, place: Place, limit: u32) -> Result<Vec<Event>, Problem> {
-        let (session, view) = (self.life.session.clone(), View::default());
-        Ok(PageRequest { session, place, limit, view }.read(self.client).await?.events)
+        let (life, view) = (self.life.clone(), View::default());
+        Ok(PageRequest { life, place, limit, view }.read(self.client).await?.events)
     }
 }
 

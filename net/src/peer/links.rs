@@ -167,7 +167,7 @@ impl Core {
     /// cluster has recorded: they could not read what has been written since.
     pub(super) fn local(&self) -> LocalNode {
         let mut local = self.common.local.clone();
-        local.versions.0 = local.versions.0.max(self.gateway.stopper().status().protocol());
+        local.versions.0 = local.versions.0.max(self.gateway.protocol());
         local
     }
 }

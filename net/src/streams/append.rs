@@ -7,6 +7,7 @@ use model::limits::{BODY_BYTES_MAX, PRODUCER_NUMBER_MAX};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
 
 use super::message::{Kind, common, events};
+use super::offset::Offsets;
 use super::{Stream, head, refusal, tell_end};
 use crate::http::body;
 use crate::http::reply::{self, Reply};
@@ -69,7 +70,20 @@ impl Stream<'_> {
             let meters = self.client.connection.shared.meters.of(&self.client.caller);
             (0..count).for_each(|_| meters.appended(payload_bytes / count));
         }
-        Ok(answer(&reply, producer.as_ref(), count == 0))
+        let offsets = match reply.created_at {
+            Some(created_at) => self.offsets(created_at),
+            None => Box::pin(self.present_offsets()).await,
+        };
+        Ok(answer(&reply, offsets, producer.as_ref(), count == 0))
+    }
+
+    /// For a reply that names no life: an older node sent it, or its leader was lost. The append is
+    /// stored, so a failure here yields offsets without a life, which still work.
+    async fn present_offsets(&self) -> Offsets {
+        if !Offsets::have_lives(&self.client.connection.shared.gateway) {
+            return Offsets::default();
+        }
+        self.row().await.map(|row| self.offsets(row.created_at)).unwrap_or_default()
     }
 
     /// The whole body of a request.
@@ -111,7 +125,7 @@ fn turn(headers: &HeaderMap) -> Result<Option<Turn>, Problem> {
     }
 }
 
-fn answer(append: &StreamReply, turn: Option<&Turn>, only_closes: bool) -> Reply {
+fn answer(append: &StreamReply, offsets: Offsets, turn: Option<&Turn>, only_closes: bool) -> Reply {
     let refused = |code: Code| refusal(&code.into());
     let mut reply = match append.outcome {
         StreamOutcome::Taken if turn.is_some() && !only_closes => {
@@ -139,7 +153,7 @@ fn answer(append: &StreamReply, turn: Option<&Turn>, only_closes: bool) -> Reply
         }
         StreamOutcome::OutOfOrder => refused(Code::StreamSeqConflict),
     };
-    tell_end(&mut reply, append.last_seq, append.closed);
+    tell_end(&mut reply, offsets, append.last_seq, append.closed);
     let Some(turn) = turn else { return reply };
     let headers = reply.headers_mut();
     let mut tell = |name: HeaderName, number: u64| headers.insert(name, number.into());

@@ -15,7 +15,7 @@ use runtime::rt;
 
 use super::head::{self, Lifetime, describe};
 use super::message::{self, Kind, common, events};
-use super::offset::{self, Offset};
+use super::offset::{self, Offset, Position};
 use super::{Found, Stream, content_type, now, origin};
 use crate::auth::Scope;
 use crate::events_page::{PageRequest, Place};
@@ -39,7 +39,7 @@ const ENDS_PAUSE: Duration = Duration::from_millis(50);
 struct Beginning {
     source: SessionId,
     /// `None` for the present end of the source.
-    offset: Option<Seq>,
+    offset: Option<Position>,
     /// Messages of a JSON stream, or bytes of the next message, behind the offset.
     further: u64,
 }
@@ -63,7 +63,7 @@ impl Beginning {
         let offset = match offset {
             None => None,
             Some(text) => match offset::parse(text) {
-                Ok(Offset::After(seq)) => Some(seq),
+                Ok(Offset::After(position)) => Some(position),
                 _ => return Err(wrong(&FORK_OFFSET, Some(text), "an offset of the source")),
             },
         };
@@ -120,7 +120,11 @@ impl Stream<'_> {
                 && row.closed == closed
                 && (is_any_lifetime || lifetime == Lifetime::of(row))
                 && is_same_fork(row, source.as_ref(), &beginning);
-            if is_same { Ok(made(StatusCode::OK, row)) } else { Err(Code::StreamExists.into()) }
+            if is_same {
+                Ok(self.made(StatusCode::OK, row))
+            } else {
+                Err(Code::StreamExists.into())
+            }
         };
         if let Some(row) = found {
             return confirm(&row);
@@ -148,7 +152,7 @@ impl Stream<'_> {
         let stream = StreamSettings { content_type: kind.into(), fork };
         let extras =
             ImportedExtras { closed, expiry, stream: Some(stream), ..ImportedExtras::default() };
-        let from = source.as_ref().map(|source| (&source.row.id, source.fork.seq));
+        let from = source.as_ref().map(|source| (source.row.life(), source.fork.seq));
         let contents = SessionBeginning { from, more: messages, extras };
         let begun = begin(self.client, &self.session, self.new_session(), contents).await;
         let row = match begun {
@@ -163,7 +167,7 @@ impl Stream<'_> {
         };
         let client = self.client;
         client.connection.shared.meters.of(&client.caller).created();
-        let mut reply = made(StatusCode::CREATED, &row);
+        let mut reply = self.made(StatusCode::CREATED, &row);
         let location = origin(&headers, &client.connection.shared) + &path;
         if let Ok(location) = HeaderValue::from_str(&location) {
             reply.headers_mut().insert(LOCATION, location);
@@ -180,6 +184,13 @@ impl Stream<'_> {
             }
         }
         Err(Code::StreamExists.into())
+    }
+
+    fn made(&self, status: StatusCode, row: &SessionRow) -> Reply {
+        let mut reply = reply::nothing();
+        *reply.status_mut() = status;
+        describe(&mut reply, self.offsets(row.created_at), row);
+        reply
     }
 
     fn new_session(&self) -> ImportedSession {
@@ -203,10 +214,9 @@ impl Stream<'_> {
         let stream = Stream { client: self.client, session: source.clone() };
         let row = stream.row().await.map_err(conflict)?;
         let wrong = |cause: &str| Problem::because(Code::InvalidParameter, cause);
-        let offset = offset.unwrap_or(row.last_seq);
-        if row.last_seq < offset {
-            return Err(wrong("`Stream-Fork-Offset` is beyond the end of the source"));
-        }
+        let offset = offset.map_or(Ok(Some(row.last_seq)), |offset| offset.within(&row))?;
+        let offset =
+            offset.ok_or_else(|| wrong("`Stream-Fork-Offset` is beyond the end of the source"))?;
         let mut ancestors = vec![source.clone()];
         let before = row.stream.iter().filter_map(|stream| stream.fork.as_ref());
         ancestors.extend(before.flat_map(|fork| fork.ancestors.iter().cloned()));
@@ -221,7 +231,7 @@ impl Stream<'_> {
             return Ok(Source { row, fork, part: Vec::new() });
         }
         let page = PageRequest {
-            session: source.clone(),
+            life: row.life(),
             place: Place::After(offset),
             limit: 1,
             view: View::default(),
@@ -257,11 +267,4 @@ fn is_same_fork(row: &SessionRow, source: Option<&Source>, beginning: &Option<Be
         }
         _ => false,
     }
-}
-
-fn made(status: StatusCode, row: &SessionRow) -> Reply {
-    let mut reply = reply::nothing();
-    *reply.status_mut() = status;
-    describe(&mut reply, row);
-    reply
 }

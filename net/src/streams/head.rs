@@ -6,6 +6,7 @@ use model::api::SessionRow;
 use model::error::Code;
 use model::ids::Micros;
 
+use super::offset::Offsets;
 use super::{CLOSED, Stream, content_type, header, no_store, tell_end};
 use crate::http::reply::{self, Reply};
 use crate::problem::Problem;
@@ -25,15 +26,15 @@ impl Stream<'_> {
         let row = self.row().await?;
         let mut reply = reply::nothing();
         *reply.status_mut() = StatusCode::OK;
-        describe(&mut reply, &row);
+        describe(&mut reply, self.offsets(row.created_at), &row);
         no_store(&mut reply);
         Ok(reply)
     }
 }
 
 /// Tells a stream's type, end and lifetime.
-pub(super) fn describe(reply: &mut Reply, row: &SessionRow) {
-    tell_end(reply, row.last_seq, row.closed);
+pub(super) fn describe(reply: &mut Reply, offsets: Offsets, row: &SessionRow) {
+    tell_end(reply, offsets, row.last_seq, row.closed);
     let headers = reply.headers_mut();
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         headers.insert(CONTENT_TYPE, kind);

@@ -13,14 +13,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use model::api::{Event, TailEnd, TailMessage};
-use model::ids::{Seq, SessionId};
+use model::api::{Event, SessionRow, TailEnd, TailMessage};
+use model::ids::Seq;
+use model::life::Life;
 use model::limits::{STREAM_EVENTS_SECONDS, TAIL_WRITE_SECONDS};
 use node::Tail;
 use whole_text::WholeText;
 
 use super::message::{Kind, joined};
-use super::offset::{self, next_cursor};
+use super::offset::{Offsets, next_cursor};
 use crate::http::Shared;
 use crate::http::api::ClientConnection;
 use crate::http::link::Link;
@@ -43,6 +44,7 @@ pub(crate) struct MessageStream {
     sent: Seq,
     /// The end of the stream when the client came.
     end: Seq,
+    offsets: Offsets,
     /// Whether the client was told how far it is.
     is_told: bool,
     cursor: u64,
@@ -69,12 +71,12 @@ enum Next {
 }
 
 impl MessageStream {
-    /// `tail` is `None` if the stream is closed, and has nothing behind `from`. `end` is its end.
+    /// `tail` is `None` if the stream is closed, and has nothing behind `from`.
     pub(super) fn new(
         client: &ClientConnection<'_>,
         tail: Option<Tail>,
         kind: Kind,
-        (from, end): (Seq, Seq),
+        (from, row): (Seq, &SessionRow),
         cursor: Option<&str>,
     ) -> MessageStream {
         let (shared, link) = (&client.connection.shared, &client.connection.link);
@@ -90,7 +92,8 @@ impl MessageStream {
             kind,
             text: WholeText::default(),
             sent: from,
-            end,
+            end: row.last_seq,
+            offsets: Offsets::of(&shared.gateway, row.created_at),
             is_told: false,
             cursor: next_cursor(cursor),
             owed: 0,
@@ -101,9 +104,9 @@ impl MessageStream {
     }
 
     /// The same stream with the beginning of a character that its offset cuts through.
-    pub(super) async fn resumed(mut self, client: &ClientConnection<'_>, id: &SessionId) -> Self {
+    pub(super) async fn resumed(mut self, client: &ClientConnection<'_>, life: &Life) -> Self {
         if self.kind == Kind::Text && self.tail.is_some() {
-            self.text = WholeText::after(client, id, self.sent).await;
+            self.text = WholeText::after(client, life, self.sent).await;
         }
         self
     }
@@ -237,7 +240,7 @@ impl MessageStream {
     fn control(&mut self, closed: bool) -> Bytes {
         self.silence.end();
         self.is_told = true;
-        let offset = offset::text(self.text.offset(self.sent));
+        let offset = self.offsets.text(self.text.offset(self.sent));
         let state = if closed {
             "\"upToDate\":true,\"streamClosed\":true".to_owned()
         } else {

@@ -1,13 +1,19 @@
-//! Offsets and cursors as texts. An offset is the seq of the last message that a client has; texts sort as numbers do.
+//! Offsets and cursors as texts. An offset is the life of the stream and the seq of the last
+//! message that a client has. Texts sort as numbers do.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use model::api::SessionRow;
+use model::cluster::PROTOCOL_5;
 use model::error::Code;
-use model::ids::Seq;
+use model::ids::{Micros, Seq};
+use node::Gateway;
 
 use crate::problem::Problem;
 
 const DIGITS: usize = 16;
+/// The first number with more digits.
+const BEYOND_DIGITS: u64 = 10_000_000_000_000_000;
 /// The protocol counts periods of twenty seconds from this time, in seconds since 1970.
 const EPOCH_SECONDS: u64 = 1_728_432_000;
 const PERIOD_SECONDS: u64 = 20;
@@ -17,15 +23,65 @@ const STEP_MAX: u64 = 180;
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Offset {
-    After(Seq),
+    After(Position),
     Now,
 }
 
-pub(super) fn text(last: Seq) -> String {
-    const ZEROS: &str = "0000000000000000";
-    let mut digits = itoa::Buffer::new();
-    let digits = digits.format(last.0);
-    [ZEROS, "_", &ZEROS[digits.len().min(DIGITS)..], digits].concat()
+/// A place in a stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    /// The last digits of the stream's time of creation; 0 for any stream with its path.
+    pub(super) life: u64,
+    pub(super) seq: Seq,
+}
+
+impl Position {
+    /// Whether it belongs to an earlier stream with the path of the one created at this time.
+    pub(super) fn is_stale(self, created_at: Micros) -> bool {
+        (1..created_at.0 % BEYOND_DIGITS).contains(&self.life)
+    }
+
+    /// Whether it sorts after the last message of a stream.
+    pub(super) fn is_beyond(self, created_at: Micros, last: Seq) -> bool {
+        created_at.0 % BEYOND_DIGITS < self.life || last < self.seq
+    }
+
+    /// Its seq in a stream; `None` if it is beyond the end.
+    ///
+    /// # Errors
+    /// `ResumeInvalidated` if it is stale.
+    pub(super) fn within(self, row: &SessionRow) -> Result<Option<Seq>, Problem> {
+        if self.is_stale(row.created_at) {
+            return Err(Code::ResumeInvalidated.into());
+        }
+        Ok((!self.is_beyond(row.created_at, row.last_seq)).then_some(self.seq))
+    }
+}
+
+/// Writes the offsets of one stream.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Offsets {
+    life: u64,
+}
+
+impl Offsets {
+    /// Nodes of 0.2.0 refuse an offset with a life, so it has none until all nodes are upgraded.
+    pub(super) fn of(gateway: &Gateway, created_at: Micros) -> Offsets {
+        Offsets {
+            life: if Offsets::have_lives(gateway) { created_at.0 % BEYOND_DIGITS } else { 0 },
+        }
+    }
+
+    pub(super) fn have_lives(gateway: &Gateway) -> bool {
+        PROTOCOL_5 <= gateway.protocol()
+    }
+
+    pub(super) fn text(self, last: Seq) -> String {
+        const ZEROS: &str = "0000000000000000";
+        let (mut life, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let (life, seq) = (life.format(self.life), seq.format(last.0));
+        [&ZEROS[life.len()..], life, "_", &ZEROS[seq.len().min(DIGITS)..], seq].concat()
+    }
 }
 
 /// # Errors
@@ -37,11 +93,9 @@ pub(super) fn parse(text: &str) -> Result<Offset, Problem> {
     };
     let seq = text.split_once('_').and_then(|(high, low)| Some((part(high)?, part(low)?)));
     match (text, seq) {
-        ("-1", _) => Ok(Offset::After(Seq(0))),
+        ("-1", _) => Ok(Offset::After(Position::default())),
         ("now", _) => Ok(Offset::Now),
-        (_, Some((0, seq))) => Ok(Offset::After(Seq(seq))),
-        // Two numbers, but beyond every stream.
-        (_, Some(_)) => Ok(Offset::After(Seq(u64::MAX / 4))),
+        (_, Some((life, seq))) => Ok(Offset::After(Position { life, seq: Seq(seq) })),
         _ => {
             let rule = "`-1`, `now`, or an offset of this server";
             Err(Problem::field(Code::InvalidCursor, "offset", Some(text), rule))

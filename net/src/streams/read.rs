@@ -7,15 +7,16 @@ use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
 use hyper::{Request, StatusCode};
-use model::api::{SessionRow, TailMessage, TailOpen};
+use model::api::{SessionRow, TailMessage};
 use model::error::Code;
 use model::ids::Seq;
-use model::limits::{ANSWER_SECONDS, PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
+use model::life::Life;
+use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
 use node::Tail;
 
 use super::live::MessageStream;
 use super::message::{Kind, joined};
-use super::offset::{self, Offset, next_cursor};
+use super::offset::{self, Offset, Position, next_cursor};
 use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_store, tell_end};
 use crate::events_page::{PageRequest, Place};
 use crate::http::reply::{self, Reply};
@@ -81,22 +82,21 @@ impl Stream<'_> {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
         let row = self.row().await?;
         self.put_off_expiry(&row).await;
-        let from = match query.offset.unwrap_or(Offset::After(Seq(0))) {
-            Offset::After(seq) => seq,
+        let from = match query.offset.unwrap_or(Offset::After(Position::default())) {
+            Offset::After(position) => position.within(&row)?.ok_or_else(|| {
+                let text = self.offsets(row.created_at).text(position.seq);
+                let rule = "at most the end of the stream";
+                Problem::field(Code::InvalidCursor, "offset", Some(&text), rule)
+            })?,
             Offset::Now => row.last_seq,
         };
-        if row.last_seq < from {
-            let rule = "at most the end of the stream";
-            let text = offset::text(from);
-            return Err(Problem::field(Code::InvalidCursor, "offset", Some(&text), rule));
-        }
         match query.live {
             Live::Events => self.events(row, from, query.cursor.as_deref()).await,
             Live::LongPoll => self.poll(row, from, query.cursor.as_deref()).await,
             Live::No if query.offset == Some(Offset::Now) => {
                 let mut reply = whole(&row, Vec::new());
                 no_store(&mut reply);
-                tell_up_to_date(&mut reply, &row);
+                self.tell_up_to_date(&mut reply, &row);
                 Ok(reply)
             }
             Live::No => {
@@ -124,7 +124,7 @@ impl Stream<'_> {
     /// What follows an offset, up to the size of a page.
     async fn page(&self, row: &SessionRow, from: Seq) -> Result<Reply, Problem> {
         let request = PageRequest {
-            session: self.session.clone(),
+            life: row.life(),
             place: Place::After(from),
             limit: PAGE_LIMIT_MAX,
             view: View::default(),
@@ -136,7 +136,7 @@ impl Stream<'_> {
         let closed = is_end && row.closed;
         let kind = Kind::of(content_type(row));
         let mut reply = whole(row, joined(kind, &page.events));
-        tell_end(&mut reply, last, closed);
+        tell_end(&mut reply, self.offsets(row.created_at), last, closed);
         let headers = reply.headers_mut();
         if is_end {
             headers.insert(UP_TO_DATE, TRUE);
@@ -171,14 +171,18 @@ impl Stream<'_> {
         cursor: Option<&str>,
     ) -> Result<Reply, Problem> {
         let mut row = row;
-        if from == row.last_seq && !row.closed && self.wait(from).await? {
+        let life = row.life();
+        if from == row.last_seq && !row.closed && self.wait(&life, from).await? {
             row = self.row().await?;
+            if row.life() != life {
+                return Err(Code::ResumeInvalidated.into());
+            }
         }
         let mut reply = if from < row.last_seq {
             self.page(&row, from).await?
         } else {
             let mut reply = reply::nothing();
-            tell_up_to_date(&mut reply, &row);
+            self.tell_up_to_date(&mut reply, &row);
             no_store(&mut reply);
             reply
         };
@@ -189,9 +193,9 @@ impl Stream<'_> {
     }
 
     /// Waits until something follows the offset, or the stream has ended. Returns whether that may be.
-    async fn wait(&self, from: Seq) -> Result<bool, Problem> {
+    async fn wait(&self, life: &Life, from: Seq) -> Result<bool, Problem> {
         let link = &self.client.connection.link;
-        let Some(mut tail) = self.follow(from).await? else { return Ok(true) };
+        let Some(mut tail) = self.follow(life, from).await? else { return Ok(true) };
         let deadline = link.now() + Duration::from_secs(STREAM_POLL_SECONDS);
         let came = link.until(deadline, pin!(tail.next())).await;
         match came {
@@ -202,17 +206,16 @@ impl Stream<'_> {
     }
 
     /// Follows the stream; `None` if it is closed, and has nothing behind the offset.
-    async fn follow(&self, from: Seq) -> Result<Option<Tail>, Problem> {
-        let (client, session) = (self.client, self.session.clone());
-        let shared = &client.connection.shared;
-        let deadline = client.connection.link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let open = TailOpen { session, cursor: from };
-        let followed = pin!(client.caller.follow(&shared.gateway, open));
-        match client.connection.link.until(deadline, followed).await.ok_or(Code::RaftTimeout)? {
-            Ok(tail) => Ok(Some(tail)),
-            Err(refusal) if refusal.code == Code::SessionClosed => Ok(None),
-            Err(refusal) => Err(refusal.into()),
+    async fn follow(&self, life: &Life, from: Seq) -> Result<Option<Tail>, Problem> {
+        match self.client.follow(life, from).await {
+            Err(problem) if problem.code() == Code::SessionClosed => Ok(None),
+            tail => tail.map(Some),
         }
+    }
+
+    fn tell_up_to_date(&self, reply: &mut Reply, row: &SessionRow) {
+        tell_end(reply, self.offsets(row.created_at), row.last_seq, row.closed);
+        reply.headers_mut().insert(UP_TO_DATE, TRUE);
     }
 
     /// Sends messages as events from now on.
@@ -222,10 +225,10 @@ impl Stream<'_> {
         from: Seq,
         cursor: Option<&str>,
     ) -> Result<Reply, Problem> {
-        let tail = self.follow(from).await?;
+        let tail = self.follow(&row.life(), from).await?;
         let kind = Kind::of(content_type(&row));
-        let stream = MessageStream::new(self.client, tail, kind, (from, row.last_seq), cursor);
-        Ok(stream.resumed(self.client, &self.session).await.answer())
+        let stream = MessageStream::new(self.client, tail, kind, (from, &row), cursor);
+        Ok(stream.resumed(self.client, &row.life()).await.answer())
     }
 }
 
@@ -239,9 +242,4 @@ fn whole(row: &SessionRow, body: Vec<u8>) -> Reply {
         reply.headers_mut().insert(CONTENT_TYPE, kind);
     }
     reply
-}
-
-fn tell_up_to_date(reply: &mut Reply, row: &SessionRow) {
-    tell_end(reply, row.last_seq, row.closed);
-    reply.headers_mut().insert(UP_TO_DATE, TRUE);
 }

@@ -29,10 +29,11 @@ use model::config::WebhookAllow;
 use model::ending::Delete;
 use model::error::Code;
 use model::history::{ImportedExtras, ImportedSession};
-use model::ids::SessionId;
+use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
 use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use model::stream::{JSON, StreamSettings};
+use node::Gateway;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -44,7 +45,7 @@ use self::state::{
 };
 use self::store::{Record, Store, session, tail};
 use self::webhook::Guard;
-use super::offset::{self, Offset};
+use super::offset::{self, Offset, Offsets, Position};
 use super::{ROOTS, control_path, now, origin};
 use crate::auth::Scope;
 use crate::http::api::{ClientConnection, Connection, SessionBeginning, begin, caller};
@@ -385,7 +386,7 @@ impl<'a> Control<'a> {
             "wake_id": wake.id,
             "generation": wake.generation,
             "token": signer.token(id, &wake),
-            "streams": woken(&record.subscription),
+            "streams": woken(&self.connection.shared.gateway, &record.subscription),
             "lease_ttl_ms": record.subscription.settings.lease_ms,
         });
         Ok(reply::json(StatusCode::OK, Bytes::from(answer.to_string())))
@@ -437,7 +438,7 @@ impl<'a> Control<'a> {
         let streams: Vec<Value> = links
             .iter()
             .map(|(path, link)| {
-                json!({"path": path, "link_type": link_type(link), "acked_offset": offset(link.acked)})
+                json!({"path": path, "link_type": link_type(link), "acked_offset": offset(&self.connection.shared.gateway, link, link.acked)})
             })
             .collect();
         let (kind, webhook, wake_stream) = match &settings.delivery {
@@ -481,7 +482,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// The messages that a worker acknowledges: streams, each with the last one.
-fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, u64)>, Refusal> {
+fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, Position)>, Refusal> {
     let wrong = || invalid("`acks` must be a list of objects with `stream` and `offset`");
     let list = match body.get("acks") {
         None | Some(Value::Null) => return Ok(Vec::new()),
@@ -491,7 +492,7 @@ fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, u64)>, Refusal> {
         let path = ack["stream"].as_str().or(ack["path"].as_str()).ok_or_else(wrong)?;
         let text = ack["offset"].as_str().ok_or_else(wrong)?;
         match offset::parse(text) {
-            Ok(Offset::After(seq)) => Ok((settings::path(path)?, seq.0)),
+            Ok(Offset::After(position)) => Ok((settings::path(path)?, position)),
             _ => Err(Refusal::new(
                 409,
                 "INVALID_OFFSET",
@@ -502,8 +503,8 @@ fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, u64)>, Refusal> {
     list.iter().map(ack).collect()
 }
 
-fn offset(seq: u64) -> String {
-    offset::text(model::ids::Seq(seq))
+fn offset(gateway: &Gateway, link: &Link, seq: u64) -> String {
+    Offsets::of(gateway, Micros(link.created_at)).text(Seq(seq))
 }
 
 fn link_type(link: &Link) -> &'static str {
@@ -511,15 +512,15 @@ fn link_type(link: &Link) -> &'static str {
 }
 
 /// The streams that a wake is about, as workers see them.
-fn woken(subscription: &Subscription) -> Vec<Value> {
+fn woken(gateway: &Gateway, subscription: &Subscription) -> Vec<Value> {
     let woken = subscription.links.iter().filter(|(_, link)| 0 < link.woken);
     woken
         .map(|(path, link)| {
             json!({
                 "path": path,
                 "link_type": link_type(link),
-                "acked_offset": offset(link.acked),
-                "tail_offset": offset(link.woken),
+                "acked_offset": offset(gateway, link, link.acked),
+                "tail_offset": offset(gateway, link, link.woken),
                 "has_pending": true,
             })
         })

@@ -6,8 +6,9 @@ use std::ops::Range;
 
 use futures_lite::future::block_on;
 use model::api::{Event, EventsBefore, Reply};
-use model::ask::Query;
-use model::ids::{Seq, SessionId};
+use model::ask::{Ask, Query, What};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 
 use crate::events_page::{AsksShards, newest};
 use crate::problem::Problem;
@@ -19,12 +20,12 @@ type Page = (Option<u64>, u32, Range<u64>, u64);
 struct Script(RefCell<VecDeque<Page>>);
 
 impl AsksShards for Script {
-    async fn ask(&self, query: Query) -> Result<Reply, Problem> {
+    async fn ask(&self, ask: Ask) -> Result<Reply, Problem> {
         let (place, count, seqs, last_seq) = self.0.borrow_mut().pop_front().expect("another page");
-        let Query::EventsBefore(EventsBefore { before, limit, .. }) = query else {
-            panic!("it asks for {query:?}");
+        let What::See(Query::EventsBefore(EventsBefore { before, limit, .. })) = ask.what else {
+            panic!("it asks for {ask:?}");
         };
-        assert_eq!((before, limit), (place.map(Seq), count));
+        assert_eq!((before, limit, ask.created_at), (place.map(Seq), count, Some(Micros(7))));
         let events = seqs.map(|seq| Event { seq: Seq(seq), json: "{}".into() }).collect();
         Ok(Reply::Events { events, last_seq: Seq(last_seq) })
     }
@@ -33,8 +34,8 @@ impl AsksShards for Script {
 /// Reads the newest events, and compares their seqs.
 fn check(limit: u32, pages: &[Page], expected: Range<u64>) {
     let script = Script(RefCell::new(pages.iter().cloned().collect()));
-    let session = SessionId::new("s").unwrap();
-    let Ok(page) = block_on(newest(&script, &session, None, limit)) else {
+    let life = Life { session: SessionId::new("s").unwrap(), created_at: Micros(7) };
+    let Ok(page) = block_on(newest(&script, &life, None, limit)) else {
         panic!("the page is refused");
     };
     assert!(page.events.iter().map(|event| event.seq.0).eq(expected), "{pages:?}");

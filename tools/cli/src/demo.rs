@@ -143,6 +143,7 @@ impl Agent {
     /// Pipes the words in as a model would bring them. Returns whether a reader stopped that.
     fn write(&self, id: &str, run: u64, text: &str) -> Result<bool, Failure> {
         let pipe = Pipe {
+            format: None,
             server: &self.server,
             target: format!("/v1/sessions/{}/append?run={run}&producer_id=demo", escape(id)),
             kind: None,

@@ -306,6 +306,11 @@ impl Gateway {
         self.0.group_of(what.hash_slot(self.0.placement))
     }
 
+    /// See [`NodeStatus::protocol`](crate::NodeStatus::protocol).
+    pub fn protocol(&self) -> u16 {
+        self.0.stopper.status().protocol()
+    }
+
     /// How sessions map to groups.
     pub fn placement(&self) -> Placement {
         self.0.placement

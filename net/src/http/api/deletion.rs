@@ -12,7 +12,6 @@ use model::life::Life;
 
 use crate::auth::Scope;
 use crate::http::api::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
-use crate::http::api::fork::row;
 use crate::http::api::{ClientConnection, input, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
@@ -101,7 +100,7 @@ async fn life(
     session: &SessionId,
     created_at: Option<Micros>,
 ) -> Result<Option<Life>, Problem> {
-    match row(client, Query::Session(session.clone())).await {
+    match client.row(Query::Session(session.clone())).await {
         Ok(row) if created_at.is_none_or(|at| at == row.created_at) => return Ok(Some(row.life())),
         Err(problem) if problem.code() != Code::SessionNotFound => return Err(problem),
         Ok(_) | Err(_) => {}

@@ -20,7 +20,7 @@ use crate::http::request_body::RequestBody;
 use crate::meters::Operation;
 use crate::problem::Problem;
 use crate::tenant_meters::TenantMeters;
-use crate::{event, render, session};
+use crate::{event, life, render, session};
 
 pub(super) async fn append(
     client: &ClientConnection<'_>,
@@ -172,8 +172,6 @@ pub(super) async fn page(
     session: SessionId,
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
-    let (page, limit) = session::events(session, &input::query(request)?)?;
-    let mut page = page.read(client).await?;
-    page.truncate(limit);
-    Ok(reply::json(StatusCode::OK, render::events(&page)))
+    let (page, life) = session::events(&input::query(request)?)?.read(client, session).await?;
+    Ok(life::named(reply::json(StatusCode::OK, render::events(&page)), &life))
 }

@@ -117,9 +117,8 @@ async fn events(
     id: SessionId,
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
-    let (page, limit) = session::events(id, &input::query(request)?)?;
-    let mut page = page.read(&connection.shared.gateway).await?;
-    page.truncate(limit);
+    let query = session::events(&input::query(request)?)?;
+    let (page, _) = query.read(&connection.shared.gateway, id).await?;
     let mut reply = reply::json(StatusCode::OK, render::events(&page));
     reply::end_connection(&mut reply);
     Ok(reply)
@@ -130,10 +129,10 @@ async fn sessions(
     connection: &Connection,
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
-    let list = session::list(&input::query(request)?)?;
+    let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
     let order = list.order.clone();
     let shared = &connection.shared;
-    let listed = shared.list_turns.take(shared.gateway.ask(Query::List(list))).await?;
+    let listed = shared.list_turns.take(shared.gateway.ask(Query::List(list).into())).await?;
     let api::Reply::Sessions { rows, more, .. } = listed else { return Err(unexpected()) };
     let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order));
     reply::end_connection(&mut reply);

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, Request, StatusCode};
-use model::api::{self, TailMessage, TailOpen};
+use model::api::{self, TailMessage};
 use model::ask::Query;
 use model::canonical::fingerprint_of;
 use model::command::Command;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
+use model::life::Life;
 use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX, PIPE_SILENCE_SECONDS};
 use model::run::{AppendWith, Appends, Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
@@ -28,6 +29,7 @@ use crate::http::body;
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::json_fields::{JsonFields, string};
+use crate::life;
 use crate::lines::{Format, Piece, Splitter, with_quote};
 use crate::params::Params;
 use crate::problem::{Challenge, Problem};
@@ -109,7 +111,8 @@ impl Options {
 /// A body on its way into the log.
 struct Upload<'a> {
     client: &'a ClientConnection<'a>,
-    session: SessionId,
+    /// The session that the upload began with. It does not go on in a later one with that id.
+    life: Life,
     options: Options,
     format: Format,
     /// Events that are complete and not appended yet.
@@ -171,9 +174,17 @@ pub(super) async fn append(
     let options = Options::read(&input::query(&request)?)?;
     let now = client.connection.link.now();
     let known = LinesReply { count: 0, first: Seq(0), last: Seq(0), stops: false };
+    let life = match life::find(client, session, None).await {
+        Ok(life) => life,
+        Err(problem) => {
+            let mut refused = refused(&problem, &known, 0);
+            reply::end_connection(&mut refused);
+            return Ok(refused);
+        }
+    };
     let mut upload = Upload {
         client,
-        session,
+        life,
         options,
         format,
         pieces: VecDeque::new(),
@@ -187,17 +198,19 @@ pub(super) async fn append(
     let known = &upload.known;
     let mut answer = match outcome {
         Ok(()) => reply::json(StatusCode::OK, render::piped(known, upload.after_done.as_deref())),
-        Err(problem) => {
-            let mut refused = reply::problem(&problem);
-            let refusal = problem.refusal();
-            *refused.body_mut() = render::pipe_refused(&refusal, known, upload.count).into();
-            refused
-        }
+        Err(problem) => refused(&problem, known, upload.count),
     };
     if !is_complete {
         reply::end_connection(&mut answer);
     }
     Ok(answer)
+}
+
+/// A refusal that also says how much of the body is stored.
+fn refused(problem: &Problem, known: &LinesReply, count: u64) -> Reply {
+    let mut reply = reply::problem(problem);
+    *reply.body_mut() = render::pipe_refused(&problem.refusal(), known, count).into();
+    reply
 }
 
 impl Upload<'_> {
@@ -317,17 +330,12 @@ impl Upload<'_> {
 
     /// Follows the session from now on; `None` if its worker is asked to stop already.
     async fn watch(&self) -> Result<Option<Tail>, Problem> {
-        let row = match self.client.ask(Query::Session(self.session.clone())).await? {
-            api::Reply::Session(row) => row,
-            _ => return Err(unexpected()),
-        };
+        let row = self.client.row(self.life.ask(Query::Session(self.life.session.clone()))).await?;
         let goes_on = |run: &RunRecord| Some(run.run) == self.options.run && !run.stops;
         if !row.run.as_deref().is_some_and(goes_on) {
             return Ok(None);
         }
-        let open = TailOpen { session: self.session.clone(), cursor: row.last_seq };
-        let gateway = &self.client.connection.shared.gateway;
-        Ok(Some(self.client.caller.follow(gateway, open).await.map_err(Box::new)?))
+        Ok(Some(self.client.follow(&self.life, row.last_seq).await?))
     }
 
     async fn came(&self, body: &mut RequestBody, watch: &mut Option<Tail>) -> Next {
@@ -460,7 +468,7 @@ impl Upload<'_> {
         let count = lines.len() as u64;
         let producer = self.options.producer.as_ref();
         let lines = Lines {
-            session: self.session.clone(),
+            session: self.life.session.clone(),
             producer: producer.map(|producer| producer.id().into()),
             first: self.count - count + 1,
             lines,
@@ -470,7 +478,7 @@ impl Upload<'_> {
         let (events, run) = (Appends::Lines(lines), self.options.run);
         let command = Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }));
         let asked = Instant::now();
-        let answer = self.client.ask(command).await;
+        let answer = self.client.ask(self.life.ask(command)).await;
         self.client.connection.shared.meters.append_answered(&answer, asked.elapsed());
         let api::Reply::Lines(reply) = answer? else { return Err(unexpected()) };
         self.renewed_at = self.client.connection.link.now();

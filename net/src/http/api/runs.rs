@@ -3,14 +3,13 @@
 mod span;
 
 use std::borrow::Cow;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
-use model::api::{self, SessionRow, TailOpen};
-use model::ask::Query;
+use model::api;
+use model::ask::{Ask, Query};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::json::{lossy_text, quoted};
@@ -33,10 +32,10 @@ use crate::http::request_body::RequestBody;
 use crate::http::route::Route;
 use crate::json_fields::{JsonFields, all, given, integer, is_object, object, string};
 use crate::problem::Problem;
-use crate::render;
-use crate::session::Start;
+use crate::session::{self, Start};
 use crate::sse::{self, EventStream, Until};
 use crate::view::View;
+use crate::{life, render};
 
 /// The pause before a run is begun again whose beginning may have been lost.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -257,20 +256,10 @@ pub(super) async fn current(
     client: &ClientConnection<'_>,
     session: SessionId,
 ) -> Result<Reply, Problem> {
-    Ok(match row(client, &session).await?.run {
+    Ok(match client.row(Query::Session(session)).await?.run {
         Some(run) => reply::json(StatusCode::OK, render::run(&run)),
         None => reply::nothing(),
     })
-}
-
-async fn row(
-    client: &ClientConnection<'_>,
-    session: &SessionId,
-) -> Result<Box<SessionRow>, Problem> {
-    match client.ask(Query::Session(session.clone())).await? {
-        api::Reply::Session(row) => Ok(row),
-        _ => Err(unexpected()),
-    }
 }
 
 /// Follows the payloads of the active run, from its first one on. Where no run is active, and none is asked for that has
@@ -283,7 +272,8 @@ pub(super) async fn follow(
     let params = input::query(request)?;
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
     let last_id = sse::last_event_id(request.headers(), &params)?;
-    let row = match row(client, &session).await {
+    let query = Ask { created_at: session::created_at(&params)?, ..Query::Session(session).into() };
+    let row = match client.row(query).await {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
         row => row?,
     };
@@ -309,16 +299,13 @@ pub(super) async fn follow(
     {
         return Ok(reply::nothing());
     }
-    let open = TailOpen { session, cursor };
-    let Connection { shared, link, .. } = client.connection;
-    let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-    let tail = link.until(deadline, pin!(client.caller.follow(&shared.gateway, open))).await;
-    let tail = match tail.ok_or(Code::RaftTimeout)? {
-        Err(refusal) if refusal.code == Code::SessionClosed => return Ok(reply::nothing()),
-        tail => tail.map_err(Box::new)?,
+    let tail = match client.follow(&row.life(), cursor).await {
+        Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
+        tail => tail?,
     };
+    let Connection { shared, link, .. } = client.connection;
     shared.meters.of(&client.caller).tail_opened(false);
     let (shared, link, start) = (Rc::clone(shared), Rc::clone(link), Start::After(cursor));
     let stream = EventStream::new(shared, link, &client.caller, tail, start, cursor, view);
-    Ok(reply::events(stream.until(until)))
+    Ok(life::named(reply::events(stream.until(until)), &row.life()))
 }

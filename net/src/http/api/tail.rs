@@ -1,21 +1,19 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
-use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use hyper::Request;
-use model::api::TailOpen;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
-use model::limits::ANSWER_SECONDS;
+use model::life::Life;
 use node::Tail;
 
 use crate::events_page::PageRequest;
 use crate::http::api::websocket::Handshake;
-use crate::http::api::{ClientConnection, Connection, input};
+use crate::http::api::{ClientConnection, input};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
+use crate::life;
 use crate::problem::Problem;
 use crate::session::{self, Start};
 use crate::sse::{self, EventStream};
@@ -36,8 +34,9 @@ pub(super) async fn open(
     let params = input::query(request)?;
     let start = session::start(&params)?;
     let batch_size = session::batch_size(&params)?;
-    let cursor = begin(client, &session, start, &View::default()).await?;
-    let tail = match follow(client, TailOpen { session, cursor }).await {
+    let life = life::find(client, session, session::created_at(&params)?).await?;
+    let cursor = begin(client, &life, start, &View::default()).await?;
+    let tail = match follow(client, &life, cursor).await {
         Ok(tail) => Some(tail),
         Err(problem) if problem.code() == Code::SessionClosed => None,
         Err(problem) => return Err(problem),
@@ -62,36 +61,34 @@ async fn stream(
     }
     let view = View::read(|name| params.get(name))?;
     let start = session::start(&params)?;
-    let cursor = begin(client, &session, start, &view).await?;
-    let tail = match follow(client, TailOpen { session, cursor }).await {
+    let life = life::find(client, session, session::created_at(&params)?).await?;
+    let cursor = begin(client, &life, start, &view).await?;
+    let tail = match follow(client, &life, cursor).await {
         // Browsers come back after the end of a stream, unless they are told that nothing follows.
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
     };
     let ClientConnection { connection, caller } = client;
     let (shared, link) = (Rc::clone(&connection.shared), Rc::clone(&connection.link));
-    Ok(reply::events(EventStream::new(shared, link, caller, tail, start, cursor, view)))
+    let events = EventStream::new(shared, link, caller, tail, start, cursor, view);
+    Ok(life::named(reply::events(events), &life))
 }
 
 /// The cursor at which a tail begins.
 async fn begin(
     client: &ClientConnection<'_>,
-    session: &SessionId,
+    life: &Life,
     start: Start,
     view: &View,
 ) -> Result<Seq, Problem> {
     match start {
         Start::After(cursor) => Ok(cursor),
-        Start::Last(count) => PageRequest::cursor_before_last(client, session, count, view).await,
+        Start::Last(count) => PageRequest::cursor_before_last(client, life, count, view).await,
     }
 }
 
-async fn follow(client: &ClientConnection<'_>, open: TailOpen) -> Result<Tail, Problem> {
-    let Connection { shared, link, .. } = client.connection;
-    let from_start = open.cursor.0 == 0;
-    let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-    let followed = link.until(deadline, pin!(client.caller.follow(&shared.gateway, open))).await;
-    let tail = followed.ok_or(Code::RaftTimeout)?.map_err(Box::new)?;
-    shared.meters.of(&client.caller).tail_opened(from_start);
+async fn follow(client: &ClientConnection<'_>, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
+    let tail = client.follow(life, cursor).await?;
+    client.connection.shared.meters.of(&client.caller).tail_opened(cursor == Seq(0));
     Ok(tail)
 }

@@ -9,7 +9,8 @@
 use std::time::{Duration, Instant};
 
 use model::api::Event;
-use model::ids::{Seq, SessionId};
+use model::ids::Seq;
+use model::life::Life;
 use model::limits::{SSE_COMMENT_SECONDS, STREAM_HELD_BYTES_MAX};
 
 use crate::events_page::{self, AsksShards};
@@ -33,14 +34,10 @@ pub(super) struct WholeText {
 impl WholeText {
     /// For a reader that begins after `offset`. Earlier events that cannot be read now do not keep
     /// the reader from later ones.
-    pub(super) async fn after(
-        client: &impl AsksShards,
-        session: &SessionId,
-        offset: Seq,
-    ) -> WholeText {
+    pub(super) async fn after(client: &impl AsksShards, life: &Life, offset: Seq) -> WholeText {
         let mut end = Vec::new();
         for before in (offset.0.saturating_sub(LOOKED_AT_MAX) + 2..=offset.0 + 1).rev() {
-            let page = events_page::newest(client, session, Some(Seq(before)), 1).await;
+            let page = events_page::newest(client, life, Some(Seq(before)), 1).await;
             let Ok(page) = page else { break };
             let message = page.events.first().and_then(of_event).unwrap_or_default();
             end = [&message[message.len().saturating_sub(INCOMPLETE_BYTES_MAX)..], &end].concat();

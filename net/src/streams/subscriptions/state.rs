@@ -11,10 +11,12 @@
 
 use std::collections::BTreeMap;
 
+use model::ids::{Micros, Seq};
 use model::limits::{SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_STREAMS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::pattern::matches;
+use crate::streams::offset::Position;
 
 /// Links from which on those are dropped that are not needed.
 const LINKS_KEPT: usize = 64;
@@ -132,7 +134,7 @@ pub(super) enum Event {
     /// A worker asks for the wake.
     Claim { worker: Box<str> },
     /// A worker acknowledges messages, and may be done.
-    Acknowledge { wake: WakeName, acks: Vec<(Box<str>, u64)>, done: bool },
+    Acknowledge { wake: WakeName, acks: Vec<(Box<str>, Position)>, done: bool },
     /// A worker gives the wake back.
     Release { wake: WakeName },
     /// The webhook has taken the wake, and may be done.
@@ -386,28 +388,31 @@ impl Subscription {
     fn acknowledge(
         &mut self,
         wake: &WakeName,
-        (acks, done): (&[(Box<str>, u64)], bool),
+        (acks, done): (&[(Box<str>, Position)], bool),
         tails: &Tails,
         moment: &Moment,
     ) -> Result<Effect, Refused> {
         self.has(wake, moment.now)?;
-        for (path, seq) in acks {
+        for (path, position) in acks {
             let refused = |why| Err(Refused::Offset { stream: path.clone(), why });
             let Some(link) = self.links.get_mut(path) else {
                 return refused("the subscription has no such stream");
             };
             // A stream may be deleted once its work is done, and made anew.
             let Some(tail) = tails.get(path) else { continue };
-            if 0 < link.woken && link.created_at != tail.created_at {
+            let (created_at, seq) = (Micros(tail.created_at), position.seq.0);
+            if (0 < link.woken && link.created_at != tail.created_at)
+                || position.is_stale(created_at)
+            {
                 continue;
             }
-            if tail.last < *seq {
+            if position.is_beyond(created_at, Seq(tail.last)) {
                 return refused("the stream does not go that far");
             }
-            if *seq < link.position(tail) {
+            if seq < link.position(tail) {
                 return refused("later messages are acknowledged");
             }
-            (link.acked, link.created_at) = (*seq, tail.created_at);
+            (link.acked, link.created_at) = (seq, tail.created_at);
         }
         (self.failures, self.failure) = (0, None);
         if !done {

@@ -123,8 +123,8 @@ impl Search<'_> {
 
     /// Reads a page, and raises the limit for the next one.
     async fn page(&self, place: Place, limit: &mut u32) -> Result<Vec<Event>, Problem> {
-        let session = self.row.id.clone();
-        let request = PageRequest { session, place, limit: *limit, view: View::default() };
+        let life = self.row.life();
+        let request = PageRequest { life, place, limit: *limit, view: View::default() };
         *limit = PAGE_LIMIT_MAX.min(*limit * 8);
         Ok(request.read(self.client).await?.events)
     }

@@ -79,7 +79,7 @@ impl World {
     }
 
     fn acknowledge(&mut self, wake: &WakeName, seq: u64, done: bool) -> Result<Effect, Refused> {
-        let acks = vec![("a/1".into(), seq)];
+        let acks = vec![("a/1".into(), Position { life: 0, seq: Seq(seq) })];
         self.apply(&Event::Acknowledge { wake: wake.clone(), acks, done })
     }
 
@@ -214,7 +214,11 @@ fn only_messages_that_are_there_and_new_are_acknowledged() {
     for seq in [9, 13] {
         assert!(matches!(world.acknowledge(&wake, seq, false), Err(Refused::Offset { .. })));
     }
-    let other = Event::Acknowledge { wake, acks: vec![("b".into(), 1)], done: true };
+    let other = Event::Acknowledge {
+        wake,
+        acks: vec![("b".into(), Position { life: 0, seq: Seq(1) })],
+        done: true,
+    };
     assert!(matches!(world.apply(&other), Err(Refused::Offset { .. })));
     assert_eq!(world.acked(), 10);
 }

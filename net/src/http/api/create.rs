@@ -1,0 +1,155 @@
+//! The handler that creates a session.
+//!
+//! A request with an `idempotency_key` gets an id that follows from its creator and the key. So a
+//! repeated request finds the session of the first one, and no node stores keys.
+
+use hyper::StatusCode;
+use model::api::SessionRow;
+use model::command::{Command, Create, Principal};
+use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
+
+use crate::http::api::fork::{self, Beginning};
+use crate::http::api::{ClientConnection, Read, copy};
+use crate::http::reply::{self, Reply};
+use crate::json_fields::{JsonFields, given, string};
+use crate::meters::Operation;
+use crate::problem::Problem;
+use crate::render;
+use crate::session::{self, ID_BYTES};
+
+/// A request for a session.
+struct Creation {
+    create: Create,
+    expiry: Option<Expiry>,
+    from: Option<Beginning>,
+    /// Whether the id follows from an idempotency key.
+    has_key: bool,
+}
+
+pub(super) async fn session(client: &ClientConnection<'_>, input: Read) -> Result<Reply, Problem> {
+    let outcome = try_create(client, input).await;
+    let meters = client.connection.shared.meters.of(&client.caller);
+    meters.ingested(Operation::CreateSession, &outcome);
+    if outcome.as_ref().is_ok_and(|reply| reply.status() == StatusCode::CREATED) {
+        meters.created();
+    }
+    outcome
+}
+
+async fn try_create(client: &ClientConnection<'_>, input: Read) -> Result<Reply, Problem> {
+    let input = input?;
+    let members = input.members()?;
+    let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
+    let mut outcome = creation.send(client, &members).await;
+    // The source of a fork may have been deleted since the first request.
+    let may_exist = |problem: &Problem| match problem.code() {
+        Code::SessionExists => true,
+        Code::SessionNotFound => creation.has_key,
+        _ => false,
+    };
+    if outcome.as_ref().is_err_and(may_exist)
+        && let Some(row) = copy::holder(client, &creation.create.session).await?
+    {
+        if row.is_unfinished_copy() {
+            copy::replace(client, &row, &creation.create.creator).await?;
+            outcome = creation.send(client, &members).await;
+        } else if creation.has_key && row.creator == creation.create.creator {
+            creation.compare(&row)?;
+            return Ok(reply::json(StatusCode::OK, render::session(&row)));
+        }
+    }
+    Ok(reply::json(StatusCode::CREATED, render::session(&*outcome?)))
+}
+
+impl Creation {
+    fn read(client: &ClientConnection<'_>, members: JsonFields<'_>) -> Result<Creation, Problem> {
+        let from = Beginning::read(&members)?;
+        let id = given(members.id).filter(|_| !from.as_ref().is_some_and(|from| from.shares));
+        let mut create = new_session(client, &JsonFields { id, ..members })?;
+        let key = given(members.idempotency_key).filter(|_| id.is_none()).map(key).transpose()?;
+        if id.is_none() && client.caller.lock().is_none() {
+            if let Some(key) = &key {
+                create.session = session::generated_id(id_bytes(&create.creator, key));
+            }
+            if let Some(from) = &from {
+                let placement = client.connection.shared.gateway.placement();
+                create.session =
+                    placement.id_beside(from.session.as_str(), create.session.as_str());
+            }
+        }
+        let expiry = session::expiry(&members, session::now())?.flatten();
+        Ok(Creation { create, expiry, from, has_key: key.is_some() })
+    }
+
+    async fn send(
+        &self,
+        client: &ClientConnection<'_>,
+        members: &JsonFields<'_>,
+    ) -> Result<Box<SessionRow>, Problem> {
+        let create = self.create.clone();
+        match (&self.from, self.expiry) {
+            (Some(from), expiry) => fork::fork(client, members, from, create, expiry).await,
+            (None, Some(expiry)) => {
+                client
+                    .row(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })))
+                    .await
+            }
+            (None, None) => client.row(create).await,
+        }
+    }
+
+    /// Checks that the session of an earlier request with the key begins as this one wants. Title
+    /// and metadata may have changed since.
+    fn compare(&self, row: &SessionRow) -> Result<(), Problem> {
+        match (&self.from, row.forked_from.as_deref()) {
+            (None, None) => Ok(()),
+            (Some(from), Some(origin))
+                if from.session == origin.session && from.seq.is_none_or(|it| it == origin.seq) =>
+            {
+                Ok(())
+            }
+            _ => {
+                let cause = "the session that was created with it has another `fork`";
+                Err(Problem::because(Code::IdempotencyConflict, cause))
+            }
+        }
+    }
+}
+
+/// The session that a request asks for, if its client may create it.
+pub(crate) fn new_session(
+    client: &ClientConnection<'_>,
+    members: &JsonFields<'_>,
+) -> Result<Create, Problem> {
+    let mut random = [0; ID_BYTES];
+    getrandom::fill(&mut random).map_err(|error| {
+        tracing::error!(%error, "the system gives no random bytes");
+        Problem::from(Code::InternalError)
+    })?;
+    let mut create = session::create(members, &client.caller.identity, random)?;
+    if given(members.id).is_none()
+        && let Some(only) = client.caller.lock()
+    {
+        create.session = only.clone();
+    }
+    client.caller.may_create(&create.session)?;
+    Ok(create)
+}
+
+fn key(json: &str) -> Result<String, Problem> {
+    let key = string(json)?.filter(|key| !key.is_empty()).map(String::from);
+    let rule = "a non-empty string";
+    key.ok_or_else(|| Problem::field(Code::InvalidParameter, "idempotency_key", Some(json), rule))
+}
+
+/// What stands for the random bytes of an id. Repeated requests of later versions must get the same.
+fn id_bytes(creator: &Principal, key: &str) -> [u8; ID_BYTES] {
+    let mut hasher = blake3::Hasher::new_derive_key("starcite id of an idempotency key");
+    for part in [&*creator.tenant_id, &creator.kind, &creator.id, key] {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
+    }
+    let mut bytes = [0; ID_BYTES];
+    hasher.finalize_xof().fill(&mut bytes);
+    bytes
+}
