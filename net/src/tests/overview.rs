@@ -50,3 +50,11 @@ fn a_node_is_ready_if_it_says_so() {
         assert!(!says_ready(report));
     }
 }
+
+#[test]
+fn advice_is_given_once_and_leaves_the_cluster_healthy() {
+    let advised =
+        |name: &str| json!({"node": name, "state": "ready", "report": {"advice": ["set X"]}});
+    let (verdict, problems) = judge(&[advised("a"), advised("b")], (0, 8));
+    assert_eq!((verdict, problems), (Verdict::Healthy, vec!["warning on a, b: set X".to_owned()]));
+}
