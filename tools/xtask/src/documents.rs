@@ -153,6 +153,11 @@ fn metrics() -> String {
             ],
         );
     }
+    text.push_str("\nSome metrics are also served under a name that they had before.\n\n");
+    table(&mut text, ["older name", "metric"]);
+    for (metric, older) in metric::OLDER_NAMES {
+        row(&mut text, [format!("`{older}`"), format!("`{}`", metric.name())]);
+    }
     text
 }
 
