@@ -97,3 +97,29 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
         left["sessions"].as_array().map(Vec::len) == Some(1)
     });
 }
+
+#[test]
+fn only_the_server_and_a_fork_end_a_run_on_the_page() {
+    const IS_OVER: &str = "document.querySelector('#stop').hidden";
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    let chat = api.session("runs");
+    let runs = format!("/v1/sessions/{chat}/runs");
+    let run = api.post(&runs, &json!({"ttl_seconds": 600})).expect(201)["run"].clone();
+    for event in [
+        json!({"type": "token", "payload": {"text": "a"}, "run": run}),
+        json!({"type": "run.ended", "payload": {"run": run, "status": "failed"}}),
+        json!({"type": "run.started", "payload": {}, "run": run}),
+        json!({"type": "token", "payload": {"text": "b"}, "run": run}),
+    ] {
+        api.append(&chat, &event).expect(201);
+    }
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/#{chat}", demo.port));
+    page.await_true(&format!("({LAST}) === 'ab'"));
+    assert_eq!(page.value(IS_OVER), false);
+
+    let fork = api.post("/v1/sessions", &json!({"fork": {"session": chat, "seq": 2}})).expect(201);
+    page.value(&format!("location.hash = {}", fork["id"]));
+    page.await_true(&format!("({LAST}) === 'a'"));
+    assert_eq!(page.value(IS_OVER), true);
+}
