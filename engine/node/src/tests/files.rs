@@ -198,14 +198,16 @@ fn the_probe_leaves_nothing_and_names_what_is_refused() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the log directory");
 }
 
-/// Runs [`inside_a_small_file_system`] again in a mount namespace with a file system of one megabyte. If namespaces are
-/// not allowed, nothing is tested.
+/// Starts itself again in a mount namespace with a file system of one megabyte.
 #[test]
 fn a_full_disk_is_reported_until_it_has_room() {
+    if let Some(dir) = std::env::var_os(SMALL_DIR) {
+        return fill_a_small_file_system(Path::new(&dir));
+    }
     let temp = TempDir::new();
     let script = format!(
         "mount -t tmpfs -o size=1m none {dir} && {SMALL_DIR}={dir} exec {program} --exact \
-         tests::files::inside_a_small_file_system",
+         tests::files::a_full_disk_is_reported_until_it_has_room",
         dir = temp.path().display(),
         program = std::env::current_exe().unwrap().display(),
     );
@@ -222,12 +224,8 @@ fn a_full_disk_is_reported_until_it_has_room() {
     assert!(text.contains("1 passed"), "{text}");
 }
 
-#[test]
-fn inside_a_small_file_system() {
-    let Some(dir) = std::env::var_os(SMALL_DIR) else {
-        return;
-    };
-    let mut bench = Bench::new(Path::new(&dir), SEGMENT);
+fn fill_a_small_file_system(dir: &Path) {
+    let mut bench = Bench::new(dir, SEGMENT);
     for number in 1..=3 {
         assert!(matches!(bench.prepare(number, None), Completion::SegmentReady { .. }));
     }
