@@ -18,6 +18,7 @@ from typing import Callable
 
 import pytest
 from blocking import Loop, blocking
+from gateway import Gateway
 
 from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
@@ -206,6 +207,14 @@ def network(shared_server: Server) -> Iterator[Network]:
     network = Network(shared_server.port)
     yield network
     network.close()
+
+
+@pytest.fixture
+def gateway(shared_server: Server) -> Iterator[Gateway]:
+    """A gateway in front of the shared server."""
+    gateway = Gateway(shared_server.port)
+    yield gateway
+    gateway.close()
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
-import { Starcite } from "../starcite.js"
+import { Starcite, isRunEvent } from "../starcite.js"
 import { numbers, serve, take, texts } from "./server.js"
 
 const server = await serve({ after })
@@ -151,4 +151,46 @@ test("answers are followed from their beginning to their end", async () => {
   await next.append("token", { text: "c" })
   await next.end()
   assert.deepEqual(await both, [{ text: "a" }, { text: "b" }, { text: "c" }])
+})
+
+test("a pipe takes bytes and skips empty parts", async () => {
+  const chat = await starcite.create()
+  const bytes = Array.from(Buffer.from("\ufeffa€😀"), byte => Uint8Array.of(byte))
+  await chat.run(async run => {
+    assert.equal(await run.pipe([null, new Uint8Array(), ...bytes, "", Uint8Array.of(98).buffer, undefined]), "a€😀b")
+    assert.equal(await run.pipe(new Response("c").body), "c")
+    await assert.rejects(run.pipe([Uint8Array.of(0xff)]), { code: "invalid_event", message: /not UTF-8 .* byte 1$/ })
+    await assert.rejects(run.pipe([Uint8Array.of(0xe2, 0x82)]), { message: /ends within a UTF-8 character/ })
+  })
+  assert.deepEqual(texts((await chat.events({ types: ["token"] })).events), [..."a€😀bc"])
+})
+
+test("only the server ends a run", async context => {
+  const chat = await starcite.create()
+  const run = await chat.begin()
+  context.after(() => run[Symbol.asyncDispose]())
+  await run.append("token", { text: "before" })
+  const answer = chat.answer()
+  assert.deepEqual((await answer.next()).value, { text: "before" })
+  await chat.append("run.ended", { run: run.id, status: "done", first_seq: 3 }, { metadata: { starcite_run: run.id } })
+  await run.append("run.started", { text: "own" })
+  await run.append("token", { text: "after" })
+  assert(!run.signal.aborted)
+  await run.end()
+  assert.deepEqual(await take(answer), [{ text: "own" }, { text: "after" }])
+  assert.deepEqual(await take(chat.answer({ since: 4 })), ["before", "own", "after"].map(text => ({ text })))
+  assert.deepEqual((await chat.events()).events.filter(isRunEvent).map(({ seq }) => seq), [1, 6])
+})
+
+test("a run that a fork cuts has ended", async () => {
+  const chat = await starcite.create()
+  await chat.append("message", { text: "question" })
+  await chat.run(run => run.pipe(["a", "b", "c"]))
+  const fork = await chat.fork({ seq: 4 })
+  const answer = async since => (await take(fork.answer({ since }))).map(({ text }) => text).join("")
+  assert.deepEqual(await Promise.all([undefined, 0, 1, 3, 4].map(answer)), ["", "ab", "ab", "ab", ""])
+  assert.equal(await fork.stop(), false)
+  await fork.run(run => run.pipe(["d"]))
+  assert.deepEqual(await Promise.all([3, 4].map(answer)), ["abd", "d"])
+  assert.deepEqual(await take((await fork.fork()).answer({ since: 4 })), [{ text: "d" }])
 })

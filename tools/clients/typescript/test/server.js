@@ -101,3 +101,16 @@ export async function take(stream, count = Infinity) {
 
 export const numbers = count => Array.from({ length: count }, (_, n) => n)
 export const texts = events => events.map(({ payload }) => payload.text)
+
+/** A `fetch` without what version 0.2.0 ignores and does not send: lives, and forks that share. */
+export async function olderFetch(address, init) {
+  const url = new URL(address)
+  if (init.method === "GET") url.searchParams.delete("created_at")
+  const isCreation = init.method === "POST" && url.pathname === "/v1/sessions"
+  const without = (name, value) => (["idempotency_key", "share"].includes(name) ? undefined : value)
+  const body = isCreation ? JSON.stringify(JSON.parse(init.body), without) : init.body
+  const response = await fetch(url, { ...init, body })
+  const headers = new Headers(response.headers)
+  headers.delete("starcite-created-at")
+  return new Response(response.body, { status: response.status, headers })
+}

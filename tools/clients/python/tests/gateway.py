@@ -1,0 +1,84 @@
+"""An HTTP gateway in front of a real server."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import threading
+from http.client import HTTPConnection, HTTPException
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any, Callable
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+
+class Gateway:
+    """Forwards requests to a port, records them, and times out on demand."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        #: Whether it removes what version 0.2.0 ignores and does not send.
+        self.is_older = False
+        #: Status and body of responses that replace the server's to the next POST requests.
+        self.timeouts: list[tuple[int, str]] = []
+        #: Path, query and body of each request.
+        self.requests: list[tuple[str, dict[str, str], Any]] = []
+        #: Gets the path and query of each request before the server does.
+        self.before: Callable[[str, dict[str, str]], object] = lambda path, query: None
+        self.tails: list[socket.socket] = []
+        self._http = ThreadingHTTPServer(("127.0.0.1", 0), type("Handler", (_Handler,), {"gateway": self}))
+        self.url = f"http://127.0.0.1:{self._http.server_port}"
+        threading.Thread(target=self._http.serve_forever, args=[0.01], daemon=True).start()
+
+    def cut(self) -> None:
+        """Ends all tails."""
+        while self.tails:
+            with contextlib.suppress(OSError):
+                self.tails.pop().shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self._http.shutdown()
+        self._http.server_close()
+        self.cut()
+
+
+class _Handler(BaseHTTPRequestHandler):
+    gateway: Gateway
+
+    def _forward(self) -> None:
+        gateway, url = self.gateway, urlsplit(self.path)
+        query, content = dict(parse_qsl(url.query)), self.rfile.read(int(self.headers.get("content-length", 0)))
+        gateway.requests.append((url.path, dict(query), json.loads(content or "null")))
+        gateway.before(url.path, query)
+        if gateway.is_older and self.command == "GET":
+            query.pop("created_at", None)
+        if gateway.is_older and self.command == "POST" and url.path == "/v1/sessions":
+            body = json.loads(content)
+            body.pop("idempotency_key", None)
+            body.get("fork", {}).pop("share", None)
+            content = json.dumps(body).encode()
+        headers = {name: self.headers[name] for name in ("accept", "last-event-id") if name in self.headers}
+        with contextlib.closing(HTTPConnection("127.0.0.1", gateway.port)) as server:
+            server.request(self.command, f"{url.path}?{urlencode(query)}", content or None, headers)
+            if url.path.endswith("/tail"):
+                gateway.tails += [self.connection, server.sock]
+            response = server.getresponse()
+            if self.command == "POST" and gateway.timeouts:
+                status, text = gateway.timeouts.pop(0)
+                self.send_response(status)
+                self.send_header("retry-after", "Fri, 31 Dec 1999 23:59:59 GMT")
+                self.end_headers()
+                self.wfile.write(text.encode())
+                return
+            self.send_response(response.status)
+            if not gateway.is_older and (life := response.getheader("starcite-created-at")):
+                self.send_header("starcite-created-at", life)
+            self.end_headers()
+            with contextlib.suppress(OSError, HTTPException):
+                while data := response.read1():
+                    self.wfile.write(data)
+
+    do_GET = do_POST = do_DELETE = _forward
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
