@@ -25,7 +25,8 @@ use model::api::GroupRow;
 use model::cluster::{MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
 use model::error::Code;
-use model::ids::GroupId;
+use model::ids::{GroupId, Seq};
+use model::life::Life;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
 use runtime::rt;
 use serde_json::{Map, Value, json};
@@ -35,7 +36,7 @@ use crate::peer::Links;
 pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
 pub(crate) use commands::{add, drain, prefer, release, remove, undrain};
 pub(crate) use follow::follow;
-pub(crate) use import::{Imported, import, parse as parse_import};
+pub(crate) use import::{ArchivedEnd, Imported, import, parse as parse_import};
 pub(crate) use members::members;
 #[cfg(test)]
 pub(crate) use members::shares;
@@ -103,19 +104,35 @@ pub struct Operator {
     config: Arc<OperatorConfig>,
     /// `None` for a node without an archive.
     archive: Option<ArchiveWatch>,
+    pub(crate) archived_end: Option<ArchivedEnd>,
     notices: Vec<Notices>,
 }
 
 impl Operator {
     /// Without an archive and further warnings.
     pub fn new(config: OperatorConfig) -> Operator {
-        Operator { config: Arc::new(config), archive: None, notices: Vec::new() }
+        Operator {
+            config: Arc::new(config),
+            archive: None,
+            archived_end: None,
+            notices: Vec::new(),
+        }
     }
 
     /// Sets the node's archive, if it has one.
     #[must_use]
     pub fn with_archive(self, archive: Option<ArchiveWatch>) -> Operator {
         Operator { archive, ..self }
+    }
+
+    /// Lets imports ask the node's archive, if it has one, for the last event of a session. `find`
+    /// may block, and returns 0 for a session that the archive lacks.
+    #[must_use]
+    pub fn with_archived_end(
+        self,
+        find: Option<impl Fn(&Life) -> Result<Seq, String> + Send + Sync + 'static>,
+    ) -> Operator {
+        Operator { archived_end: find.map(ArchivedEnd::new), ..self }
     }
 
     /// Adds further warnings for operators.

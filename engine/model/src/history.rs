@@ -1,21 +1,23 @@
 //! Imported sessions, from an export or a backup: the replicated commands that create them with their original history.
 
 mod restore;
+mod run_event;
 
 use rkyv::{Archive, Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::canonical::canonicalize;
+use crate::canonical::{canonicalize, fingerprint};
 use crate::command::{Command, Principal};
 use crate::context::{Compacted, Config, Kind, PartTypes, Replaced};
 use crate::expiry::Expiry;
 use crate::fork::{ForkOrigin, is_keeper};
-use crate::ids::SessionId;
+use crate::ids::{Micros, SessionId};
 use crate::intent::is_reserved;
 use crate::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
 use crate::stream::StreamSettings;
 
 pub use restore::{ArchivedRestore, CutRun, Restore, RestoreStep, RestoredPart};
+pub use run_event::RunEvent;
 
 /// Largest accepted value of a seq, a version or a counter. It leaves room to count on.
 const NUMBER_MAX: u64 = u64::MAX / 4;
@@ -276,6 +278,19 @@ impl WindowEntry {
         let json = self.replaced.as_ref().map_or(0, |replaced| replaced.json.len());
         size_of::<WindowEntry>() + self.part_types.bytes() + json
     }
+}
+
+/// Whether two events differ only in ways that result from parsing and writing them again: in
+/// their JSON, or in the notation of their time.
+pub fn is_same_event(one: &str, other: &str) -> bool {
+    let meaning = |event: &str| {
+        let timed = event.strip_suffix("\"}").and_then(|it| it.rsplit_once(",\"inserted_at\":\""));
+        match timed.and_then(|(start, at)| Some((start, at.parse::<Micros>().ok()?))) {
+            Some((start, at)) => fingerprint(&[&format!("{start},\"inserted_at\":\"{at}\"}}")]),
+            None => fingerprint(&[event]),
+        }
+    };
+    one == other || meaning(one).is_some_and(|own| Some(own) == meaning(other))
 }
 
 fn ensure(is_so: bool, what: impl ToString) -> Result<(), String> {

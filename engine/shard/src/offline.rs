@@ -9,7 +9,9 @@ use model::ending::Deletion;
 use model::expiry::Expiry;
 use model::fork::is_keeper;
 use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
-use model::ids::{GroupId, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::life::Life;
+use model::run::RunId;
 use raft::Content;
 
 use crate::context::Context;
@@ -86,6 +88,15 @@ impl StoredSessions {
         Some((StoredSession { id, session }, last))
     }
 
+    /// The archives that alone hold some of their events.
+    pub fn archives(&self) -> BTreeSet<ArchiveId> {
+        let sessions = &self.machine.sessions;
+        let all = sessions.after(None).map(|(_, slot)| sessions.get(slot));
+        let extents = all.filter(|it| self.is_wanted(it.group)).flat_map(|it| &it.extents);
+        // Archive 0 stands for events of deleted sessions.
+        extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0).collect()
+    }
+
     pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
         let all = self.machine.deletions.after(None);
         let all =
@@ -98,6 +109,21 @@ impl StoredSessions {
 }
 
 impl<'a> StoredSession<'a> {
+    pub fn life(&self) -> Life {
+        Life { session: self.id.clone(), created_at: self.session.created_at }
+    }
+
+    /// When its expiry was last set or renewed, other than by an event.
+    pub fn ttl_from(&self) -> Micros {
+        self.session.expiry().map_or(self.session.created_at, |expiry| expiry.set_at)
+    }
+
+    /// Its active run, if that has an event for the case that it is lost.
+    pub fn on_lost(&self) -> Option<(RunId, Box<str>)> {
+        let run = self.session.active_run()?;
+        Some((run.id, run.on_lost.clone()?))
+    }
+
     /// The `seq` of the newest event.
     pub fn last_seq(&self) -> Seq {
         self.session.last_seq

@@ -1,38 +1,60 @@
-//! Imports sessions with their history, one part at a time. If the session exists, the part is
-//! compared with it and nothing is changed, so an import can be repeated.
+//! Imports sessions with their history, one part at a time. Events that a session already has are
+//! compared, so an import can be repeated.
+
+mod restore;
+mod run_end;
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, ContextQuery, Query};
-use model::canonical::fingerprint;
 use model::command::{ArchivedCommand, decode};
 use model::context::ContextReply;
 use model::error::{Code, Refusal};
-use model::history::{Import, ImportWith, ImportedExtras};
+use model::history::{
+    Import, ImportWith, ImportedExtras, Restore, RestoreStep, RunEvent, is_same_event,
+};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
+pub(crate) use run_end::ArchivedEnd;
+
 /// How often a part is retried when another import changes the session at the same time.
 const TRIES: u32 = 4;
+const NEEDS_UPGRADE: &str = "an import continues it once all nodes and this command are upgraded";
 
-/// Parses a part from the body of a command, into the form in which the Raft log has it.
+/// What a command of `import` or `archive restore` asks for.
+#[derive(Debug)]
+pub(crate) enum ImportRequest {
+    /// A part from the command of an earlier version.
+    Earlier(Box<ImportWith>),
+    Restore(Restore),
+}
+
+/// Parses the body of a request, which has the form of a command in the Raft log.
 ///
 /// # Errors
 /// `InvalidParameter`, with what is wrong.
-pub(crate) fn parse(body: &[u8]) -> Result<ImportWith, Refusal> {
+pub(crate) fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
+    use rkyv::rancor::Error;
     let invalid = |why: String| Refusal::because(Code::InvalidParameter, why);
-    let part = match decode(body).map_err(invalid)? {
-        ArchivedCommand::Import(part) => rkyv::deserialize::<Import, rkyv::rancor::Error>(&**part)
-            .map(|part| {
-                let extras = ImportedExtras::default();
-                ImportWith { part, extras, at: 0 }
-            }),
-        ArchivedCommand::ImportWith(with) => rkyv::deserialize(&**with),
+    let earlier = |with| ImportRequest::Earlier(Box::new(with));
+    let request = match decode(body).map_err(invalid)? {
+        ArchivedCommand::Import(part) => rkyv::deserialize::<Import, Error>(&**part)
+            .map(|part| earlier(ImportWith { part, extras: ImportedExtras::default(), at: 0 })),
+        ArchivedCommand::ImportWith(with) => {
+            rkyv::deserialize::<ImportWith, Error>(&**with).map(earlier)
+        }
+        ArchivedCommand::Restore(restore) => {
+            rkyv::deserialize::<Restore, Error>(&**restore).map(ImportRequest::Restore)
+        }
         _ => return Err(invalid("the command imports nothing".to_owned())),
     };
-    let part = part.map_err(|error| invalid(error.to_string()))?;
-    part.part.check().map_err(invalid)?;
-    Ok(part)
+    let request = request.map_err(|error| invalid(error.to_string()))?;
+    let checked = match &request {
+        ImportRequest::Earlier(with) => with.part.check(),
+        ImportRequest::Restore(restore) => restore.check(),
+    };
+    checked.map(|()| request).map_err(invalid)
 }
 
 /// What became of a part.
@@ -45,21 +67,37 @@ pub(crate) enum Imported {
     Deleted,
 }
 
-/// Adds a part to its session.
+/// Adds a part to its session, or ends a run that the import cuts through.
 ///
 /// # Errors
 /// `SessionExists` if the session has another history; or why the part cannot be added now.
 pub(crate) async fn import(
     gateway: &Gateway,
-    mut with: ImportWith,
+    archive: Option<&ArchivedEnd>,
+    request: ImportRequest,
     takes_deleted: bool,
 ) -> Result<Imported, Refusal> {
-    if let Some(made) = &with.part.made
+    let part = match &request {
+        ImportRequest::Earlier(with) => Some(&with.part),
+        ImportRequest::Restore(restore) => restore.part().map(|restored| &restored.part),
+    };
+    if let Some(Import { session, made: Some(made), .. }) = part
         && !takes_deleted
-        && is_deleted(gateway, &with.part.session, Micros(made.created_at)).await?
+        && is_deleted(gateway, session, Micros(made.created_at)).await?
     {
         return Ok(Imported::Deleted);
     }
+    match request {
+        ImportRequest::Earlier(with) => import_part(gateway, *with).await,
+        ImportRequest::Restore(Restore { created_at, step, .. }) => match step {
+            RestoreStep::Part(part) => restore::restore_part(gateway, created_at, *part).await,
+            RestoreStep::EndRun(cut) => run_end::end_run(gateway, archive, created_at, cut).await,
+        },
+    }
+}
+
+/// Adds a part with the commands that nodes of 0.2.0 know. They cannot continue a complete session.
+async fn import_part(gateway: &Gateway, mut with: ImportWith) -> Result<Imported, Refusal> {
     for _ in 0..TRIES {
         let refusal = match ask(gateway, with.clone().into_command()).await {
             Ok(_) => return Ok(Imported::New),
@@ -74,7 +112,7 @@ pub(crate) async fn import(
         let last = compare(gateway, part).await?;
         let missing = part.next().saturating_sub(last.next().0);
         if is_complete {
-            let shorter = || differs(format_args!("it ends with event {last}"));
+            let shorter = || differs(format_args!("it ends with event {last}; {NEEDS_UPGRADE}"));
             return if missing == 0 { Ok(Imported::Known) } else { Err(shorter()) };
         }
         if last.next().0 < part.first {
@@ -83,7 +121,8 @@ pub(crate) async fn import(
         if part.next() < last.next().0 {
             // Another import has added events after this part: this one must not end the import
             // here.
-            let is_behind = part.is_last || part.events.is_empty();
+            let is_opening = part.first == 1 && part.made.is_some();
+            let is_behind = part.is_last || (part.events.is_empty() && !is_opening);
             return if is_behind { Err(refusal) } else { Ok(Imported::Known) };
         }
         let known = part.events.len() - usize::try_from(missing).expect("it has no more events");
@@ -118,31 +157,59 @@ async fn is_deleted(
     }
 }
 
-/// Compares a part with the existing session, as far as both have events. Returns the session's
-/// last seq.
-async fn compare(gateway: &Gateway, part: &Import) -> Result<Seq, Refusal> {
+/// What a request can see of the session that a part belongs to.
+#[derive(Debug, Clone, Copy)]
+struct Stored {
+    created_at: Micros,
+    updated_at: Micros,
+    last: Seq,
+    /// Whether its import is known to be over. The record of a context does not show that.
+    is_complete: bool,
+}
+
+impl Stored {
+    fn is_made_at(self, created_at: Micros) -> Result<(), Refusal> {
+        if self.created_at == created_at {
+            return Ok(());
+        }
+        Err(differs(format_args!("it was made at {}", self.created_at)))
+    }
+}
+
+/// `None` if no session of the part's kind has its id.
+async fn stored(gateway: &Gateway, part: &Import) -> Result<Option<Stored>, Refusal> {
     let id = part.session.clone();
     let row = match part.kind {
-        None => Query::Session(id.clone()),
-        Some(kind) => Query::Context(ContextQuery::Record(kind, id.clone())),
+        None => Query::Session(id),
+        Some(kind) => Query::Context(ContextQuery::Record(kind, id)),
     };
-    let (created_at, last) = match ask(gateway, row).await {
-        Ok(Reply::Session(row)) => (row.created_at, row.last_seq),
+    let (created_at, updated_at, last, is_complete) = match ask(gateway, row).await {
+        Ok(Reply::Session(row)) => (row.created_at, row.updated_at, row.last_seq, !row.importing),
         Ok(Reply::Context(answer)) => match *answer {
-            ContextReply::Record(record) => (record.created_at, record.last_seq),
+            ContextReply::Record(it) => (it.created_at, it.updated_at, it.last_seq, false),
             _ => return Err(Code::InternalError.into()),
         },
         Ok(_) => return Err(Code::InternalError.into()),
-        Err(refusal) if refusal.code.status() == 404 => {
-            return Err(differs("it is of another kind"));
-        }
+        Err(refusal) if refusal.code.status() == 404 => return Ok(None),
         Err(refusal) => return Err(refusal),
     };
-    if let Some(made) = &part.made
-        && Micros(made.created_at) != created_at
-    {
-        return Err(differs(format_args!("it was made at {created_at}")));
+    Ok(Some(Stored { created_at, updated_at, last, is_complete }))
+}
+
+/// Compares a part with the existing session, as far as both have events. Returns the session's
+/// last seq.
+async fn compare(gateway: &Gateway, part: &Import) -> Result<Seq, Refusal> {
+    let stored = stored(gateway, part).await?.ok_or_else(|| differs("it is of another kind"))?;
+    if let Some(made) = &part.made {
+        stored.is_made_at(Micros(made.created_at))?;
     }
+    compare_events(gateway, part, stored.last).await?;
+    Ok(stored.last)
+}
+
+/// Compares the events of a part with those of its session, which ends with `last`.
+async fn compare_events(gateway: &Gateway, part: &Import, last: Seq) -> Result<(), Refusal> {
+    let id = &part.session;
     let mut wanted = (part.first..=last.0).zip(&part.events).peekable();
     while let Some((next, _)) = wanted.peek() {
         let page = EventsPage { session: id.clone(), cursor: Seq(next - 1), limit: PAGE_LIMIT_MAX };
@@ -156,21 +223,32 @@ async fn compare(gateway: &Gateway, part: &Import) -> Result<Seq, Refusal> {
         if events.is_empty() {
             return Err(Code::EventGapDetected.into());
         }
-        for Event { seq, json } in events {
+        for (place, Event { seq, json }) in events.iter().enumerate() {
             let Some((_, given)) = wanted.next() else { break };
-            if json != given.as_bytes() && !says_the_same(&json, given) {
-                return Err(differs(format_args!("event {seq} is another one")));
+            let own = std::str::from_utf8(json).unwrap_or_default();
+            if !is_same_event(own, given) {
+                return Err(another_event(*seq, &events[place..]));
             }
         }
     }
-    Ok(last)
+    Ok(())
 }
 
-/// Whether two events differ only in ways that result from parsing and writing JSON again.
-fn says_the_same(event: &[u8], other: &str) -> bool {
-    let event = std::str::from_utf8(event).ok();
-    let [event, other] = [event, Some(other)].map(|text| fingerprint(&[text?]));
-    event.is_some() && event == other
+/// The refusal for the first of `events`, which differs from the part's.
+fn another_event(seq: Seq, events: &[Event]) -> Refusal {
+    let is_lost = |event: &Event| {
+        let json = std::str::from_utf8(&event.json).unwrap_or_default();
+        matches!(RunEvent::read(json), Some(RunEvent::Ended(_)))
+            && json.contains("\"status\":\"lost\"")
+    };
+    // `on_lost` comes before the end.
+    if events.iter().take(2).any(is_lost) {
+        return differs(format_args!(
+            "event {seq} is another one: a run ended there as lost. To replace the session by the \
+             longer history, export that to a file, delete the session, and use `import --deleted`"
+        ));
+    }
+    differs(format_args!("event {seq} is another one"))
 }
 
 fn differs(how: impl std::fmt::Display) -> Refusal {

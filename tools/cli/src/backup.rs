@@ -21,7 +21,12 @@ impl Backup {
     /// Copies the directory, and checks that the copy can be read.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let from = settings::data_dir(self.data_dir)?;
-        node::storage::backup::copy(&from, &self.to)?;
+        for archive in node::storage::backup::copy(&from, &self.to)? {
+            output::note(&format!(
+                "the copy needs archive {archive}, which alone holds older events: back it up \
+                 too, and give `export` its settings"
+            ));
+        }
         output::line(&format!("{} copied to {}", from.display(), self.to.display()))
     }
 }

@@ -1,39 +1,51 @@
 //! `export`: prints all sessions of a stopped node, or of a copy of its directory, as JSON lines.
+//! With an archive it also prints the events that have left the directory, and later ones.
 
-use std::borrow::Cow;
-use std::fmt::Display;
+mod directory;
+mod later;
+
 use std::path::PathBuf;
 
 use clap::Args;
-use model::error::Fatal;
 use model::ids::{Seq, ShardId};
 use model::intent::is_private;
-use node::storage::offline::{OfflineDir, OfflineShard};
-use shard::offline::{StoredSession, StoredSessions};
+use node::storage::offline::OfflineDir;
+use shard::offline::StoredSession;
 
+use crate::archive::ArchiveFlags;
 use crate::failure::Failure;
-use crate::history::{End, Export as Begin, FORMAT, Line, Pieces, SessionLine};
+use crate::history::{
+    ArchivedSession, End, Export as Begin, FORMAT, Line, Pieces, SessionLine, SessionState,
+    configured_archive,
+};
 use crate::output::{self, Lines};
+use crate::text::escaped;
+use directory::{Directory, GivenArchive, Unreadable, damaged, one_line};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     /// The data directory of a stopped node, or a backup.
     #[arg(value_name = "DIRECTORY")]
     dir: PathBuf,
+    #[command(flatten)]
+    archive: ArchiveFlags,
 }
 
 impl Export {
     /// Prints each session and its events.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
-        let mut out = Printer { lines: Lines::new(), sum: End::default() };
+        let archive = configured_archive(self.archive);
+        let archive = archive.map(|(browser, id)| GivenArchive { browser, id });
+        let mut out = Printer { lines: Lines::new(), sum: End::default(), left_out: 0 };
         out.line(&Line::Export(Begin { format: FORMAT }))?;
         for number in 0..dir.manifest().placement.shards() {
             let mut shard = dir.shard(ShardId(number));
             for groups in shard.parts()? {
-                let sessions = shard.sessions(groups)?;
+                let sessions = &shard.sessions(groups)?;
+                let mut from = Directory { shard: &mut shard, sessions, archive: archive.as_ref() };
                 for session in sessions.iter().filter(|session| !is_private(session.id.as_str())) {
-                    out.session(&mut shard, &sessions, &session)?;
+                    out.session(&mut from, &session)?;
                 }
             }
         }
@@ -41,90 +53,85 @@ impl Export {
         out.line(&Line::End(out.sum))?;
         out.lines.finish()?;
         output::note(&format!("exported {sessions} sessions with {events} events"));
-        Ok(())
+        match out.left_out {
+            0 => Ok(()),
+            count => Err(Failure::failed(format!(
+                "{count} sessions were not exported: some of their events are only in an archive"
+            ))),
+        }
     }
 }
 
 struct Printer {
     lines: Lines,
     sum: End,
+    /// Sessions whose evicted events are not at hand.
+    left_out: u64,
 }
 
 impl Printer {
     fn line(&mut self, line: &Line) -> Result<(), Failure> {
-        let text = serde_json::to_vec(line);
+        let text = serde_json::to_string(line);
         let text = text.map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
-        self.lines.line(&text)
+        self.lines.line(one_line(&text).as_bytes())
     }
 
+    /// Reads the events twice, since their digests come first.
     fn session(
         &mut self,
-        shard: &mut OfflineShard,
-        sessions: &StoredSessions,
+        from: &mut Directory<'_>,
         session: &StoredSession<'_>,
     ) -> Result<(), Failure> {
-        let unreadable = |what: &dyn Display| unreadable(session, what);
-        let mut pieces = Pieces::default();
-        events(shard, sessions, session, &mut |json| {
-            pieces.add(std::str::from_utf8(json).map_err(|error| unreadable(&error))?);
+        let note = |text: &str| output::note(&escaped(&format!("session {} {text}", session.id)));
+        let alone = |why: String| note(&format!("is exported without the archive's news: {why}"));
+        let own = SessionState {
+            rest: session.state(),
+            extras: session.extras(),
+            ttl_from: session.ttl_from(),
+            on_lost: session.on_lost(),
+        };
+        let archived = from.archive.and_then(|given| {
+            ArchivedSession::find(&given.browser, &session.life()).map_err(alone).ok()?
+        });
+        let own_last = session.last_seq();
+        let shared_seq = archived.as_ref().map_or(Seq(0), |it| it.last.min(own_last));
+        let (mut pieces, mut shared) = (Pieces::default(), None);
+        let read = from.events(session, &mut |seq, json| {
+            pieces.add(json);
+            if seq == shared_seq {
+                shared = Some(json.to_owned());
+            }
             Ok(())
-        })?;
-        let line = SessionLine::new(session.state(), session.extras(), pieces);
-        let line = line.map_err(|error| unreadable(&error))?;
+        });
+        match read {
+            Ok(()) => {}
+            Err(Unreadable::Failed(failure)) => return Err(failure),
+            Err(Unreadable::Evicted(why)) => {
+                note(&format!("was not exported: {why}"));
+                self.left_out += 1;
+                return Ok(());
+            }
+        }
+        let later = archived.as_ref().and_then(|archived| {
+            later::with_later(&own, &pieces, shared.as_deref(), archived).map_err(alone).ok()?
+        });
+        let (state, pieces) = later.unwrap_or((own, pieces));
+        let last = state.last_seq();
+        let line = SessionLine::new(state, pieces);
+        let line = line.map_err(|error| damaged(session, &error.to_string()))?;
         self.line(&Line::Session(Box::new(line)))?;
-        events(shard, sessions, session, &mut |json| self.lines.line(json))?;
+        let lost =
+            |why: String| Failure::failed(escaped(&format!("session {}: {why}", session.id)));
+        match from.events(session, &mut |_, json| self.lines.line(json.as_bytes())) {
+            Ok(()) => {}
+            Err(Unreadable::Failed(failure)) => return Err(failure),
+            Err(Unreadable::Evicted(why)) => return Err(lost(why)),
+        }
+        for event in archived.iter().flat_map(|archived| archived.events(own_last.next(), last)) {
+            self.lines.line(one_line(&event.map_err(lost)?.1).as_bytes())?;
+        }
         self.sum.sessions += 1;
-        self.sum.events += session.last_seq().0;
+        self.sum.events += last.0;
         Ok(())
     }
-}
-
-/// Reads a session's events.
-fn events(
-    shard: &mut OfflineShard,
-    sessions: &StoredSessions,
-    session: &StoredSession<'_>,
-    each: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let missing =
-        |seq| unreadable(session, &format_args!("event {seq} is missing in this directory"));
-    let mut next = Seq(1);
-    while next <= session.last_seq() {
-        let (source, last) = sessions.source(session.id, next).ok_or_else(|| missing(next))?;
-        let (recent, events) = source.recent();
-        let extents = source.extents();
-        let ends = extents.iter().skip(1).map(|next| next.first).chain([recent]);
-        for (extent, end) in extents.iter().zip(ends).filter(|(extent, _)| extent.first <= last) {
-            if let Some(archive) = extent.archive() {
-                let what = format!("events from {} are only in archive {archive}", extent.first);
-                let what = format!("{what}; use `starcite archive restore`");
-                return Err(unreadable(session, &what));
-            }
-            for event in shard.block(source.id.as_str(), *extent)? {
-                if event.seq == next && next < end && next <= last {
-                    each(&one_line(&event.json))?;
-                    next = next.next();
-                }
-            }
-        }
-        if next != recent.min(last.next()) {
-            return Err(missing(next));
-        }
-        (next.0..=last.0).zip(events).try_for_each(|(_, json)| each(&one_line(json)))?;
-        next = last.next();
-    }
-    Ok(())
-}
-
-/// An event without line breaks, which some payloads have between tokens.
-fn one_line(json: &[u8]) -> Cow<'_, [u8]> {
-    let is_break = |byte: &u8| matches!(byte, b'\n' | b'\r');
-    if !json.iter().any(is_break) {
-        return Cow::Borrowed(json);
-    }
-    json.iter().map(|byte| if is_break(byte) { b' ' } else { *byte }).collect()
-}
-
-fn unreadable(session: &StoredSession<'_>, what: &dyn Display) -> Failure {
-    Failure::new(Fatal::Corruption, format!("session {}: {what}", session.id))
 }

@@ -9,8 +9,11 @@
 //! {"end":{"sessions":1,"events":2}}
 //! ```
 
+mod archived;
 mod digests;
 mod event;
+mod replay;
+mod state;
 mod tokens;
 
 use std::str::FromStr;
@@ -22,16 +25,21 @@ use model::expiry::Expiry;
 use model::fork::ForkOrigin;
 use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
 use model::ids::{Micros, Seq, SessionId};
+use model::json;
+use model::run::RunId;
 use model::stream::{StreamFork, StreamSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+pub(crate) use archived::{ArchivedSession, archived_end, archived_end_of, configured_archive};
 pub(crate) use digests::{PIECE_BYTES, PIECE_EVENTS, Pieces, Proof};
 pub(crate) use event::reordered;
+pub(crate) use replay::Replay;
+pub(crate) use state::SessionState;
 pub(crate) use tokens::{opened, tokens};
 
 use digests::{Digest, changed, digest, hex};
-use event::whole_time;
+use event::{title, whole_time};
 
 /// The version of this format.
 pub(crate) const FORMAT: u32 = 1;
@@ -64,6 +72,7 @@ pub(crate) struct End {
 pub(crate) struct SessionLine {
     id: String,
     kind: KindWord,
+    #[serde(default, deserialize_with = "title")]
     title: Option<String>,
     metadata: Box<RawValue>,
     creator: Creator,
@@ -84,6 +93,8 @@ pub(crate) struct SessionLine {
     stream: Option<StreamDocument>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     producer_epochs: Vec<Known>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    on_lost: Option<LostEvent>,
     /// The number of events that follow.
     pub(crate) last_seq: u64,
     /// Whether the whole history is included; false if the session itself was being imported.
@@ -119,6 +130,15 @@ struct Origin {
     session: String,
     created_at: String,
     seq: u64,
+}
+
+/// The event that the session appends if its active run is lost.
+#[derive(Debug, Serialize, Deserialize)]
+struct LostEvent {
+    run: u64,
+    #[serde(rename = "type")]
+    kind: String,
+    payload: Box<RawValue>,
 }
 
 /// What a session has that was made as a stream.
@@ -177,10 +197,13 @@ impl SessionLine {
     /// # Errors
     /// If stored data is not the JSON it should be.
     pub(crate) fn new(
-        state: Import,
-        extras: ImportedExtras,
+        state: SessionState,
         events: Pieces,
     ) -> Result<SessionLine, serde_json::Error> {
+        let expires_at = state.expires_at().map(|time| time.to_string());
+        let SessionState { rest: state, extras, on_lost, ttl_from: _ } = state;
+        let lost_event =
+            |(run, members)| serde_json::from_str(&format!("{{\"run\":{run},{members}}}"));
         let made = state.made.expect("the state includes the session");
         let last_seq = state.first - 1;
         let window = state.window.map(|window| window.entries).unwrap_or_default();
@@ -190,10 +213,9 @@ impl SessionLine {
             Some(Kind::Conversation) => KindWord::Conversation,
         };
         let known = |table: Vec<ImportedDedupe>| table.into_iter().map(Known::new).collect();
-        let (ttl_seconds, expires_at) = match extras.expiry {
-            None => (None, None),
-            Some(Expiry::After(seconds)) => (Some(seconds), None),
-            Some(Expiry::At(time)) => (None, Some(time.to_string())),
+        let ttl_seconds = match extras.expiry {
+            Some(Expiry::After(seconds)) => Some(seconds),
+            Some(Expiry::At(_)) | None => None,
         };
         let origin = |from: ForkOrigin| Origin {
             session: from.session.as_str().to_owned(),
@@ -221,6 +243,7 @@ impl SessionLine {
             forked_from: extras.forked_from.map(origin),
             stream: extras.stream.map(StreamDocument::new),
             producer_epochs: known(extras.epochs),
+            on_lost: on_lost.map(lost_event).transpose()?,
             last_seq,
             complete: state.is_last,
             producers: known(state.producers),
@@ -256,23 +279,30 @@ impl SessionLine {
         Ok(Proof::new(digests))
     }
 
-    /// Fields that few sessions have.
-    ///
     /// # Errors
-    /// If one of them is malformed.
-    pub(crate) fn extras(&self) -> Result<ImportedExtras, String> {
-        let expires_at = self.expires_at.as_deref().map(Micros::from_str).transpose()?;
+    /// If a member is malformed.
+    pub(crate) fn into_state(mut self) -> Result<SessionState, String> {
+        let expires_at = self.expires_at.as_deref().map(|at| time("expires_at", at)).transpose()?;
+        let members = |LostEvent { run, kind, payload }| {
+            let members = format!("\"type\":{},\"payload\":{payload}", json::quoted(&kind));
+            (RunId(run), members.into())
+        };
+        let (extras, on_lost) = (self.extras(expires_at)?, self.on_lost.take().map(members));
+        Ok(SessionState { on_lost, ..SessionState::new(self.into_part()?, extras, expires_at) })
+    }
+
+    fn extras(&self, expires_at: Option<Micros>) -> Result<ImportedExtras, String> {
         let after = self.ttl_seconds.map(Expiry::After);
         let origin = |from: &Origin| -> Result<ForkOrigin, String> {
             Ok(ForkOrigin {
                 session: SessionId::new(from.session.as_str()).ok_or("`forked_from` is empty")?,
-                created_at: from.created_at.parse()?,
+                created_at: time("forked_from.created_at", &from.created_at)?,
                 seq: Seq(from.seq),
             })
         };
         Ok(ImportedExtras {
             closed: self.closed,
-            expiry: expires_at.map(Expiry::At).or(after),
+            expiry: after.or(expires_at.map(Expiry::At)),
             forked_from: self.forked_from.as_ref().map(origin).transpose()?,
             stream: self.stream.as_ref().map(StreamDocument::settings).transpose()?,
             epochs: self
@@ -285,14 +315,10 @@ impl SessionLine {
     }
 
     /// The line as a part that follows the session's events.
-    ///
-    /// # Errors
-    /// If a member is malformed.
-    pub(crate) fn into_state(self) -> Result<Import, String> {
+    fn into_part(self) -> Result<Import, String> {
         let known = |table: Vec<Known>| -> Result<Vec<ImportedDedupe>, String> {
             table.into_iter().map(Known::into_dedupe).collect()
         };
-        let time = |text: &str| Micros::from_str(text).map(|at| at.0);
         let (context, window) = self.state.map(StateDocument::into_parts).unzip();
         let made = ImportedSession {
             title: self.title.map(Into::into),
@@ -302,8 +328,8 @@ impl SessionLine {
                 id: self.creator.id.into(),
                 kind: self.creator.kind.into(),
             },
-            created_at: time(&self.created_at)?,
-            updated_at: time(&self.updated_at)?,
+            created_at: time("created_at", &self.created_at)?.0,
+            updated_at: time("updated_at", &self.updated_at)?.0,
             version: self.version,
             hidden: self.archived,
             context,
@@ -319,7 +345,7 @@ impl SessionLine {
             made: Some(Box::new(made)),
             first: self.last_seq.saturating_add(1),
             events: Vec::new(),
-            last_at: time(&self.last_event_at)?,
+            last_at: time("last_event_at", &self.last_event_at)?.0,
             producers: known(self.producers)?,
             keys: known(self.idempotency_keys)?,
             batches: known(self.producer_batches)?,
@@ -344,6 +370,10 @@ impl Known {
         let fingerprint = number.to_be_bytes();
         Ok(ImportedDedupe { name: name.into(), counter, seq, fingerprint })
     }
+}
+
+fn time(member: &str, text: &str) -> Result<Micros, String> {
+    Micros::from_str(text).map_err(|why| format!("`{member}`: {why}"))
 }
 
 fn raw(json: &str) -> Result<Box<RawValue>, serde_json::Error> {

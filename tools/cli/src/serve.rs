@@ -36,6 +36,7 @@ use crate::backlog::Backlog;
 use crate::disk_budget::DiskBudget;
 use crate::doctor::FILES_RESERVED;
 use crate::failure::Failure;
+use crate::history;
 use crate::listeners::Services;
 use crate::notify::Notifier;
 use crate::setting_warnings::in_memory;
@@ -196,6 +197,7 @@ fn serve_configured(
     let webhooks = Webhooks::new(config.webhook_allow.clone());
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
+        .with_archived_end(history::archived_end_of(&config.archive))
         .with_notices(notices)
         .with_notices(auth.notices())
         .with_notices(webhooks.notices());

@@ -5,13 +5,14 @@
 //! a second link. The log is copied up to the last batch of the chain. The server may remove files after its next
 //! checkpoint; if one is missing, the shard is copied anew from that checkpoint.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use model::error::Fatal;
-use model::ids::ShardId;
+use model::ids::{ArchiveId, ShardId};
 use model::limits::SEGMENT_BYTES;
 use rustix::fs::{Advice, fadvise};
 use shard::checkpoint::{Head, Reader};
@@ -21,6 +22,7 @@ use shard::wal::{LogFloor, LogIdentity, inspect};
 
 use crate::storage::data_dir::{self, LOST_AND_FOUND, provenance};
 use crate::storage::layout::{self, ShardDir};
+use crate::storage::log_end;
 use crate::storage::offline::OfflineDir;
 use crate::storage::open::{OpenError, corrupt, failed, list};
 
@@ -29,22 +31,25 @@ use crate::storage::open::{OpenError, corrupt, failed, list};
 const TRIES: u32 = 5;
 
 /// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The manifest is written
-/// last; without it the copy is not recognized as a data directory.
+/// last; without it the copy is not recognized as a data directory. Returns the archives without which the copy lacks
+/// events.
 ///
 /// # Errors
 /// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or written.
-pub fn copy(from: &Path, to: &Path) -> Result<(), OpenError> {
+pub fn copy(from: &Path, to: &Path) -> Result<BTreeSet<ArchiveId>, OpenError> {
     let manifest = data_dir::read_manifest(from)
         .and_then(|manifest| manifest.ok_or_else(|| data_dir::no_manifest(from)))
         .map_err(|error| OpenError { fatal: error.fatal(), text: error.to_string() })?;
     make_empty(to)?;
     let copy = OfflineDir::unlocked(to, manifest.clone());
+    let mut archives = BTreeSet::new();
     for shard in (0..manifest.placement.shards()).map(ShardId) {
         let (source, target) = (ShardDir::new(from, shard), ShardDir::new(to, shard));
         let mut tries = 1;
         loop {
             let done = copy_shard(&source, &target, manifest.identity(shard));
-            let Err(error) = done.and_then(|()| copy.shard(shard).check()) else { break };
+            let checked = done.and_then(|()| copy.shard(shard).check());
+            let Err(error) = checked.map(|needed| archives.extend(needed)) else { break };
             if tries == TRIES {
                 return Err(error);
             }
@@ -55,7 +60,8 @@ pub fn copy(from: &Path, to: &Path) -> Result<(), OpenError> {
     provenance::mark(to, manifest.incarnation)
         .and_then(|()| layout::sync_dir(to))
         .and_then(|()| data_dir::write_manifest(to, &manifest))
-        .map_err(|error| failed(to, &error))
+        .map_err(|error| failed(to, &error))?;
+    Ok(archives)
 }
 
 fn make_empty(to: &Path) -> Result<(), OpenError> {
@@ -76,6 +82,7 @@ fn make_empty(to: &Path) -> Result<(), OpenError> {
 
 fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<(), OpenError> {
     to.create().map_err(|error| failed(to.path(), &error))?;
+    log_end::copy(from, to).map_err(|error| failed(from.log_end(), &error))?;
     let link = |name: FileName| {
         let path = from.file(name);
         link_or_copy(&path, &to.file(name)).map_err(|error| failed(&path, &error))

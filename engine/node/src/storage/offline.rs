@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use model::api::Event;
 use model::error::Fatal;
-use model::ids::{GroupId, ShardId};
+use model::ids::{ArchiveId, GroupId, ShardId};
 use shard::cluster::Cluster;
 use shard::effect::FileName;
 use shard::offline::StoredSessions;
@@ -91,12 +91,17 @@ impl OfflineShard {
         Ok(parts.map(|part| part.iter().copied().collect()).collect())
     }
 
-    /// Reads everything except the events in sealed chunks.
+    /// Reads everything except the events in sealed chunks. Returns the archives that alone hold
+    /// events of the shard.
     ///
     /// # Errors
     /// Files that cannot be read or decoded.
-    pub fn check(&self) -> Result<(), OpenError> {
-        self.parts()?.into_iter().try_for_each(|part| self.sessions(part).map(drop))
+    pub fn check(&self) -> Result<BTreeSet<ArchiveId>, OpenError> {
+        let mut archives = BTreeSet::new();
+        for part in self.parts()? {
+            archives.extend(self.sessions(part)?.archives());
+        }
+        Ok(archives)
     }
 
     /// The sessions of some groups as of the end of the log.

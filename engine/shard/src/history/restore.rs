@@ -60,6 +60,11 @@ impl Machine {
             if part.first != session.last_seq.next().0 {
                 return Code::SessionImporting.into();
             }
+            // Only new events or a later row reopen a complete session.
+            let is_newer = part.made.is_some() && session.updated_at < updated_at;
+            if !session.is_importing() && part.events.is_empty() && !is_newer {
+                return Code::SessionExists.into();
+            }
             is_stale = updated_at < session.updated_at;
             if let Some(made) = part.made.as_mut().filter(|_| is_stale) {
                 keep_row(made, session);
@@ -117,7 +122,8 @@ impl Machine {
         }
         let active = session.active_run();
         if active.is_some_and(|active| !active.is_restored()) {
-            return Applied::Session(slot);
+            // Its worker writes to this cluster.
+            return Code::SessionExists.into();
         }
         // Only an export has `on_lost`.
         let on_lost = on_lost.or_else(|| active.filter(|it| it.id == run)?.on_lost.clone());

@@ -99,7 +99,7 @@ async fn asked(
         Operation::AnySessions => return sessions(connection, &request).await,
         Operation::Overview => operator::overview(operator, &connection.shared.gateway).await,
         Operation::Members => operator::members(operator, &connection.shared.gateway).await,
-        Operation::Import => import(connection, request).await?,
+        Operation::Import => import(connection, operator, request).await?,
         operation => change(connection, operator, operation, &request).await?,
     };
     let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
@@ -140,14 +140,19 @@ async fn sessions(
 }
 
 /// Imports a part of a session.
-async fn import(connection: &Connection, request: Request<RequestBody>) -> Result<Value, Problem> {
+async fn import(
+    connection: &Connection,
+    operator: &Operator,
+    request: Request<RequestBody>,
+) -> Result<Value, Problem> {
     let Connection { shared, link, .. } = connection;
     let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
     let body = body::read(request.into_body(), link, &shared.bodies, RECORD_BYTES_MAX).await?;
     let part = operator::parse_import(&body).map_err(Box::new)?;
     drop(body);
+    let archive = operator.archived_end.as_ref();
     let imported =
-        operator::import(&shared.gateway, part, takes_deleted).await.map_err(Box::new)?;
+        operator::import(&shared.gateway, archive, part, takes_deleted).await.map_err(Box::new)?;
     let is = |what| imported == what;
     Ok(json!({"imported": is(Imported::New), "deleted": is(Imported::Deleted)}))
 }

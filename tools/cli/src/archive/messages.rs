@@ -19,7 +19,7 @@ const SKIPPED: [&str; 2] = ["tool", "reasoning"];
 
 /// A context or a conversation after the messages read so far.
 #[derive(Debug)]
-pub(super) enum Messages {
+pub(crate) enum Messages {
     /// Replayed from its archived state.
     State(Seq, Box<ContextReplay>),
     /// Reconstructed from the messages alone.
@@ -28,7 +28,7 @@ pub(super) enum Messages {
 
 /// What messages contain about their context.
 #[derive(Debug)]
-pub(super) struct Reconstructed {
+pub(crate) struct Reconstructed {
     kind: Kind,
     /// The version after the last message.
     version: u64,
@@ -90,7 +90,7 @@ fn message(json: &str) -> Option<(Message, Payload<'_>)> {
 
 impl Messages {
     /// The state after message `at`, to be continued up to `last`.
-    pub(super) fn from_state((at, mut state): (Seq, ContextState), last: Seq) -> Messages {
+    pub(crate) fn from_state((at, mut state): (Seq, ContextState), last: Seq) -> Messages {
         // The archive may have received the state before the messages.
         state.window.retain(|entry| entry.seq <= last.0);
         Messages::State(at, Box::new(ContextReplay::new(state)))
@@ -98,7 +98,7 @@ impl Messages {
 
     /// Reconstruction from messages, if the session's last event is one of a context or a
     /// conversation.
-    pub(super) fn from_last(json: &str) -> Option<Messages> {
+    pub(crate) fn from_last(json: &str) -> Option<Messages> {
         let (_, Payload { version, window_tokens, .. }) = message(json)?;
         let kind = if window_tokens.is_some() { Kind::Context } else { Kind::Conversation };
         Some(Messages::Reconstructed(Reconstructed { kind, version, window: VecDeque::new() }))
@@ -108,7 +108,7 @@ impl Messages {
     ///
     /// # Errors
     /// If the event is not a message.
-    pub(super) fn add(&mut self, seq: Seq, json: &str) -> Result<(), String> {
+    pub(crate) fn add(&mut self, seq: Seq, json: &str) -> Result<(), String> {
         match self {
             Messages::State(at, _) if seq <= *at => Ok(()),
             Messages::State(_, replay) => {
@@ -121,7 +121,7 @@ impl Messages {
     }
 
     /// The current state, apart from the log.
-    pub(super) fn state(&self) -> ContextState {
+    pub(crate) fn state(&self) -> ContextState {
         match self {
             Messages::State(_, replay) => replay.state(),
             Messages::Reconstructed(reconstructed) => reconstructed.state(),

@@ -32,7 +32,7 @@ pub(super) fn digest(json: &str) -> [u8; 16] {
 }
 
 /// Computes digests of events, one part after another.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Pieces {
     whole: Vec<Digest>,
     open: Vec<[u8; 16]>,
@@ -71,7 +71,9 @@ impl Pieces {
 pub(crate) struct Proof {
     /// The parts that are not complete yet.
     pieces: VecDeque<Digest>,
-    open: Vec<[u8; 16]>,
+    /// For each event of the present part, the digests of its line and of the server's form of it.
+    /// An export has an imported event's time as it was stored, which may be in another notation.
+    open: Vec<[[u8; 16]; 2]>,
 }
 
 impl Proof {
@@ -89,19 +91,21 @@ impl Proof {
         !self.open.is_empty()
     }
 
-    /// Adds the next event.
+    /// Adds the next event, as the file has it and in the server's form.
     ///
     /// # Errors
     /// If its part was changed after the export.
-    pub(crate) fn add(&mut self, seq: u64, json: &str) -> Result<(), String> {
+    pub(crate) fn add(&mut self, seq: u64, given: &str, event: &str) -> Result<(), String> {
         let Some(piece) = self.pieces.front() else { return Ok(()) };
-        self.open.push(digest(json));
+        let own = digest(event);
+        self.open.push([if given == event { own } else { digest(given) }, own]);
         if seq < piece.to {
             return Ok(());
         }
         let open = std::mem::take(&mut self.open);
         let first = seq + 1 - open.len() as u64;
-        let is_same = piece.digest == hex(fingerprint_of(open.into_iter()));
+        let is_same =
+            (0..2).any(|form| piece.digest == hex(fingerprint_of(open.iter().map(|it| it[form]))));
         self.pieces.pop_front();
         if is_same { Ok(()) } else { Err(changed(&format!("events {first} to {seq}"))) }
     }

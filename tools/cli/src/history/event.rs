@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use model::ids::Micros;
+use model::json;
+use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::value::RawValue;
 
 /// The members of an event in their order; most events lack some.
@@ -22,27 +24,51 @@ const MEMBERS: [&str; 12] = [
     "inserted_at",
 ];
 
-/// Restores the order of an event's members, which another program may have changed. Their texts
-/// stay the same.
+/// The most characters of a wrong value that an error quotes.
+const QUOTED_CHARS_MAX: usize = 60;
+
+/// An event in the server's form, and its time. Another program may have changed the order of its
+/// members, and the notation of its time. The texts of the other members stay the same.
 ///
 /// # Errors
-/// If the text is not an event.
-pub(crate) fn reordered(text: &str) -> Result<String, String> {
+/// If the text is not an event, or its time cannot be read.
+pub(crate) fn reordered(text: &str) -> Result<(String, Micros), String> {
     let members: Result<BTreeMap<String, &RawValue>, _> = serde_json::from_str(text);
     let mut members = members.map_err(|error| format!("it is not an event: {error}"))?;
+    let at = members.get("inserted_at").ok_or("it has no `inserted_at`")?.get();
+    let at = serde_json::from_str::<String>(at).ok().and_then(|at| at.parse().ok()).ok_or_else(
+        || {
+            let given: String = at.chars().take(QUOTED_CHARS_MAX).collect();
+            format!(
+                "`inserted_at` is {given}; it must be an RFC 3339 time since 1970, such as \
+             \"2026-01-31T12:00:00Z\""
+            )
+        },
+    )?;
     let known = MEMBERS.map(|name| members.remove(name).map(|value| (name, value.get())));
     let others = members.iter().map(|(name, value)| (name.as_str(), value.get()));
     let mut event = String::with_capacity(text.len());
     for (name, value) in known.into_iter().flatten().chain(others) {
         event.push(if event.is_empty() { '{' } else { ',' });
-        event.push_str(&format!("\"{name}\":"));
-        match value.trim_matches('"') {
-            time if name == "inserted_at" => event.push_str(&format!("\"{}\"", whole_time(time))),
+        event.push_str(&json::quoted(name));
+        event.push(':');
+        match name {
+            "inserted_at" => event.push_str(&format!("\"{at}\"")),
             _ => event.push_str(value),
         }
     }
     event.push('}');
-    Ok(event)
+    Ok((event, at))
+}
+
+/// Reads a title. Half of a surrogate pair becomes U+FFFD, as in a request.
+pub(super) fn title<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    let text = |json: Box<RawValue>| {
+        json::lossy_text(json.get())
+            .map(Into::into)
+            .ok_or_else(|| D::Error::custom("`title` is no string"))
+    };
+    Option::<Box<RawValue>>::deserialize(input)?.map(text).transpose()
 }
 
 /// A time with all digits of its fraction, since some programs drop trailing zeros.

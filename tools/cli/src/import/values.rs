@@ -6,6 +6,7 @@ use std::io::BufRead;
 use crate::failure::Failure;
 use crate::history::{opened, tokens};
 use crate::input::TextLines;
+use crate::text::escaped;
 
 /// The longest object on several lines, without whitespace: several times the longest event.
 const SPREAD_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -57,6 +58,6 @@ impl<R: BufRead> Values<R> {
 
     /// A failure at the position of the last value.
     pub(super) fn wrong(&self, what: impl Display) -> Failure {
-        self.lines.wrong(self.line, what)
+        self.lines.wrong(self.line, escaped(&what.to_string()))
     }
 }

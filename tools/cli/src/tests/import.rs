@@ -3,7 +3,7 @@ use model::history::{Import, ImportedExtras, ImportedSession};
 use model::ids::SessionId;
 use serde_json::Value;
 
-use crate::history::{End, Export, FORMAT, Line, Pieces, SessionLine};
+use crate::history::{End, Export, FORMAT, Line, Pieces, SessionLine, SessionState};
 use crate::import::read;
 
 /// Texts and numbers of different lengths.
@@ -19,6 +19,10 @@ fn event(seq: u64) -> String {
 
 /// The export of a session with this many events.
 fn export(events: u64) -> String {
+    export_of(events, event)
+}
+
+fn export_of(events: u64, event: fn(u64) -> String) -> String {
     let creator = Principal { tenant_id: "".into(), id: "a".into(), kind: "b".into() };
     let made = ImportedSession {
         title: Some("\u{e4}".into()),
@@ -45,8 +49,8 @@ fn export(events: u64) -> String {
     };
     let mut pieces = Pieces::default();
     (1..=events).for_each(|seq| pieces.add(&event(seq)));
-    let session =
-        SessionLine::new(state, ImportedExtras::default(), pieces).expect("it can be written");
+    let state = SessionState::new(state, ImportedExtras::default(), None);
+    let session = SessionLine::new(state, pieces).expect("it can be written");
     let line = |line: &Line| serde_json::to_string(line).expect("it can be written");
     let mut lines = vec![line(&Line::Export(Export { format: FORMAT }))];
     lines.push(line(&Line::Session(Box::new(session))));
@@ -59,7 +63,7 @@ fn export(events: u64) -> String {
 fn taken(text: &str) -> (Vec<String>, Option<String>) {
     let mut events = Vec::new();
     let ended = read("f", text.as_bytes(), &mut |part| {
-        events.extend(part.part.events.into_iter().map(String::from));
+        events.extend(part.restored.part.events.into_iter().map(String::from));
         Ok(())
     });
     (events, ended.err().map(|failure| failure.to_string()))
@@ -93,6 +97,13 @@ fn an_export_that_was_written_again_says_the_same() {
             assert!(found.starts_with(&start) && found.contains("\"idempotency_key\":"), "{found}");
         }
     }
+}
+
+/// Earlier versions stored the time of an imported event as it was given.
+#[test]
+fn an_exported_time_in_another_notation_matches_its_digest() {
+    let text = export_of(2, |seq| event(seq).replace("04:00:00.500000Z", "06:00:00.5+02:00"));
+    assert_eq!(taken(&text), (vec![event(1), event(2)], None));
 }
 
 #[test]

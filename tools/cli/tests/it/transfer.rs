@@ -201,7 +201,7 @@ fn a_session_with_another_history_is_reported_and_stays() {
     let events = to.api().events("one");
     assert_eq!(events.len(), 2);
     assert!(events.iter().all(|event| event["producer_id"] == "other"));
-    // The same session with fewer events is a conflict too: some events would be missing.
+    // The same session with another event is a conflict too.
     let other: Vec<String> = all.iter().map(|line| line.replace("\"n\":3", "\"n\":4")).collect();
     let (status, said) = import(&to, &other);
     assert_eq!(status, Some(1), "{said}");

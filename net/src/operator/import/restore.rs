@@ -1,0 +1,75 @@
+//! Restores a part of a session: compares what the session has, and adds what it lacks.
+
+use model::cluster::PROTOCOL_5;
+use model::command::Command;
+use model::error::{Code, Refusal};
+use model::expiry::Expiry;
+use model::history::{Restore, RestoreStep, RestoredPart};
+use model::ids::Micros;
+use node::Gateway;
+
+use super::{Imported, TRIES, ask, compare_events, differs, import_part, stored};
+
+/// Creates a session, or continues one of the same life and tenant whose events are the same so
+/// far.
+///
+/// # Errors
+/// `SessionExists` if the session has another history; or why the part cannot be added now.
+pub(super) async fn restore_part(
+    gateway: &Gateway,
+    created_at: Micros,
+    mut restored: RestoredPart,
+) -> Result<Imported, Refusal> {
+    // Set once the state machine has refused the part: whether the session was visible before.
+    let mut collision = None;
+    for _ in 0..TRIES {
+        let part = &mut restored.part;
+        let found = stored(gateway, part).await?;
+        match found {
+            None if collision.is_some() => return Err(differs("it is of another kind")),
+            None => {}
+            Some(stored) => {
+                stored.is_made_at(created_at)?;
+                compare_events(gateway, part, stored.last).await?;
+                let next = stored.last.next().0;
+                if next < part.first {
+                    return Err(differs(format_args!("it ends with event {}", stored.last)));
+                }
+                let is_newer = part.made.is_some() && stored.updated_at < restored.updated_at;
+                let adds = next < part.next() || (next == part.next() && is_newer);
+                if !adds && stored.is_complete {
+                    return Ok(Imported::Known);
+                }
+                if part.next() < next {
+                    // This command cannot change a longer session. Its refusal tells a complete
+                    // one from an import that is still open.
+                    return import_part(gateway, restored.into_import()).await;
+                }
+                part.events.drain(..usize::try_from(next - part.first).expect("it has so many"));
+                part.first = next;
+                if collision == Some(true) {
+                    // The state machine has decided what a context's record does not show.
+                    let other_tenant = || differs("it belongs to another tenant");
+                    return if adds { Err(other_tenant()) } else { Ok(Imported::Known) };
+                }
+            }
+        }
+        // While a node is unavailable, the gateway would wait for the upgrade with every part.
+        let has_ttl = matches!(restored.extras.expiry, Some(Expiry::After(_)));
+        let may_continue = found.is_some_and(|it| it.is_complete || restored.part.kind.is_some());
+        if gateway.stopper().status().protocol() < PROTOCOL_5 && !has_ttl && !may_continue {
+            return import_part(gateway, restored.into_import()).await;
+        }
+        let step = RestoreStep::Part(Box::new(restored.clone()));
+        let restore = Command::Restore(Box::new(Restore { created_at, step, at: 0 }));
+        let Err(refusal) = ask(gateway, restore).await else { return Ok(Imported::New) };
+        match refusal.code {
+            Code::ClusterUpgrading => return import_part(gateway, restored.into_import()).await,
+            Code::SessionExists => collision = Some(found.is_some()),
+            // Another import has added events meanwhile.
+            Code::SessionImporting => {}
+            _ => return Err(refusal),
+        }
+    }
+    Err(Code::SessionImporting.into())
+}

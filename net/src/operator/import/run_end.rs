@@ -1,0 +1,128 @@
+//! Ends a run that a restored history cuts through, unless something else has its end.
+
+use std::fmt;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::api::{Event, EventsPage, Reply};
+use model::ask::Query;
+use model::command::Command;
+use model::error::{Code, Refusal};
+use model::history::{CutRun, Restore, RestoreStep, RunEvent};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
+use model::limits::PAGE_LIMIT_MAX;
+use node::Gateway;
+use runtime::rt;
+
+use super::{Imported, TRIES, ask};
+
+/// How long the archive may take to respond. The command waits ten seconds for this node.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(6);
+const ARCHIVE_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Finds the last event that the node's archive has of a session. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ArchivedEnd(Arc<FindEnd>);
+
+type FindEnd = dyn Fn(&Life) -> Result<Seq, String> + Send + Sync;
+
+impl ArchivedEnd {
+    pub(crate) fn new(
+        find: impl Fn(&Life) -> Result<Seq, String> + Send + Sync + 'static,
+    ) -> ArchivedEnd {
+        ArchivedEnd(Arc::new(find))
+    }
+
+    async fn of(&self, life: Life) -> Result<Seq, String> {
+        let (find, began) = (Arc::clone(&self.0), Instant::now());
+        let thread = thread::Builder::new().name("archived-end".to_owned());
+        let thread = thread.spawn(move || find(&life)).map_err(|error| error.to_string())?;
+        while !thread.is_finished() {
+            if ARCHIVE_TIMEOUT < began.elapsed() {
+                return Err("it did not respond in time".to_owned());
+            }
+            rt::sleep(ARCHIVE_POLL_INTERVAL).await;
+        }
+        thread.join().map_err(|_| "its reader panicked".to_owned())?
+    }
+}
+
+impl fmt::Debug for ArchivedEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ArchivedEnd").finish_non_exhaustive()
+    }
+}
+
+/// Returns `Known` if the run needs no end: it has one, it is active here, or its session is gone.
+///
+/// # Errors
+/// `SessionImporting` if the run must stay open, with the cause; or why it cannot end now.
+pub(super) async fn end_run(
+    gateway: &Gateway,
+    archive: Option<&ArchivedEnd>,
+    created_at: Micros,
+    mut cut: CutRun,
+) -> Result<Imported, Refusal> {
+    for _ in 0..TRIES {
+        let row = match ask(gateway, Query::Session(cut.session.clone())).await {
+            Ok(Reply::Session(row)) if row.created_at == created_at => row,
+            Err(refusal) if refusal.code.status() != 404 => return Err(refusal),
+            Ok(_) | Err(_) => return Ok(Imported::Known),
+        };
+        if row.importing || row.last_seq < cut.last_seq {
+            return Err(Code::SessionImporting.into());
+        }
+        if has_run_event(gateway, &cut.session, cut.last_seq, row.last_seq).await? {
+            return Ok(Imported::Known);
+        }
+        cut.last_seq = row.last_seq;
+        if let Some(archive) = archive {
+            match archive.of(row.life()).await {
+                Ok(last) if last <= row.last_seq => {}
+                Ok(_) => return Err(stays("the archive has later events: run `archive restore`")),
+                Err(why) => return Err(stays(format_args!("the archive cannot be read: {why}"))),
+            }
+        }
+        let restore = Restore { created_at, step: RestoreStep::EndRun(cut.clone()), at: 0 };
+        let Err(refusal) = ask(gateway, Command::Restore(Box::new(restore))).await else {
+            return Ok(Imported::New);
+        };
+        match refusal.code {
+            Code::SessionExists | Code::SessionNotFound => return Ok(Imported::Known),
+            Code::ClusterUpgrading if row.run.is_some() => return Ok(Imported::Known),
+            // A client has appended meanwhile.
+            Code::SessionImporting => {}
+            _ => return Err(refusal),
+        }
+    }
+    Err(stays("clients keep appending to the session"))
+}
+
+/// Whether a run begins or ends after `cursor`, up to `last`.
+async fn has_run_event(
+    gateway: &Gateway,
+    session: &SessionId,
+    mut cursor: Seq,
+    last: Seq,
+) -> Result<bool, Refusal> {
+    let is_of_run = |event: &Event| {
+        std::str::from_utf8(&event.json).is_ok_and(|json| RunEvent::read(json).is_some())
+    };
+    while cursor < last {
+        let page = EventsPage { session: session.clone(), cursor, limit: PAGE_LIMIT_MAX };
+        let Reply::Events { events, .. } = ask(gateway, Query::Events(page)).await? else {
+            return Err(Code::InternalError.into());
+        };
+        if events.iter().any(is_of_run) {
+            return Ok(true);
+        }
+        cursor = events.last().ok_or(Code::EventGapDetected)?.seq;
+    }
+    Ok(false)
+}
+
+fn stays(cause: impl fmt::Display) -> Refusal {
+    Refusal { message: cause.to_string().into(), ..Code::SessionImporting.into() }
+}

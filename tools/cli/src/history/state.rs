@@ -1,0 +1,76 @@
+//! A session without its events, as an export or an archive has it.
+
+use model::expiry::Expiry;
+use model::history::{Import, ImportedExtras, ImportedSession};
+use model::ids::{Micros, Seq};
+use model::run::RunId;
+
+const MICROS_PER_SECOND: u64 = 1_000_000;
+
+#[derive(Debug, Clone)]
+pub(crate) struct SessionState {
+    /// Its row, window and tables, as a part that follows its last event.
+    pub(crate) rest: Import,
+    pub(crate) extras: ImportedExtras,
+    /// `ttl_seconds` counts from this time, or from the last event if that is later.
+    pub(crate) ttl_from: Micros,
+    /// The active run and its `on_lost`, as members of an event.
+    pub(crate) on_lost: Option<(RunId, Box<str>)>,
+}
+
+impl SessionState {
+    /// The state from a source that says when the session expires. Sources of earlier versions do
+    /// not say that beside a ttl.
+    pub(crate) fn new(
+        rest: Import,
+        extras: ImportedExtras,
+        expires_at: Option<Micros>,
+    ) -> SessionState {
+        let mut state = SessionState { rest, extras, ttl_from: Micros(0), on_lost: None };
+        let made = state.made();
+        // The last change may have set the ttl, and no session may expire early.
+        let latest = if made.version == 1 { made.created_at } else { made.updated_at };
+        let said = expires_at.zip(state.ttl_micros()).map(|(at, ttl)| at.0.saturating_sub(ttl));
+        state.ttl_from = Micros(said.unwrap_or(latest));
+        state
+    }
+
+    pub(crate) fn made(&self) -> &ImportedSession {
+        self.rest.made.as_ref().expect("the state includes the row")
+    }
+
+    pub(crate) fn made_mut(&mut self) -> &mut ImportedSession {
+        self.rest.made.as_mut().expect("the state includes the row")
+    }
+
+    pub(crate) fn last_seq(&self) -> Seq {
+        Seq(self.rest.first - 1)
+    }
+
+    pub(crate) fn expires_at(&self) -> Option<Micros> {
+        match self.extras.expiry? {
+            Expiry::At(time) => Some(time),
+            Expiry::After(_) => {
+                let from = self.ttl_from.0.max(self.rest.last_at).max(self.made().created_at);
+                Some(Micros(from.saturating_add(self.ttl_micros()?)))
+            }
+        }
+    }
+
+    /// Takes title, metadata, tenant, visibility and expiry from a later state of the same life.
+    pub(crate) fn take_row(&mut self, later: &SessionState) {
+        let context = self.made_mut().context.take();
+        *self.made_mut() = ImportedSession { context, ..later.made().clone() };
+        self.extras.closed |= later.extras.closed;
+        let is_same_rule = self.extras.expiry == later.extras.expiry;
+        let own = if is_same_rule { self.ttl_from } else { Micros(0) };
+        (self.extras.expiry, self.ttl_from) = (later.extras.expiry, later.ttl_from.max(own));
+    }
+
+    fn ttl_micros(&self) -> Option<u64> {
+        match self.extras.expiry? {
+            Expiry::After(seconds) => Some(u64::from(seconds) * MICROS_PER_SECOND),
+            Expiry::At(_) => None,
+        }
+    }
+}
