@@ -3,7 +3,8 @@
 //! Every node is searched, also after damage and restores. Two things are exempt:
 //!
 //! - The chunks of a shard whose disk has rotted, if the shard reports that it cannot erase one.
-//! - The archive, if it was exchanged, or if such a shard holds the deletions back.
+//! - The archive, if it was exchanged, or if such a shard holds the deletions back. Also a store
+//!   without conditional writes, if a late write has replaced the id that a deletion waits for.
 
 use shard::effect::FileName;
 use shard::shard::Shard;
@@ -60,7 +61,9 @@ impl World {
         }
         let obstacle = |(node, shard): (usize, &Shard)| Some((node, shard.erasure_obstacle()?));
         let obstacles: Vec<(usize, String)> = self.all_shards().filter_map(obstacle).collect();
-        let is_explained = |node: usize| self.nodes[node].rotten || self.was_archive_exchanged();
+        let may_have_two_ids = self.was_archive_exchanged()
+            || self.options.archive.as_ref().is_some_and(|archive| !archive.keeps_conditions);
+        let is_explained = |node: usize| self.nodes[node].rotten || may_have_two_ids;
         if !obstacles.iter().any(|(node, _)| is_explained(*node)) {
             let text = format!("{} deletions do not end: {obstacles:?}", pending(self));
             self.findings.add(Kind::NotErased, text);

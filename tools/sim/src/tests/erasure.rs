@@ -47,6 +47,14 @@ fn a_store_without_conditions_is_audited() {
     assert_eq!(counters.reached(Reached::ArchiveErasureAudited), 1, "{counters}");
 }
 
+/// A node found no id, was paused during its trial of conditions, and then overwrote the id that
+/// the others were using. Deletions waited for the old id for ever.
+#[test]
+fn a_slow_node_keeps_the_id_of_a_store_without_conditions() {
+    let counters = counts_of("3012 features=all seconds=5");
+    assert_eq!(counters.reached(Reached::ArchiveErasureAudited), 1, "{counters}");
+}
+
 #[test]
 fn an_exchanged_archive_exempts_no_node() {
     let counters = audited(2..3, "archive=on faults=archive-exchange calm=1000");
