@@ -260,6 +260,11 @@ impl Shard {
             Some(Applied::Divided(Divided::Made(child))) => self.machine.of_group(*child).len(),
             _ => 0,
         };
+        // A new leader's first entry has no outcome, so the replaced request waits for a command.
+        #[cfg(feature = "sabotage")]
+        if self.options.sabotage == Some(Sabotage::AnswerReplaced) && outcome.is_none() {
+            return bytes;
+        }
         while let Some(resolved) = self.groups[slot].resolve(entry) {
             self.proposals.release(resolved.reserved);
             #[cfg(feature = "sabotage")]
