@@ -15,7 +15,6 @@ use items::{Among, Items, Order};
 use model::api::{self, SessionRow};
 use model::ask::{Ask, Query};
 use model::command::{Command, Patch, TitleChange};
-use model::ending::Delete;
 use model::error::{CarriedOut, Code, Refusal};
 use model::ids::SessionId;
 use model::limits::BATCH_EVENTS_MAX;
@@ -24,7 +23,7 @@ use serde_json::{Value, json};
 use crate::auth::Scope;
 use crate::event;
 use crate::http::api::input::{self, Input};
-use crate::http::api::{ClientConnection, append_batch, new_session, unexpected};
+use crate::http::api::{ClientConnection, append_batch, delete_session, new_session, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::route;
@@ -210,13 +209,9 @@ impl Conversation<'_> {
 
     async fn delete(&self) -> Result<Reply, Problem> {
         self.may(Scope::Delete)?;
-        let session = self.session.clone();
-        match self.client.ask(Delete { session, created_at: None, life: 0, at: 0 }).await? {
-            api::Reply::Deletion(_) => Ok(answer(&json!({
-                "id": self.session.as_str(), "object": "conversation.deleted", "deleted": true,
-            }))),
-            _ => Err(unexpected()),
-        }
+        delete_session(self.client, self.session.clone(), None).await?;
+        let id = self.session.as_str();
+        Ok(answer(&json!({"id": id, "object": "conversation.deleted", "deleted": true})))
     }
 
     /// Builds the events of one request from their payloads.

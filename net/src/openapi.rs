@@ -143,6 +143,7 @@ fn details(operation: Operation) -> Option<Details> {
                 Code::ForbiddenTenant,
                 Code::SessionNotFound,
                 Code::SessionExists,
+                Code::IdempotencyConflict,
                 Code::IdInUse,
                 Code::SessionStoreBackpressure,
             ],
@@ -218,9 +219,12 @@ fn details(operation: Operation) -> Option<Details> {
                     ),
                     types(),
                     join(),
+                    life(),
+                    join_ignore(),
+                    last_event_id(),
                 ],
                 "EventPage",
-                &[Code::InvalidCursor, Code::InvalidParameter],
+                &[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated],
             )
         },
         Operation::ReadDeletion => page(Vec::new(), "Deletion", &[Code::ClusterUpgrading]),
@@ -255,12 +259,15 @@ fn details(operation: Operation) -> Option<Details> {
                 count("limit", "Events at most", 1, PAGE_LIMIT_MAX.into(), PAGE_LIMIT_DEFAULT),
                 types(),
                 join(),
+                life(),
+                join_ignore(),
             ],
             "EventPage",
             &[
                 Code::InvalidCursor,
                 Code::InvalidLimit,
                 Code::InvalidParameter,
+                Code::ResumeInvalidated,
                 Code::ArchiveReadUnavailable,
                 Code::EventGapDetected,
             ],
@@ -320,6 +327,9 @@ fn details(operation: Operation) -> Option<Details> {
                     "`payload` for payloads alone; with server-sent events only",
                     &json!({"type": "string", "enum": ["payload"]}),
                 ),
+                life(),
+                for_events_alone(join_ignore()),
+                for_events_alone(last_event_id()),
             ],
             answer: content("text/event-stream", &json!({"type": "string"})),
             ..page(
@@ -330,6 +340,7 @@ fn details(operation: Operation) -> Option<Details> {
                     Code::InvalidTailBatchSize,
                     Code::InvalidParameter,
                     Code::InvalidWebsocketUpgrade,
+                    Code::ResumeInvalidated,
                 ],
             )
         },
@@ -389,9 +400,9 @@ fn operation(route: &Route, details: Details) -> Value {
     let mut responses = Map::new();
     let mut success = json!({"description": "Done"});
     success["content"] = answer;
-    if route.operation == Operation::StartRun {
+    if matches!(route.operation, Operation::StartRun | Operation::CreateSession) {
         let mut known = success.clone();
-        known["description"] = json!("The run that this `idempotency_key` began before");
+        known["description"] = json!("What an earlier request with this `idempotency_key` created");
         responses.insert("200".to_owned(), known);
     }
     responses.insert(status.to_string(), success);
@@ -492,6 +503,22 @@ fn types() -> Value {
     let description =
         "Events of these types alone, with commas between them; `*` at the end stands for any rest";
     parameter("types", description, &json!({"type": "string", "minLength": 1}))
+}
+
+fn life() -> Value {
+    let description = "The `created_at` of the session: a later one with the same id is refused";
+    parameter("created_at", description, &json!({"type": "string", "format": "date-time"}))
+}
+
+fn last_event_id() -> Value {
+    let description = "Counts as the header `Last-Event-ID` where that is absent";
+    parameter("lastEventId", description, &json!({"type": "string", "pattern": "^[0-9]{1,18}$"}))
+}
+
+fn join_ignore() -> Value {
+    let description =
+        "With `join`: more members that may differ, as paths with commas between them";
+    parameter("join_ignore", description, &json!({"type": "string", "minLength": 1}))
 }
 
 /// The text in which joined events differ.

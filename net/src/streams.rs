@@ -21,7 +21,6 @@ use hyper::{Method, Request, StatusCode};
 use model::api::{self, List, SessionRow, Visibility};
 use model::ask::Query;
 use model::command::Command;
-use model::ending::Delete;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
@@ -31,7 +30,7 @@ use model::stream::{JSON, StreamAppend, StreamReply};
 
 use self::offset::Offsets;
 use crate::auth::Scope;
-use crate::http::api::{ClientConnection, unexpected};
+use crate::http::api::{ClientConnection, delete_session, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::{Shared, body};
@@ -235,9 +234,8 @@ impl Stream<'_> {
     }
 
     async fn delete(&self) -> Result<Reply, Problem> {
-        let created_at = Some(self.row().await?.created_at.0);
-        let session = self.session.clone();
-        self.client.ask(Delete { session, created_at, life: 0, at: 0 }).await?;
+        let created_at = Some(self.row().await?.created_at);
+        delete_session(self.client, self.session.clone(), created_at).await?;
         Ok(reply::nothing())
     }
 }

@@ -13,6 +13,10 @@ use crate::stream::StreamSettings;
 /// a deleted session.
 pub const KEEPER_PREFIX: &str = "\u{1}starcite.keeper/";
 
+/// What the ids of bridges begin with. A bridge is a session of the server without events. It names
+/// the origin of a deleted fork for as long as that has forks.
+pub const BRIDGE_PREFIX: &str = "\u{1}starcite.bridge/";
+
 pub fn is_keeper(session: &str) -> bool {
     session.starts_with(KEEPER_PREFIX)
 }

@@ -10,7 +10,7 @@ use crate::cluster::{DataNode, NodeName, ZoneTag};
 use crate::command::{Append, Create, Dedupe, Principal};
 use crate::config::{Host, NodeEntry};
 use crate::doubling::Doublings;
-use crate::fork::is_keeper;
+use crate::fork::{BRIDGE_PREFIX, is_keeper};
 use crate::ids::{GroupId, Seq, SessionId};
 
 /// The session with these events. No client can name it, and no list shows it.
@@ -31,7 +31,10 @@ pub const SUBSCRIPTION_STATE: &str = "__ds/";
 
 /// Whether no client can name a session, and no client sees it: the server keeps something of its own there.
 pub fn is_private(session: &str) -> bool {
-    is_reserved(session) || session.starts_with(SUBSCRIPTION_STATE) || is_keeper(session)
+    is_reserved(session)
+        || session.starts_with(SUBSCRIPTION_STATE)
+        || is_keeper(session)
+        || session.starts_with(BRIDGE_PREFIX)
 }
 
 /// An operator's command.

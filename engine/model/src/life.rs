@@ -5,6 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
 use crate::ask::Ask;
+use crate::fork::ForkOrigin;
 use crate::ids::{Micros, SessionId};
 
 /// One session among all that have had its id.
@@ -20,6 +21,12 @@ impl Life {
         let ask = ask.into();
         assert_eq!(ask.session(), Some(&self.session), "a request is about its life's id");
         ask.of_life(self.created_at)
+    }
+}
+
+impl ForkOrigin {
+    pub fn life(&self) -> Life {
+        Life { session: self.session.clone(), created_at: self.created_at }
     }
 }
 

@@ -15,6 +15,7 @@ mod tail;
 pub(crate) mod websocket;
 pub(crate) use copy::{SessionBeginning, begin, inserted_at};
 pub(crate) use create::new_session;
+pub(crate) use deletion::delete_session;
 pub(crate) use event::append_batch;
 
 use std::cell::RefCell;
@@ -421,6 +422,14 @@ impl ClientConnection<'_> {
                 Err(Code::SessionNotFound.into())
             }
             Some(reply) => Ok(reply),
+        }
+    }
+
+    /// The same connection for requests about the server's own sessions, which no token reaches.
+    fn as_server(&self) -> ClientConnection<'_> {
+        ClientConnection {
+            connection: self.connection,
+            caller: self.connection.shared.gate.key_holder(),
         }
     }
 

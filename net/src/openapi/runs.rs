@@ -19,7 +19,14 @@ pub(super) fn add_schemas(schemas: &mut Value) {
             "type": "object",
             "required": ["session"],
             "description": "A session whose events up to `seq` the new one begins with",
-            "properties": {"session": text, "seq": optional_integer(0)},
+            "properties": {
+                "session": text,
+                "seq": optional_integer(0),
+                "share": {
+                    "type": ["boolean", "null"],
+                    "description": "The server chooses the id and shares the events, also if the request has an `id`",
+                },
+            },
         },
         "ForkOrigin": {
             "type": "object",

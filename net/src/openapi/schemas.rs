@@ -101,6 +101,11 @@ pub(super) fn all() -> Value {
                 "ttl_seconds": ttl,
                 "expires_at": expires_at,
                 "fork": {"anyOf": [reference("ForkInput"), {"type": "null"}]},
+                "idempotency_key": {
+                    "type": ["string", "null"],
+                    "minLength": 1,
+                    "description": "Where the server chooses the id: a repeated request is answered 200 with the same session",
+                },
             },
         },
         "SessionChange": {

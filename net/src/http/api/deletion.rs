@@ -1,5 +1,6 @@
 //! Handlers for deleting a session, with or without its forks, and for the receipt.
 
+mod bridge;
 mod keeping_forks;
 
 use hyper::{Request, StatusCode};
@@ -11,6 +12,7 @@ use model::ids::{Micros, SessionId};
 use model::life::Life;
 
 use crate::auth::Scope;
+use crate::http::api::copy::holder;
 use crate::http::api::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
 use crate::http::api::{ClientConnection, input, unexpected};
 use crate::http::reply::{self, Reply};
@@ -24,15 +26,14 @@ pub(super) async fn delete(
     request: &Request<RequestBody>,
 ) -> Result<Reply, Problem> {
     let params = input::query(request)?;
-    let created_at = session::created_at(&params)?.map(|time| time.0);
+    let created_at = session::created_at(&params)?;
     match params.get("forks").map(|value| (value, value.as_str())) {
         None | Some((_, Some("false"))) => {}
         Some((_, Some("true"))) => {
             // The last ones first, so that a repetition finds those that are left.
-            let forks = forks_to_delete(client, &session, created_at.map(Micros)).await?;
+            let forks = forks_to_delete(client, &session, created_at).await?;
             for KeepingFork { life, .. } in forks.into_iter().rev() {
-                let (session, created_at) = (life.session, Some(life.created_at.0));
-                receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
+                delete_session(client, life.session, Some(life.created_at)).await?;
             }
         }
         Some((value, _)) => {
@@ -40,8 +41,37 @@ pub(super) async fn delete(
             return Err(Problem::field(Code::InvalidParameter, "forks", Some(&value), rule));
         }
     }
-    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
+    let deletion = delete_session(client, session, created_at).await?;
     Ok(reply::json(StatusCode::OK, render::deleted(&deletion)))
+}
+
+/// Deletes one session, for any API. A failure of its bridge does not keep it from being deleted:
+/// a node that is full must still take deletions.
+///
+/// # Errors
+/// The shard's refusal.
+pub(crate) async fn delete_session(
+    client: &ClientConnection<'_>,
+    session: SessionId,
+    created_at: Option<Micros>,
+) -> Result<Box<Deletion>, Problem> {
+    let fork = holder(client, &session).await?.filter(|row| {
+        let is_it = created_at.is_none_or(|at| at == row.created_at);
+        is_it && row.forked_from.is_some() && client.caller.reaches(&row.creator)
+    });
+    if let Some(fork) = &fork
+        && let Err(problem) = bridge::build(client, fork).await
+    {
+        let (session, cause) = (session.as_str(), problem.code().name());
+        tracing::warn!(session, cause, "receipts of this fork's origin may miss its copied forks");
+    }
+    let created_at = created_at.map(|time| time.0);
+    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
+    if let Some(fork) = &fork {
+        // A bridge that stays holds no text.
+        let _ = bridge::prune(client, fork).await;
+    }
+    Ok(deletion)
 }
 
 /// What became of the last session with this id that was deleted.

@@ -150,3 +150,30 @@ fn forks_of_streams_are_named_and_deleted_too() {
     ["third", "fourth"].into_iter().for_each(|id| drop(api.await_erased(id)));
     assert!(!has_text(server.data(), SECRET));
 }
+
+#[test]
+fn a_copy_is_found_after_all_forks_between_were_deleted() {
+    let server = Server::start_with(&[AT_ONCE]);
+    let api = server.api();
+    api.post("/v1/sessions", &json!({"id": "first"})).expect(201);
+    api.append("first", &json!({"type": "message", "payload": {"text": SECRET}})).expect(201);
+    let mut chain = vec!["first".to_owned()];
+    for id in [Some("copied"), None, Some("last")] {
+        let body = json!({"id": id, "fork": {"session": chain.last()}});
+        let fork = api.post("/v1/sessions", &body).expect(201);
+        chain.push(fork["id"].as_str().unwrap().to_owned());
+    }
+    chain[..3].iter().for_each(|id| drop(api.delete(id)));
+    for id in &chain[..3] {
+        assert_eq!(kept_by(&api, id), BTreeSet::from(["last".to_owned()]), "{id}");
+    }
+    let listed = api.get("/v1/sessions?archived=all").expect(200);
+    assert_eq!(listed["sessions"].as_array().unwrap().len(), 1, "{listed}");
+    delete_with_forks(&api, "first?");
+    api.await_erased("last");
+    assert!(!has_text(server.data(), SECRET));
+    // A page of one row has a cursor if there is a second one, also one that no client sees.
+    api.post("/v1/sessions", &json!({"id": "other"})).expect(201);
+    let listed = api.get("/v1/sessions?archived=all&limit=1").expect(200);
+    assert!(listed["next_cursor"].is_null(), "no bridge stays: {listed}");
+}

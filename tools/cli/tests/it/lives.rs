@@ -84,7 +84,7 @@ fn the_offset_of_a_stream_names_its_life_on_every_node() {
         old = offset(Request::post(stream).json(&json!(3)));
         assert_eq!(offset(Request::get(stream)), old);
         assert_eq!(offset(Request::new("HEAD", stream)), old);
-        assert_eq!(api.get(&format!("{stream}?offset={old}")).expect(200), json!([]));
+        assert_eq!(api.get(&format!("{stream}?offset={old}")).text(), "[]");
     }
     assert_eq!(api.call(&Request::new("DELETE", stream)).status, 204);
     let new = offset(Request::new("PUT", stream).json(&json!([1, 2, 3, 4, 5, 6])));
@@ -95,7 +95,7 @@ fn the_offset_of_a_stream_names_its_life_on_every_node() {
     let fork = Request::new("PUT", "/v1/stream/fork").header("stream-forked-from", stream);
     api.call(&fork.header("stream-fork-offset", &old)).refused(409, "resume_invalidated");
     let lifeless = format!("{stream}?offset={:016}_{:016}", 0, 5);
-    assert_eq!(api.get(&lifeless).expect(200), json!([6]));
+    assert_eq!(api.get(&lifeless).text(), "[6]");
 }
 
 #[test]

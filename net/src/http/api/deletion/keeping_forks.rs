@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | shared | [`Query::Sharers`], and its origin | always |
 //! | of a stream | its ancestors | while that deletion has a receipt |
-//! | copied | its origin | only beside a shared fork of the same origin |
+//! | copied | its origin | by the [bridge](super::bridge) of that fork |
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -19,6 +19,7 @@ use model::life::Life;
 use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
 
+use super::bridge::bridged;
 use crate::problem::Problem;
 
 /// A search ends once it has found more forks than this.
@@ -41,8 +42,18 @@ pub(super) struct KeepingForks {
 /// Finds the forks of a session that exists or was deleted, including those of other clients and
 /// those that have expired.
 pub(super) async fn find(gateway: &Gateway, origin: Life) -> Result<KeepingForks, Problem> {
+    search(gateway, origin, FORKS_MAX).await
+}
+
+/// Whether a session has such a fork, or the search fails.
+pub(super) async fn may_exist(gateway: &Gateway, origin: Life) -> bool {
+    !search(gateway, origin, 0).await.is_ok_and(|found| !found.has_more)
+}
+
+async fn search(gateway: &Gateway, origin: Life, limit: usize) -> Result<KeepingForks, Problem> {
     let mut search = Search {
         gateway,
+        limit,
         found: KeepingForks { forks: Vec::new(), has_more: false },
         named: BTreeSet::from([origin.clone()]),
         queued: BTreeSet::from([origin.clone()]),
@@ -63,6 +74,8 @@ pub(super) async fn find(gateway: &Gateway, origin: Life) -> Result<KeepingForks
 
 struct Search<'a> {
     gateway: &'a Gateway,
+    /// The most forks to find.
+    limit: usize,
     found: KeepingForks,
     /// The origin and the forks that were found.
     named: BTreeSet<Life>,
@@ -97,9 +110,7 @@ impl Search<'_> {
         for row in rows {
             // That session may be deleted, and have copied forks too.
             if let Some(origin) = &row.forked_from {
-                let parent =
-                    Life { session: origin.session.clone(), created_at: origin.created_at };
-                self.enqueue(parent, Sharers::Known);
+                self.enqueue(origin.life(), Sharers::Known);
             }
             self.add(row, Sharers::Known);
         }
@@ -198,11 +209,14 @@ impl Search<'_> {
     }
 
     fn add(&mut self, row: SessionRow, sharers: Sharers) {
+        if let Some(deleted) = bridged(&row.id) {
+            return self.enqueue(deleted, Sharers::Unknown);
+        }
         let life = row.life();
         if !self.named.insert(life.clone()) {
             return;
         }
-        if self.found.forks.len() == FORKS_MAX {
+        if self.found.forks.len() == self.limit {
             self.found.has_more = true;
             return;
         }
