@@ -19,6 +19,7 @@ mod operators;
 mod pulses;
 mod readers;
 mod restart;
+mod restore;
 mod route;
 mod runs;
 mod session_budget;
