@@ -142,7 +142,7 @@ impl Splitter {
             b"event" => self.name = Some(String::from_utf8_lossy(value).into_owned()),
             // Comments, ids and retry times say nothing about the answer.
             b"" | b"id" | b"retry" => {}
-            _ if is_keep_alive_word(line) => {}
+            _ if !matches!(line, [b'{' | b'[' | b'"', ..]) && is_keep_alive_word(line) => {}
             _ => {
                 // The error may follow an event without a blank line between them.
                 if self.event.is_some() {

@@ -427,11 +427,19 @@ impl<B: Bucket> Objects<B> {
         {
             return Ok(Some(folder.clone()));
         }
-        let folder = tenant_layout::find(&self.bucket, session).await?.map(|names| names.folder);
-        if let Some(folder) = &folder {
-            self.tenant_folder.replace(Some((session.clone(), folder.clone())));
+        let Some(names) = tenant_layout::find(&self.bucket, session).await? else {
+            return Ok(None);
+        };
+        // A later session with the id must not show the events of this one.
+        if let Some(present) = sessions::document(&self.bucket, &keys::session(session)).await?
+            && !sessions::document(&self.bucket, &names.session)
+                .await?
+                .is_some_and(|old| old.is_same_session(&present))
+        {
+            return Ok(None);
         }
-        Ok(folder)
+        self.tenant_folder.replace(Some((session.clone(), names.folder.clone())));
+        Ok(Some(names.folder))
     }
 }
 

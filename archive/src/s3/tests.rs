@@ -216,3 +216,25 @@ fn a_deletion_takes_only_its_own_objects_of_the_tenant_layout() {
     erase(&archiver, &restored);
     assert_eq!(store.keys("/v1/"), [""; 0]);
 }
+
+#[test]
+fn a_later_session_has_no_events_of_the_tenant_layout() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let insert = |key: &str, text: &str| store.insert(&format!("/events/starcite/{key}"), text);
+    let session = |day: u32| {
+        let session = format!(r#"{{"id":"old","created_at":"2026-03-0{day}T00:00:00Z"}}"#);
+        format!(r#"{{"schema_version":3,"session":{session}}}"#)
+    };
+    insert("events/v1/YWNtZQ/b2xk/1.ndjson", r#"{"seq":1,"type":"t"}"#);
+    insert("sessions/v1/YWNtZQ/b2xk.json", &session(4));
+    insert("session-tenants/v1/b2xk.json", r#"{"tenant_id":"acme"}"#);
+    let has_events = || {
+        let browser = Browser::new(&settings(&store, "events")).unwrap();
+        browser.bounds(&row("old").id).unwrap().is_some()
+    };
+    assert!(has_events());
+    insert("sessions/v1/b2xk.json", &session(4));
+    assert!(has_events(), "the session was restored");
+    insert("sessions/v1/b2xk.json", &session(5));
+    assert!(!has_events());
+}

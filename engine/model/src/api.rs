@@ -10,7 +10,7 @@ use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
 use crate::doubling::HashRange;
 use crate::ending::Deletion;
-use crate::error::Refusal;
+use crate::error::{Code, Refusal};
 use crate::fence::Creators;
 use crate::fork::ForkOrigin;
 use crate::history::ContextState;
@@ -578,7 +578,7 @@ impl GapReason {
     /// The name that clients read.
     pub fn name(self) -> &'static str {
         match self {
-            GapReason::ResumeInvalidated => "resume_invalidated",
+            GapReason::ResumeInvalidated => Code::ResumeInvalidated.name(),
             GapReason::CursorExpired => "cursor_expired",
         }
     }

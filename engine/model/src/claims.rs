@@ -31,16 +31,6 @@ pub enum Reach {
     Tenant,
 }
 
-impl ClaimSettings {
-    /// A warning if every user reaches the sessions of all others, and no setting asks for that.
-    pub fn reach_warning(&self) -> Option<&'static str> {
-        (self.principal == Some("user") && self.reach.is_none()).then_some(
-            "STARCITE_AUTH_JWT_REACH is not set, so each user of the issuer reaches the sessions of \
-             all other users of the tenant; set it to `own`, or to `tenant` if that is intended",
-        )
-    }
-}
-
 /// The source of a token's tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TenantSource {

@@ -108,6 +108,8 @@ impl Machine {
     pub(crate) fn renew_expiry(&mut self, id: &str, slot: Slot, at: u64) {
         if let Some(seconds) = self.sessions.get(slot).ttl_seconds() {
             self.set_expiry(id, slot, Some(Expiry::After(seconds)), at);
+            // A restore would take the session for expired by the time that the archive has.
+            self.note_row_to_archive(id, slot);
         }
     }
 

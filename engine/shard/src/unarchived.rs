@@ -332,7 +332,13 @@ impl Archiving {
 
     /// Records a changed row. The change may be an expiry, or one that is taken back, so the events are counted again.
     fn note_row(&mut self, slot: Slot, session: &Session) {
-        let progress = Some(RowProgress::Changed).filter(|_| session.is_owed_to_archive());
+        // The waiting change may be the one that set the expiry. Without it a restore would bring the
+        // session back for ever. It can be written only if the archive needs no event.
+        let is_waiting = self.backlog(session.group).rows.contains_key(&slot)
+            && session.is_expired()
+            && session.is_marked_in(self.archive)
+            && session.archived_in(self.archive) == session.last_seq;
+        let progress = (session.is_owed_to_archive() || is_waiting).then_some(RowProgress::Changed);
         self.backlog(session.group).set_row(slot, progress);
         self.count_events(slot, session);
     }

@@ -20,11 +20,14 @@ use super::item::Meaning;
 /// The most memory that the indexes of a core keep between requests.
 const KEPT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// An index, and the bytes that are counted for it.
+type Kept = (Rc<RefCell<Index>>, usize);
+
 /// The indexes of the conversations that a core has served.
 #[derive(Debug, Default)]
 pub(crate) struct ItemIndexes {
     /// Each index, and the bytes that were counted for it.
-    kept: RefCell<BTreeMap<Life, (Rc<RefCell<Index>>, usize)>>,
+    kept: RefCell<BTreeMap<Life, Kept>>,
     bytes: Cell<usize>,
 }
 

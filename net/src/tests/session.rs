@@ -154,7 +154,6 @@ fn list_reads_both_forms_of_filters() {
 
 #[test]
 fn pages_and_tails_check_each_parameter() {
-    let session = || SessionId::new("s").unwrap();
     for (query, place, limit, shown) in [
         ("cursor=7&limit=5", Place::After(Seq(7)), 5, 5),
         ("", Place::After(Seq(0)), 100, 100),
@@ -162,21 +161,21 @@ fn pages_and_tails_check_each_parameter() {
         ("last=20&limit=5", Place::Newest, 20, 5),
         ("before=9&limit=3", Place::Before(Seq(9)), 3, 3),
     ] {
-        let (page, first) = session::events(session(), &params(query)).unwrap();
-        assert_eq!((page.place, page.limit, first), (place, limit, shown), "{query}");
+        let page = session::events(&params(query)).unwrap();
+        assert_eq!((page.place, page.wanted, page.shown), (place, limit, shown), "{query}");
     }
     for query in ["last=0", "last=1001", "last=x", "before=0", "before=-1", "last=1&cursor=1"] {
-        let refused = session::events(session(), &params(query));
+        let refused = session::events(&params(query));
         assert_eq!(refused.err().map(|p| p.code()), Some(Code::InvalidParameter), "{query}");
     }
     assert_eq!(session::start(&params("last=0")), Ok(Start::Last(0)));
     assert_eq!(session::start(&params("cursor=3")), Ok(Start::After(Seq(3))));
     assert_eq!(session::start(&params("cursor=3&before=2")), Ok(Start::After(Seq(3))));
     for query in ["cursor=-1", "cursor=x", "cursor=", "cursor=1.0", "cursor[]=1", "cursor=1%20"] {
-        let refused = session::events(session(), &params(query));
+        let refused = session::events(&params(query));
         assert_eq!(refused.err().map(|p| p.code()), Some(Code::InvalidCursor), "{query}");
     }
-    let refused = session::events(session(), &params("limit=1001"));
+    let refused = session::events(&params("limit=1001"));
     assert_eq!(refused.err().map(|p| p.code()), Some(Code::InvalidLimit));
     for query in ["batch_size=bad", "batch_size=0", "batch_size=1001", "batch_size="] {
         let refused = session::batch_size(&params(query));

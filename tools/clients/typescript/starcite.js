@@ -534,7 +534,7 @@ export class Session extends Writer {
    * @param {number} since @param {options.ShowOptions} options
    */
   async #firstRunAfter(since, { createdAt, signal }) {
-    for await (const event of this.#readForwards({ cursor: since, createdAt, signal })) {
+    for await (const event of this.#readForwards({ cursor: since, limit: PAGE_EVENTS_MAX, createdAt, signal })) {
       if (!("starcite_run" in event.metadata)) continue
       if (isRunEvent(event) && event.type === "run.started") return event.seq
       for (let before = /** @type {number | null} */ (event.seq); before !== null; ) {
@@ -817,7 +817,7 @@ class Connection {
 
   /** @param {Response} response */
   #noteBody(response) {
-    if (response.status !== 204) this.#canStream ||= hasBody(response)
+    if (response.ok && response.status !== 204) this.#canStream ||= hasBody(response)
   }
 
   /**

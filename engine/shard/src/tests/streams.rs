@@ -20,7 +20,7 @@ fn turn(epoch: u64, number: u64) -> Option<Turn> {
     Some(Turn { id: "p".into(), epoch, number })
 }
 
-fn messages(producer: Option<Turn>, count: usize) -> StreamAppend {
+pub(super) fn messages(producer: Option<Turn>, count: usize) -> StreamAppend {
     StreamAppend {
         session: id("s"),
         content_type: (0 < count).then(|| "application/json; charset=utf-8".into()),

@@ -6,6 +6,7 @@ use model::command::{ArchivedMark, Command, Create, MarkArchived, Principal, Set
 use model::context::{Action, Change, Config, Kind, Policy, Put};
 use model::expiry::{CreateExpiring, Expiry};
 use model::ids::{ArchiveId, GroupId, Micros};
+use model::run::{AppendWith, Appends};
 use raft::{Index, NodeId};
 use rkyv::util::AlignedVec;
 
@@ -241,4 +242,36 @@ fn changes_that_came_by_a_snapshot_are_given() {
     let mut names = names(&rows);
     names.sort_unstable();
     assert_eq!(names, [("empty", 0, true), ("hidden", 0, true)]);
+}
+
+/// A session that expires after ten seconds without an event, and that the archive has.
+fn archived_with_ttl() -> World {
+    let mut world = World::new(1, 1 << 20);
+    look(&mut world, 0);
+    let (expiry, Command::Create(create)) = (Expiry::After(10), create("s")) else { panic!() };
+    world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    assert_eq!(names(&lacking(&mut world)), [("s", 0, true)]);
+    mark(&mut world, "s", 0);
+    assert_eq!(lacking(&mut world), []);
+    world
+}
+
+#[test]
+fn a_read_that_renews_a_stream_is_archived() {
+    let mut world = archived_with_ttl();
+    let events = Appends::Stream(super::streams::messages(None, 0));
+    world.answer(AppendWith { events, run: None, closes: false, epoch: 0 });
+    assert_eq!(names(&lacking(&mut world)), [("s", 0, true)]);
+}
+
+#[test]
+fn the_last_change_of_an_expired_session_is_archived() {
+    let mut world = archived_with_ttl();
+    world.answer(SetHidden { session: id("s"), hidden: true, at: 0 });
+    world.now.wall.0 += HOUR;
+    world.pass(SECOND);
+    assert!(matches!(world.answer(Query::Session(id("s"))), Reply::Refused(_)));
+    assert_eq!(names(&lacking(&mut world)), [("s", 0, true)]);
+    mark(&mut world, "s", 0);
+    assert_eq!(look(&mut world, 9), UnarchivedPage::default());
 }

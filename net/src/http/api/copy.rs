@@ -76,7 +76,8 @@ pub(crate) async fn begin(
             problem.code(),
             Code::SessionExists | Code::SessionImporting | Code::SessionNotFound
         );
-        if !is_conflict && !(is_last && problem.code().carried_out() == CarriedOut::Unknown) {
+        let may_be_complete = is_last && problem.code().carried_out() == CarriedOut::Unknown;
+        if !is_conflict && !may_be_complete {
             return Err(problem);
         }
         match holder(client, session).await {

@@ -5,6 +5,7 @@
 
 use hyper::StatusCode;
 use model::api::SessionRow;
+use model::cluster::PROTOCOL_5;
 use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
@@ -65,7 +66,10 @@ async fn try_create(client: &ClientConnection<'_>, input: Read) -> Result<Reply,
 impl Creation {
     fn read(client: &ClientConnection<'_>, members: JsonFields<'_>) -> Result<Creation, Problem> {
         let from = Beginning::read(&members)?;
-        let id = given(members.id).filter(|_| !from.as_ref().is_some_and(|from| from.shares));
+        // A node of 0.2.0 copies under the id. A repeated request could reach one, and fork twice.
+        let is_upgraded = PROTOCOL_5 <= client.connection.shared.gateway.protocol();
+        let shares = is_upgraded && from.as_ref().is_some_and(|from| from.shares);
+        let id = given(members.id).filter(|_| !shares);
         let mut create = new_session(client, &JsonFields { id, ..members })?;
         let key = given(members.idempotency_key).filter(|_| id.is_none()).map(key).transpose()?;
         if id.is_none() && client.caller.lock().is_none() {

@@ -35,7 +35,7 @@ fn what_is_not_certain_is_text() {
     for source in [
         "",
         "\n\n",
-        "Hello 😀\r\n",
+        "Hello \u{1f600}\r\n",
         ":) Glad to help.",
         ":) Glad to help.\nBlue light scatters most.\n",
         "id: 42\nname: Lamp\n",

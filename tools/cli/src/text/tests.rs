@@ -44,9 +44,9 @@ fn control_characters_are_escaped() {
 
 #[test]
 fn json_for_a_terminal_keeps_its_meaning() {
-    let json = "{\"a\":\t\"\u{9b}2J\u{7f}\u{202e}ü\"}\n";
+    let json = "{\"a\":\t\"\u{9b}2J\u{7f}\u{202e}\u{fc}\"}\n";
     let shown = for_terminal(json);
-    assert_eq!(shown, "{\"a\":\t\"\\u009b2J\\u007f\\u202eü\"}\n");
+    assert_eq!(shown, "{\"a\":\t\"\\u009b2J\\u007f\\u202e\u{fc}\"}\n");
     let value = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
     assert_eq!(value(&shown), value(json));
 }

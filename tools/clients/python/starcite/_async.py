@@ -537,7 +537,7 @@ class AsyncSession:
         """The seq that began the first run with an event after `since`; `None` if there is none."""
         cursor: int | None = since
         while cursor is not None:
-            page = await self._page(parameters(cursor=cursor, created_at=created_at))
+            page = await self._page(parameters(cursor=cursor, limit=PAGE_EVENTS_MAX, created_at=created_at))
             for event in page["events"]:
                 if is_run_event(event) and event["type"] == "run.started":
                     return event["seq"]

@@ -527,7 +527,7 @@ class Session:
         """The seq that began the first run with an event after `since`; `None` if there is none."""
         cursor: int | None = since
         while cursor is not None:
-            page = self._page(parameters(cursor=cursor, created_at=created_at))
+            page = self._page(parameters(cursor=cursor, limit=PAGE_EVENTS_MAX, created_at=created_at))
             for event in page["events"]:
                 if is_run_event(event) and event["type"] == "run.started":
                     return event["seq"]
