@@ -51,7 +51,11 @@ impl Position {
     /// # Errors
     /// `ResumeInvalidated` if it is stale.
     pub(super) fn within(self, row: &SessionRow) -> Result<Option<Seq>, Problem> {
-        if self.is_stale(row.created_at) {
+        // A fork has the offsets of its sources up to where it begins. It does not know their lives.
+        let stream_fork = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
+        let inherited =
+            stream_fork.map(|fork| fork.seq).or(row.forked_from.as_ref().map(|it| it.seq));
+        if self.is_stale(row.created_at) && inherited.is_none_or(|last| last < self.seq) {
             return Err(Code::ResumeInvalidated.into());
         }
         Ok((!self.is_beyond(row.created_at, row.last_seq)).then_some(self.seq))

@@ -4,6 +4,7 @@ mod append;
 mod payloads;
 mod proxy;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::env;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use model::config::{TOKEN, URL};
 use model::error::{Code, Fatal};
+use model::ids::Micros;
 use model::json::too_deep;
 use model::limits::JSON_DEPTH_MAX;
 use net::ClientTls;
@@ -149,6 +151,12 @@ impl ServerReply {
             return Ok(self.text);
         }
         Err(Failure::failed(self.refusal()))
+    }
+
+    /// When the session in the body was created.
+    pub(crate) fn created_at(&self) -> Option<Micros> {
+        let members: BTreeMap<&str, &RawValue> = serde_json::from_str(&self.text).ok()?;
+        members.get("created_at")?.get().trim_matches('"').parse().ok()
     }
 
     /// Whether the server asks the worker of a run to stop.

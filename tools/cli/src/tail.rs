@@ -110,8 +110,12 @@ impl Tail {
     /// Prints events until all requested ones are printed.
     pub(crate) fn run(mut self) -> Result<(), Failure> {
         output::end_with_reader()?;
-        if self.created_at.is_none() {
-            self.created_at = self.find_life()?;
+        match (self.created_at, self.find_life()?) {
+            (Some(named), Some(present)) if named != present => {
+                let code = Code::ResumeInvalidated;
+                return Err(Failure::failed(format!("{}: {}", code.name(), code.message())));
+            }
+            (named, present) => self.created_at = named.or(present),
         }
         if self.run {
             return self.follow_run();
@@ -217,8 +221,8 @@ impl Tail {
                 return Ok(None);
             }
             if !matches!(reply.status, 429 | 500..) {
-                let row: Created = serde_json::from_str(&reply.success()?).map_err(unclear)?;
-                return row.created_at.parse().map(Some).map_err(Failure::failed);
+                let created_at = reply.created_at();
+                return reply.success().map(|_| created_at);
             }
             self.report(&reply.refusal());
             thread::sleep(wait);
@@ -318,12 +322,6 @@ impl Tail {
             }
         }
     }
-}
-
-/// What is read of a session.
-#[derive(Debug, Deserialize)]
-struct Created {
-    created_at: String,
 }
 
 /// What is read of a page of events.

@@ -33,8 +33,8 @@ use crate::life;
 use crate::lines::{Format, Piece, Splitter, with_quote};
 use crate::params::Params;
 use crate::problem::{Challenge, Problem};
-use crate::render;
 use crate::view::RunEvent;
+use crate::{render, session};
 
 /// The pause after which a silent worker is told at once that it shall stop. Until then it learns that from the answer to
 /// its next event.
@@ -171,10 +171,11 @@ pub(super) async fn append(
     request: Request<RequestBody>,
 ) -> Result<Reply, Problem> {
     body::is_plain(request.headers())?;
-    let options = Options::read(&input::query(&request)?)?;
+    let params = input::query(&request)?;
+    let (options, created_at) = (Options::read(&params)?, session::created_at(&params)?);
     let now = client.connection.link.now();
     let known = LinesReply { count: 0, first: Seq(0), last: Seq(0), stops: false };
-    let life = match life::find(client, session, None).await {
+    let life = match life::find(client, session, created_at).await {
         Ok(life) => life,
         Err(problem) => {
             let mut refused = refused(&problem, &known, 0);

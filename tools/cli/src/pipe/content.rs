@@ -1,5 +1,5 @@
 //! Turns what a source brings into the body of a piped request: finds its encoding and its format,
-//! and cuts it into whole lines or characters. Each byte is searched once.
+//! and cuts it into whole lines or characters. Its cost is in proportion to the bytes.
 
 use clap::ValueEnum;
 use model::limits::BODY_BYTES_MAX;
@@ -95,14 +95,14 @@ impl Content {
 
     /// The format, once it is certain. What is neither JSON nor server-sent events is text.
     fn find_format(&mut self, is_end: bool) -> Option<Format> {
-        while let Some(end) = self.held[self.searched..].iter().position(|byte| *byte == b'\n') {
-            let line = self.guess.line..self.searched + end;
+        while let Some(end) = (self.searched..self.held.len()).find(|at| self.ends_line(*at)) {
+            let line = self.guess.line..end;
             (self.searched, self.guess.line) = (line.end + 1, line.end + 1);
             if let Some(format) = self.guess.judge(&self.held[line]) {
                 return Some(format);
             }
         }
-        self.searched = self.held.len();
+        self.searched = self.held.len().saturating_sub(1).max(self.guess.line);
         let line = &self.held[self.guess.line..];
         if is_end {
             return self.guess.judge(line).or_else(|| self.guess.judge(b"")).or(Some(Format::Text));
@@ -115,12 +115,22 @@ impl Content {
     }
 
     fn take_lines(&mut self, is_end: bool, body: &mut Vec<u8>) {
-        let last = self.held[self.searched..].iter().rposition(|byte| *byte == b'\n');
-        let whole = last.map_or(0, |end| self.searched + end + 1);
+        let last = (self.searched..self.held.len()).rfind(|at| self.ends_line(*at));
+        let whole = last.map_or(0, |end| end + 1);
         let whole = if is_end { self.held.len() } else { whole };
         body.extend_from_slice(&self.held[..whole]);
         self.pass(whole);
-        self.searched = self.held.len();
+        self.searched = self.held.len().saturating_sub(1);
+    }
+
+    /// Whether a held byte ends a line. In server-sent events a lone carriage return does, so the
+    /// last byte is searched again with the next part.
+    fn ends_line(&self, at: usize) -> bool {
+        match self.held[at..] {
+            [b'\n', ..] => true,
+            [b'\r', next, ..] => next != b'\n' && self.format != Some(Format::Json),
+            _ => false,
+        }
     }
 
     fn take_text(&mut self, is_end: bool, body: &mut Vec<u8>) -> Result<(), String> {

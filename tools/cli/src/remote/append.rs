@@ -113,16 +113,24 @@ impl Append {
         }
         let producer = escape(&format!("cli-{:016x}", random()?));
         let run = self.run.map(|run| format!("&run={run}")).unwrap_or_default();
-        let session = escape(&self.session);
+        let (session, life) = (escape(&self.session), self.life()?);
         let pipe = Pipe {
             server: &self.server,
-            target: format!("/v1/sessions/{session}/append?producer_id={producer}{run}"),
+            target: format!("/v1/sessions/{session}/append?producer_id={producer}{run}{life}"),
             format: self.format,
             kind: self.kind.as_deref(),
             kind_default: "message",
             alive_every: None,
         };
         output::line(&pipe.send(&mut io::stdin())?.success()?)
+    }
+
+    /// The parameter that keeps a repeated upload out of a later session with the id. It is empty
+    /// if the session cannot be read: a token may allow only appends.
+    fn life(&self) -> Result<String, Failure> {
+        let reply = Client::new(&self.server)?.get(&self.server.v1(&["sessions", &self.session])?);
+        let created_at = reply.ok().and_then(|reply| reply.created_at());
+        Ok(created_at.map(|at| format!("&created_at={at}")).unwrap_or_default())
     }
 }
 

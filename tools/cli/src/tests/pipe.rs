@@ -62,6 +62,7 @@ fn events_and_lines_of_json_are_recognized() {
         "retry: 1000\n\nid: 1\ndata: {\ndata: \"a\":1}\n\n",
         "data: null\n\ndata: : keepalive\n\ndata: {}\n\n",
         "data: [DONE]\n\n",
+        ": wait\r\rdata: {\"a\":1}\r\rdata: {\"a\":2}\r\r",
     ] {
         check(source, Format::Sse);
     }

@@ -83,8 +83,8 @@ fn a_tail_ends_with_a_closed_session_and_refuses_another_life() {
     }
     assert_eq!(run(command(&server, &["delete", &id]), b"").status, Some(0));
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
-    api.append_numbered(&id, "writer", 1, 3);
-    for form in forms {
+    api.append_numbered(&id, "writer", 1, 2);
+    for form in forms.into_iter().chain([&["--no-follow"][..]]) {
         let words =
             [&["tail", &id, "--cursor", "2", "--created-at", &created_at][..], form].concat();
         let Ended { status, out, errors } = run(command(&server, &words), b"");

@@ -94,6 +94,9 @@ fn the_offset_of_a_stream_names_its_life_on_every_node() {
     }
     let fork = Request::new("PUT", "/v1/stream/fork").header("stream-forked-from", stream);
     api.call(&fork.header("stream-fork-offset", &old)).refused(409, "resume_invalidated");
+    let fork = Request::new("PUT", "/v1/stream/fork").header("stream-forked-from", stream);
+    assert_eq!(api.call(&fork.json(&json!([7]))).status, 201);
+    assert_eq!(api.get(&format!("/v1/stream/fork?offset={new}")).text(), "[7]");
     let lifeless = format!("{stream}?offset={:016}_{:016}", 0, 5);
     assert_eq!(api.get(&lifeless).text(), "[6]");
 }
@@ -113,7 +116,14 @@ fn an_upload_ends_with_its_session() {
         );
         upload.send(format!("{head}3\r\n{{}}\n\r\n").as_bytes()).unwrap();
         until("the first line is stored", || api.row(&id)["last_seq"] == 1);
+        let repeated =
+            format!("{}/append?type=token&created_at={}", path(&id), created_at(&api, &id));
         clear(&api, &id);
+        let repeated = Request::post(&repeated).header("content-type", "application/x-ndjson");
+        assert_eq!(
+            node.api().call(&repeated.body("{}\n")).expect(404)["error"],
+            "session_not_found"
+        );
         upload.send(b"3\r\n{}\n\r\n").unwrap();
         assert_eq!(upload.receive("POST").unwrap().expect(404)["error"], "session_not_found");
         assert_eq!(api.row(&id)["last_seq"], 0);
