@@ -105,11 +105,22 @@ fn readers_find_the_newest_events_in_the_description() {
     };
     assert_eq!(
         named("/v1/sessions/{id}/events"),
-        ["id", "cursor", "last", "before", "limit", "types", "join"]
+        ["id", "cursor", "last", "before", "limit", "types", "join", "created_at", "join_ignore"]
     );
     assert_eq!(
         named("/v1/sessions/{id}/tail"),
-        ["id", "cursor", "last", "batch_size", "types", "join", "view"]
+        [
+            "id",
+            "cursor",
+            "last",
+            "batch_size",
+            "types",
+            "join",
+            "view",
+            "created_at",
+            "join_ignore",
+            "lastEventId"
+        ]
     );
     let page = &document["components"]["schemas"]["EventPage"]["properties"];
     assert_eq!(page["previous_cursor"], page_cursor(1));

@@ -42,7 +42,7 @@ pub(crate) struct Server {
     /// each request. The server's certificate must be signed by an authority that the system
     /// trusts, or one in the file that `SSL_CERT_FILE` names. Remote servers are reached through
     /// the proxy in `http_proxy`, `https_proxy` or `all_proxy`, except for those in `no_proxy`.
-    #[arg(long, env = URL.name, default_value = URL_DEFAULT, value_name = "URL", value_parser = url)]
+    #[arg(long, env = URL.name, hide_env_values = true, default_value = URL_DEFAULT, value_name = "URL", value_parser = url)]
     url: String,
 }
 

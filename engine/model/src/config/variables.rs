@@ -130,7 +130,7 @@ pub const TOKEN: Variable =
 /// The server of those commands.
 pub const URL: Variable = bare(
     "STARCITE_URL",
-    Text,
+    Secret,
     "The commands that are clients of a server use it in place of `--url`.",
 );
 

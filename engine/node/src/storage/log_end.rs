@@ -1,4 +1,4 @@
-//! The file with the [end](shard::wal::end) of a shard's log. It lies outside the shard's
+//! The file with the [end] of a shard's log. It lies outside the shard's
 //! directory, so it also notices a directory that was emptied or replaced by an older one.
 
 use std::fs::{self, File};

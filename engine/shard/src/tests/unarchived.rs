@@ -4,6 +4,7 @@ use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;
 use model::command::{ArchivedMark, Command, Create, MarkArchived, Principal, SetHidden, decode};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
+use model::ending::{LifeMark, mark_archived};
 use model::expiry::{CreateExpiring, Expiry};
 use model::ids::{ArchiveId, GroupId, Micros};
 use model::run::{AppendWith, Appends};
@@ -244,14 +245,20 @@ fn changes_that_came_by_a_snapshot_are_given() {
     assert_eq!(names, [("empty", 0, true), ("hidden", 0, true)]);
 }
 
+fn mark_life(world: &mut World, row: &UnarchivedRow) {
+    let mark = LifeMark { session: row.row.id.clone(), life: row.life, seq: 0 };
+    assert!(!matches!(world.answer(mark_archived(ARCHIVE, vec![mark])), Reply::Refused(_)));
+}
+
 /// A session that expires after ten seconds without an event, and that the archive has.
 fn archived_with_ttl() -> World {
     let mut world = World::new(1, 1 << 20);
     look(&mut world, 0);
     let (expiry, Command::Create(create)) = (Expiry::After(10), create("s")) else { panic!() };
     world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
-    assert_eq!(names(&lacking(&mut world)), [("s", 0, true)]);
-    mark(&mut world, "s", 0);
+    let rows = lacking(&mut world);
+    assert_eq!(names(&rows), [("s", 0, true)]);
+    mark_life(&mut world, &rows[0]);
     assert_eq!(lacking(&mut world), []);
     world
 }
@@ -271,7 +278,8 @@ fn the_last_change_of_an_expired_session_is_archived() {
     world.now.wall.0 += HOUR;
     world.pass(SECOND);
     assert!(matches!(world.answer(Query::Session(id("s"))), Reply::Refused(_)));
-    assert_eq!(names(&lacking(&mut world)), [("s", 0, true)]);
-    mark(&mut world, "s", 0);
+    let rows = lacking(&mut world);
+    assert_eq!(names(&rows), [("s", 0, true)]);
+    mark_life(&mut world, &rows[0]);
     assert_eq!(look(&mut world, 9), UnarchivedPage::default());
 }

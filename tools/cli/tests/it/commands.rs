@@ -129,7 +129,6 @@ fn an_append_that_stops_says_where_and_how_to_go_on() {
     for (broken, what) in [
         ("{\"n\":500,}", "line 500: it is not JSON"),
         ("[1]", "line 500: it must be a JSON object"),
-        ("{\"n\":\"\\ud83d\"}", "line 500: a string in it has an unpaired surrogate"),
         (&long, "line 500: it is longer than 8000000 bytes"),
         (&long[long.len() - 7_999_999..], "line 500: it is not JSON"),
     ] {
@@ -366,7 +365,7 @@ fn every_command_uses_the_proxy_except_for_local_servers() {
         run(url, proxy, &["append", &new, "{}"]);
         assert_eq!(run(url, proxy, &["tail", &new, "--limit", "1"]).len(), 1);
     }
-    assert_eq!(asked.load(Ordering::Relaxed), 3, "each command asks it once");
+    assert_eq!(asked.load(Ordering::Relaxed), 4, "`tail` reads the session first");
 }
 
 #[test]

@@ -40,6 +40,8 @@ impl Demo {
         let mut output = BufReader::new(output);
         let mut lines = output.by_ref().lines().map_while(Result::ok);
         assert!(lines.any(|line| line.contains("http://127.0.0.1")), "it names its address");
+        let api = Api::new(([127, 0, 0, 1], port).into());
+        until("it is ready", || api.get("/health/ready").status == 200);
         Demo { port, process, _output: output, _directory: directory }
     }
 }

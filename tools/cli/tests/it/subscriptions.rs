@@ -354,8 +354,10 @@ fn messages_from_before_are_not_told_of() {
     until("the workers are told", || !wakes(&api, &wakes_of).is_empty());
     let work = claim(&api, &id, "x").expect(200);
     assert_eq!(work["streams"].as_array().map(Vec::len), Some(1), "{work}");
-    assert_eq!(work["streams"][0]["acked_offset"], "0000000000000000_0000000000000001");
-    assert_eq!(work["streams"][0]["tail_offset"], "0000000000000000_0000000000000002");
+    let read = api.get("/v1/stream/tasks/1");
+    let (life, _) = read.header("stream-next-offset").unwrap().split_once('_').unwrap();
+    assert_eq!(work["streams"][0]["acked_offset"], format!("{life}_0000000000000001"));
+    assert_eq!(work["streams"][0]["tail_offset"], format!("{life}_0000000000000002"));
 }
 
 #[test]
