@@ -172,7 +172,7 @@ fn details(operation: Operation) -> Option<Details> {
                 ),
                 parameter(
                     "forks",
-                    "Whether its forks are deleted too",
+                    "Whether its forks and their forks are deleted too, as far as the forks between them exist",
                     &json!({"type": "boolean"}),
                 ),
             ],

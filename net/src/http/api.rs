@@ -79,8 +79,8 @@ type Read = Result<Input, Problem>;
 enum Content {
     /// Anything, users' bytes too.
     Any,
-    /// At most the server's own numbers and times. So appends do not pay for a sandbox.
-    Receipt,
+    /// Only the server's own bytes, such as a receipt. So appends do not pay for a sandbox.
+    Own,
 }
 
 /// Answers a request. It is boxed, since each future on its way would otherwise have room for two copies of it.
@@ -167,6 +167,7 @@ async fn serve(
         return Box::pin(ops::serve(connection, route, *request)).await;
     }
     if is(&route, Operation::Description) {
+        *content = Content::Own;
         return Ok(reply::json(StatusCode::OK, openapi::description()));
     }
     if is(&route, Operation::Script) {
@@ -207,7 +208,7 @@ async fn stream(
         return Box::pin(subscriptions::serve(connection, *request)).await;
     }
     if request.method() == Method::POST {
-        *content = Content::Receipt;
+        *content = Content::Own;
     }
     let answer = async {
         let caller = caller(connection, &request, false).await?;
@@ -254,7 +255,7 @@ async fn handle(
                 return Box::pin(pipe::append(client, session, format, *request)).await;
             }
             let input = Input::read_within(connection, request, EVENT_FORM_BYTES_MAX).await;
-            *content = Content::Receipt;
+            *content = Content::Own;
             event::append(client, session, input).await
         }
         // All but an append is boxed: what is moved about with each request stays small.

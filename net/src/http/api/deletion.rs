@@ -20,6 +20,15 @@ use crate::http::request_body::RequestBody;
 use crate::problem::Problem;
 use crate::{render, session};
 
+/// Which forks are deleted with a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    /// Its forks, their forks, and so on, as far as the forks between them exist.
+    Connected,
+    /// All that its receipt names.
+    All,
+}
+
 pub(super) async fn delete(
     client: &ClientConnection<'_>,
     session: SessionId,
@@ -27,18 +36,20 @@ pub(super) async fn delete(
 ) -> Result<Reply, Problem> {
     let params = input::query(request)?;
     let created_at = session::created_at(&params)?;
-    match params.get("forks").map(|value| (value, value.as_str())) {
-        None | Some((_, Some("false"))) => {}
-        Some((_, Some("true"))) => {
-            // The last ones first, so that a repetition finds those that are left.
-            let forks = forks_to_delete(client, &session, created_at).await?;
-            for KeepingFork { life, .. } in forks.into_iter().rev() {
-                delete_session(client, life.session, Some(life.created_at)).await?;
-            }
-        }
+    let reach = match params.get("forks").map(|value| (value, value.as_str())) {
+        None | Some((_, Some("false"))) => None,
+        Some((_, Some("true"))) => Some(Reach::Connected),
+        Some((_, Some("all"))) => Some(Reach::All),
         Some((value, _)) => {
-            let (value, rule) = (value.to_string(), "`true` or `false`");
+            let (value, rule) = (value.to_string(), "`true`, `false` or `all`");
             return Err(Problem::field(Code::InvalidParameter, "forks", Some(&value), rule));
+        }
+    };
+    if let Some(reach) = reach {
+        // The last ones first, so that a repetition finds those that are left.
+        let forks = forks_to_delete(client, &session, created_at, reach).await?;
+        for KeepingFork { life, .. } in forks.into_iter().rev() {
+            delete_session(client, life.session, Some(life.created_at)).await?;
         }
     }
     let deletion = delete_session(client, session, created_at).await?;
@@ -107,9 +118,13 @@ async fn forks_to_delete(
     client: &ClientConnection<'_>,
     session: &SessionId,
     created_at: Option<Micros>,
+    reach: Reach,
 ) -> Result<Vec<KeepingFork>, Problem> {
     let Some(origin) = life(client, session, created_at).await? else { return Ok(Vec::new()) };
-    let found = keeping_forks::find(&client.connection.shared.gateway, origin).await?;
+    let mut found = keeping_forks::find(&client.connection.shared.gateway, origin.clone()).await?;
+    if reach == Reach::Connected {
+        found.retain_connected(origin);
+    }
     for fork in &found.forks {
         client.caller.may(Scope::Delete, Some(&fork.life.session))?;
         if !client.caller.reaches(&fork.creator) {

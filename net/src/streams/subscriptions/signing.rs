@@ -51,7 +51,7 @@ pub(super) fn new_metadata() -> Result<Box<str>, Problem> {
 impl Signer {
     /// Reads the key; `None` if there is none yet.
     pub(super) async fn read(store: &Store) -> Result<Option<Signer>, Problem> {
-        // Clients of the release before could give a session this id, but not make a stream.
+        // Clients of 0.1.0 could give a session this id, but not make a stream.
         let Some(row) =
             store.row(&session()).await?.filter(|row| !row.importing && row.stream.is_some())
         else {

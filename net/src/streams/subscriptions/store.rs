@@ -85,7 +85,7 @@ pub(super) fn encode(subscription: &Subscription) -> Box<str> {
 
 impl Record {
     fn of(row: &SessionRow) -> Option<Record> {
-        // Clients of the release before could give a session such an id, but not make a stream.
+        // Clients of 0.1.0 could give a session such an id, but not make a stream.
         let id = id_of(&row.id).filter(|_| row.stream.is_some())?;
         match serde_json::from_str::<Kept>(&row.metadata) {
             Ok(kept) => Some(Record {

@@ -85,7 +85,7 @@ fn kept_by(api: &Api, session: &str) -> BTreeSet<String> {
 }
 
 fn delete_with_forks(api: &Api, target: &str) {
-    api.call(&Request::new("DELETE", &format!("/v1/sessions/{target}forks=true"))).expect(200);
+    api.call(&Request::new("DELETE", &format!("/v1/sessions/{target}forks=all"))).expect(200);
 }
 
 #[test]
@@ -176,4 +176,20 @@ fn a_copy_is_found_after_all_forks_between_were_deleted() {
     api.post("/v1/sessions", &json!({"id": "other"})).expect(201);
     let listed = api.get("/v1/sessions?archived=all&limit=1").expect(200);
     assert!(listed["next_cursor"].is_null(), "no bridge stays: {listed}");
+}
+
+#[test]
+fn a_fork_of_a_deleted_fork_is_named_and_not_deleted_unasked() {
+    let server = Server::start_with(&[AT_ONCE]);
+    let api = server.api();
+    let chat = api.session("chat");
+    api.append(&chat, &loose(SECRET)).expect(201);
+    let (between, direct) =
+        (fork(&api, &chat, json!({})), fork(&api, &chat, json!({"id": "copy"})));
+    let (orphan, below) = (fork(&api, &between, json!({})), fork(&api, &direct, json!({})));
+    api.delete(&between);
+    api.call(&Request::new("DELETE", &format!("/v1/sessions/{chat}?forks=true"))).expect(200);
+    [direct, below].iter().for_each(|id| drop(api.await_erased(id)));
+    assert_eq!(api.events(&orphan).len(), 1);
+    assert_eq!(kept_by(&api, &chat), BTreeSet::from([orphan]));
 }

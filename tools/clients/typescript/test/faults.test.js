@@ -68,7 +68,9 @@ describe("faults", { concurrency: true }, () => {
     for (const n of numbers(10)) await chat.append("message", { text: `${n},` })
 
     const followed = reader.session(chat.id)
-    const some = take(followed.follow({ last: 3, types: ["message"] }), 43)
+    const lastThree = followed.follow({ last: 3, types: ["message"] })
+    const first = (await lastThree.next()).value
+    const some = take(lastThree, 42).then(rest => [first, ...rest])
     const joined = async () => {
       let text = ""
       for await (const { payload } of followed.follow({ join: "text", types: ["message"] })) {
@@ -77,11 +79,12 @@ describe("faults", { concurrency: true }, () => {
       }
     }
     const whole = joined()
-    const fresh = take(followed.follow({ last: 0, types: ["message"] }), 40)
-    while (net.connections < 3) await pause(5)
-    await pause(200)
-    // No event has come yet to the one that waits for new ones.
-    net.cut()
+    let hasCursor = false
+    const spy = (url, init) => ((hasCursor ||= url.includes("cursor=10")), fetch(url, init))
+    const newcomer = new Starcite(net.url, { silenceMs: 1000, fetch: spy }).session(chat.id)
+    const fresh = take(newcomer.follow({ last: 0, types: ["message"] }), 40)
+    // No event has come yet to the one that waits for new ones. The silence ends its connection.
+    while (!hasCursor) await pause(5)
     for (const n of numbers(40)) {
       await chat.append(n % 2 ? "other" : "message", { text: n % 2 ? "-" : `${10 + n / 2},` })
       if (n % 7 === 0) net.cut()

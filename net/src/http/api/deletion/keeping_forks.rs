@@ -6,7 +6,7 @@
 //! | of a stream | its ancestors | while that deletion has a receipt |
 //! | copied | its origin | by the [bridge](super::bridge) of that fork |
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use model::api::{List, Reply, SessionRow, Visibility};
@@ -21,6 +21,7 @@ use node::Gateway;
 
 use super::bridge::bridged;
 use crate::problem::Problem;
+use crate::session::now;
 
 /// A search ends once it has found more forks than this.
 pub(super) const FORKS_MAX: usize = 10_000;
@@ -29,6 +30,9 @@ pub(super) const FORKS_MAX: usize = 10_000;
 pub(super) struct KeepingFork {
     pub(super) life: Life,
     pub(super) creator: Principal,
+    /// The session that it is a fork of; `None` for a fork of a stream.
+    origin: Option<Life>,
+    has_expired: bool,
 }
 
 #[derive(Debug)]
@@ -37,6 +41,24 @@ pub(super) struct KeepingForks {
     pub(super) forks: Vec<KeepingFork>,
     /// Whether the search has ended at its limit.
     pub(super) has_more: bool,
+}
+
+impl KeepingForks {
+    /// Keeps the forks to which a client gets from a session by listing forks, and expired ones among
+    /// those. A fork of a deleted fork has outlived it on purpose.
+    pub(super) fn retain_connected(&mut self, origin: Life) {
+        let mut by_origin: BTreeMap<Option<Life>, Vec<KeepingFork>> = BTreeMap::new();
+        for fork in std::mem::take(&mut self.forks) {
+            by_origin.entry(fork.origin.clone()).or_default().push(fork);
+        }
+        let mut parents = vec![origin];
+        while let Some(parent) = parents.pop() {
+            for fork in by_origin.remove(&Some(parent)).unwrap_or_default() {
+                parents.extend((!fork.has_expired).then(|| fork.life.clone()));
+                self.forks.push(fork);
+            }
+        }
+    }
 }
 
 /// Finds the forks of a session that exists or was deleted, including those of other clients and
@@ -221,7 +243,9 @@ impl Search<'_> {
             return;
         }
         self.enqueue(life.clone(), sharers);
-        self.found.forks.push(KeepingFork { life, creator: row.creator });
+        let origin = row.forked_from.map(|origin| origin.life());
+        let has_expired = row.expires_at.is_some_and(|at| at <= now());
+        self.found.forks.push(KeepingFork { life, creator: row.creator, origin, has_expired });
     }
 
     fn enqueue(&mut self, life: Life, sharers: Sharers) {
