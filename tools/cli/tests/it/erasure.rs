@@ -190,6 +190,6 @@ fn a_fork_of_a_deleted_fork_is_named_and_not_deleted_unasked() {
     api.delete(&between);
     api.call(&Request::new("DELETE", &format!("/v1/sessions/{chat}?forks=true"))).expect(200);
     [direct, below].iter().for_each(|id| drop(api.await_erased(id)));
-    assert_eq!(api.events(&orphan).len(), 1);
+    assert_eq!(api.events(&orphan).len(), 3);
     assert_eq!(kept_by(&api, &chat), BTreeSet::from([orphan]));
 }
