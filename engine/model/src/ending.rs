@@ -119,7 +119,7 @@ pub enum Holder {
     Archive(ArchiveId),
 }
 
-/// The command that marks sessions of one group as archived. Nodes of the release before know marks of first lives alone.
+/// The command that marks sessions of one group as archived. Nodes of 0.1.0 know marks of first lives alone.
 pub fn mark_archived(archive: ArchiveId, marks: Vec<LifeMark>) -> Command {
     if marks.iter().any(|mark| mark.life != 0) {
         return Command::MarkLives(Box::new(MarkLives { archive: archive.0, marks }));

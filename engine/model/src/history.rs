@@ -74,7 +74,7 @@ pub struct ImportedExtras {
 }
 
 impl ImportWith {
-    /// The command for a part of an import. The session gets its extras with the last part. Nodes of the release before
+    /// The command for a part of an import. The session gets its extras with the last part. Nodes of 0.1.0
     /// know the others.
     pub fn into_command(self) -> Command {
         if self.part.is_last && self.extras != ImportedExtras::default() {

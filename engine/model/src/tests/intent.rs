@@ -144,11 +144,7 @@ fn nodes_stand_where_they_said_last() {
     let zones = intent.data_nodes(&[node("a"), node("b")]).into_iter().map(|node| node.zone);
     assert_eq!(zones.collect::<Vec<_>>(), [None, Some(ZoneTag::of("y"))]);
     let before = intent.encode().replace(",\"zones\":{\"b\":\"y\"}", "");
-    assert_eq!(
-        Intent::decode(&before).unwrap().zone(&node("b")),
-        None,
-        "a file of the release before"
-    );
+    assert_eq!(Intent::decode(&before).unwrap().zone(&node("b")), None, "a file of 0.1.0");
 }
 
 #[test]

@@ -430,7 +430,7 @@ impl Shard {
         let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
         let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
-            // The previous release expects every pulse.
+            // A node whose protocol is not known yet gets every pulse.
             let slow_rounds = if PROTOCOL_4 <= neighbour.protocol { slow_rounds } else { 1 };
             if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
                 self.turn.sends.push((*node, PeerMessage::Pulse(Pulse { rounds, ..pulse })));
