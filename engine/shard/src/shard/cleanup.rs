@@ -82,13 +82,12 @@ impl Shard {
                 && applied == status.committed
                 && self.log_writes.waiting.iter().all(|write| write.slot != slot)
         };
-        let is_member_at = |index| group.node.membership_at(Index(index)).is_member(own);
         !group.wanted.contains(&tag(own))
             && self.targets.complete
             && group.node.is_outside()
             && has_state()
             && is_idle()
-            && !(applied.0..=status.last.0).any(is_member_at)
+            && !self.is_member_since_applied(slot)
     }
 
     /// Whether each node that may come to lead a group answers a request for a snapshot.

@@ -9,7 +9,7 @@ use model::ids::Now;
 use model::limits::{
     CHANGES_PER_SECOND, LEADERLESS_TAIL_MS, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS,
 };
-use raft::{ELECTION_TIMEOUTS_MAX, Membership, NodeId};
+use raft::{ELECTION_TIMEOUTS_MAX, Index, Membership, NodeId};
 
 use crate::cluster::tag;
 use crate::shard::Shard;
@@ -112,14 +112,21 @@ impl Shard {
             }
         }
         for slot in self.active_groups.former.to_vec() {
-            let node = &self.groups[slot].node;
-            let status = node.status();
+            let status = self.groups[slot].node.status();
             let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             // A learner has no vote, so it is outside before it knows that its removal is committed.
-            if due && status.committed < status.last && node.membership_applied().is_member(own) {
+            // It may not know that of its addition either.
+            if due && status.committed < status.last && self.is_member_since_applied(slot) {
                 self.ask_wanted_nodes(slot);
             }
         }
+    }
+
+    /// Whether this node is a member of a group as of the last applied entry, or of a later one.
+    pub(super) fn is_member_since_applied(&self, slot: usize) -> bool {
+        let (group, own) = (&self.groups[slot], self.options.cluster.own);
+        let mut indexes = group.applied().1.0..=group.node.status().last.0;
+        indexes.any(|index| group.node.membership_at(Index(index)).is_member(own))
     }
 
     /// Asks the nodes that should hold a group in place of this one whether this one is still a

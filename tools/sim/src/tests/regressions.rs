@@ -124,4 +124,7 @@ regressions! {
     a_node_erases_what_was_deleted_while_it_was_no_member "2000343 contexts=none",
     /// A session that was yet to be erased belonged to a child of which the node had no snapshot yet.
     an_erasure_touches_no_group_that_does_not_exist "2100038 contexts=none",
+    /// A learner had its addition and its removal in its log, and knew neither to be committed. It asked no leader, so it
+    /// kept the group's entries for ever.
+    a_learner_that_applied_nothing_learns_of_its_removal "4300112 features=all",
 }
