@@ -199,3 +199,42 @@ fn a_node_erases_a_group_although_all_members_that_it_knows_are_gone() {
         assert_eq!(net.gauges(left).sessions, 0);
     }
 }
+
+#[test]
+fn a_learner_that_knows_of_no_commit_erases_the_group_that_has_removed_it() {
+    let mut net = Net::new(1, HOT_BYTES);
+    let learner = node(4, 1);
+    let pause = PAUSE_MS * 1_000;
+    let options = Options { erase_pause_micros: pause, ..options(learner, 1, HOT_BYTES) };
+    net.add(options, FakeDisk::default());
+    net.pass(1_500);
+    net.call(&create("s"));
+    net.append("s", SECRET);
+    net.holds = |it| matches!(it, PeerMessage::Raft { message, .. } if message.to == node(4, 1));
+    net.tell_all(&targets(1, &[2, 3, 4]));
+    while net.held.is_empty() {
+        net.pass(10);
+    }
+    net.tell_all(&targets(2, &[1, 2, 3]));
+    // The learner gets the log with its addition and its removal, but no commit index.
+    for _ in 0..200 {
+        for (from, _, mut held) in std::mem::take(&mut net.held) {
+            if let PeerMessage::Raft { message, .. } = &mut held
+                && let Body::Append { committed, .. } = &mut message.body
+            {
+                *committed = Index(0);
+                net.give(learner, Input::Peer { from, message: held });
+            }
+        }
+        net.pass(10);
+    }
+    // The next leader does not know the learner.
+    founders().into_iter().for_each(|at| restart(&mut net, at, 2, &[1, 2, 3]));
+    net.holds = |_| false;
+    let raft = &net.nodes[&learner].shard.as_ref().unwrap().groups[0].node;
+    assert!(raft.is_outside() && raft.status().committed == Index(0), "{:?}", raft.status());
+    assert!(holds_secret(&net, learner), "{:?}", raft.status());
+
+    net.pass(10 * PAUSE_MS);
+    assert!(!holds_secret(&net, learner));
+}
