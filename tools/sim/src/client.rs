@@ -251,7 +251,15 @@ impl Client {
             let far = self.dice.below(head + 1);
             return Some(What::Page { cursor: self.dice.pick(&[near, far]) });
         }
-        Some(What::Append { place: self.want(ground) })
+        let is_keyed = self.role == Role::Keyed;
+        if is_keyed && !ground.keys[self.session].has_room() {
+            return None;
+        }
+        let place = self.want(ground);
+        if is_keyed {
+            ground.keys[self.session].take(place);
+        }
+        Some(What::Append { place })
     }
 
     fn want(&mut self, ground: &mut Ground) -> usize {
@@ -445,6 +453,9 @@ impl Client {
                     ground.counters.reach(Reached::UnknownOutcome);
                 }
             }
+        }
+        if self.unresolved.is_none() {
+            ground.keys[self.session].release(place);
         }
     }
 

@@ -7,6 +7,7 @@ use model::ids::SessionId;
 use crate::admin::Admin;
 use crate::count::Counters;
 use crate::history::{Append, Attempt, AttemptOutcome, History, Op, digest, fragment};
+use crate::key_window::KeyWindow;
 use crate::queue::Time;
 
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub(crate) struct Ground {
     pub(crate) names: Vec<SessionId>,
     /// The appends to each session.
     pub(crate) histories: Vec<History>,
+    /// The idempotency keys of each session.
+    pub(crate) keys: Vec<KeyWindow>,
     /// Other changes of each session.
     pub(crate) admins: Vec<Admin>,
     /// The nodes' tags, to find the node that a hint names.
@@ -37,6 +40,7 @@ impl Ground {
         Ground {
             names: (0..sessions).map(|place| name(place).expect("a name")).collect(),
             histories: vec![History::default(); sessions],
+            keys: vec![KeyWindow::default(); sessions],
             admins: vec![Admin::default(); sessions],
             tags,
             heads: vec![0; sessions],

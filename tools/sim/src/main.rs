@@ -37,6 +37,7 @@ mod forker;
 mod ground;
 mod health;
 mod invariants;
+mod key_window;
 mod librarian;
 mod life;
 mod links;

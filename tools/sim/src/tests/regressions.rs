@@ -127,4 +127,6 @@ regressions! {
     /// A learner had its addition and its removal in its log, and knew neither to be committed. It asked no leader, so it
     /// kept the group's entries for ever.
     a_learner_that_applied_nothing_learns_of_its_removal "4300112 features=all",
+    /// A client retried after 1,113 other keys, which is more than a session promises to remember.
+    writers_retry_within_the_keys_that_a_session_remembers "4310102 features=all",
 }
