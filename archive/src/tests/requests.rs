@@ -1,4 +1,4 @@
-//! The number of requests for each write: stores charge for them. `docs/archive.md` has the
+//! The number of requests for each write: stores charge for them. `docs/operating/archive.md` has the
 //! figures.
 
 use std::cell::RefCell;

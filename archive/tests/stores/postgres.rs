@@ -80,9 +80,9 @@ fn connections_keep_their_permit_until_they_are_closed() {
     until("one is enough for looks at the archive", || connections() == 1);
 }
 
-/// The statements that `docs/migration.md` tells operators to run.
+/// The statements that `docs/operating/migration.md` tells operators to run.
 fn documented() -> impl Iterator<Item = &'static str> {
-    let page = include_str!("../../../docs/migration.md");
+    let page = include_str!("../../../docs/operating/migration.md");
     page.split("```sql\n").skip(1).map(|part| part.split("```").next().expect("an end"))
 }
 

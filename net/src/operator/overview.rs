@@ -211,7 +211,7 @@ pub(crate) fn judge(nodes: &[Value], groups: (usize, usize)) -> (Verdict, Vec<St
         if is_divided {
             let text = format!(
                 "{name} takes no writes: most of the nodes that should hold data belong to other clusters; \
-                 docs/cluster.md says how to make one of them"
+                 docs/operating/cluster.md says how to make one of them"
             );
             problems.push((Verdict::Unavailable, text));
         }

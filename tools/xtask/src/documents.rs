@@ -15,9 +15,9 @@ const NOTE: &str = "<!-- Written by `cargo xtask docs` from the tables of `engin
 /// Every generated document: its path and its text.
 pub(crate) fn all() -> Vec<(&'static str, String)> {
     vec![
-        ("docs/config.md", config()),
-        ("docs/errors.md", errors()),
-        ("docs/metrics.md", metrics()),
+        ("docs/reference/config.md", config()),
+        ("docs/reference/errors.md", errors()),
+        ("docs/reference/metrics.md", metrics()),
         ("tools/package/starcite.env", package::environment()),
         ("tools/package/alerts.yaml", monitoring::rules()),
         ("tools/package/grafana.json", monitoring::dashboard()),

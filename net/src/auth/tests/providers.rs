@@ -1,4 +1,4 @@
-//! Tests the settings that `docs/auth.md` recommends for each provider, with keys and tokens in
+//! Tests the settings that `docs/reference/auth.md` recommends for each provider, with keys and tokens in
 //! that provider's format.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use crate::auth::claims::{Claims, Flaw};
 use crate::auth::key::parse;
 use crate::auth::token::Jwt;
 
-const MANUAL: &str = include_str!("../../../../docs/auth.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/auth.md");
 const NOW: u64 = 1_800_000_000;
 
 /// The format of a provider's tokens, and what the server reads from them.
@@ -145,7 +145,7 @@ fn providers() -> [Provider; 8] {
     ]
 }
 
-/// The settings in each row of the table of providers in `docs/auth.md`.
+/// The settings in each row of the table of providers in `docs/reference/auth.md`.
 fn rows() -> Vec<(&'static str, JwtSettings)> {
     let (_, table) = MANUAL.split_once("\n| provider | settings |").expect("the manual has it");
     let rows = table.split("\n\n").next().unwrap().lines().skip(2);

@@ -1,4 +1,4 @@
-//! Random requests, compared with the permission tables in docs/auth.md.
+//! Random requests, compared with the permission tables in docs/reference/auth.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

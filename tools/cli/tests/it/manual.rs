@@ -179,7 +179,7 @@ fn counted(words: u32) -> String {
 #[test]
 fn each_provider_answers_into_a_session() {
     let mut server = Server::start_with(&[]);
-    let reader = Reader::new("models.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
     let events = "/v1/sessions/ses_sky/events?join=text&last=100&types=message,token,run.ended";
     // What has followed the last question: the answer, and the end of its run.
     let answer = |server: &Server| -> Vec<Value> {
@@ -237,7 +237,7 @@ fn each_provider_answers_into_a_session() {
 #[test]
 fn a_chat_of_the_ai_sdk_resumes() {
     let server = Server::start_with(&[]);
-    let reader = Reader::new("models.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
     let bundled = Command::new("node")
         .arg(reader.packages.join("esbuild/bin/esbuild"))
         .args(["page.tsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
@@ -286,7 +286,7 @@ fn a_chat_of_the_ai_sdk_resumes() {
 /// The first worker is killed while it waits for a person. The second one goes on.
 fn survives(program: &str) {
     let server = Server::start_with(&[]);
-    let reader = Reader::new("agents.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("guides/agents.md", &[("4000", server.address().port())]);
     let api = server.api();
     let steps = || -> Vec<Value> {
         let page = api.get("/v1/sessions/ses_trip/events?types=step&view=payload").expect(200);
@@ -325,7 +325,8 @@ fn an_agent_in_python_survives_its_process() {
 #[test]
 fn users_reach_their_own_chats() {
     let [port, keys, backend] = [free_port(), free_port(), free_port()];
-    let reader = Reader::new("users.md", &[("4000", port), ("8000", keys), ("3000", backend)]);
+    let reader =
+        Reader::new("guides/users.md", &[("4000", port), ("8000", keys), ("3000", backend)]);
     let binary = Path::new(env!("CARGO_BIN_EXE_starcite")).parent().expect("a folder");
     let path = std::env::var("PATH").expect("there is one");
     let mut shell = Command::new("sh");

@@ -1,4 +1,4 @@
-//! Checks each line of `docs/migration.md` against the binary.
+//! Checks each line of `docs/operating/migration.md` against the binary.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,8 @@ fn quoted(cell: &str) -> Vec<String> {
 
 /// The rows of the table below a heading: the older names, and the other cell.
 fn lines(heading: &str) -> Vec<(Vec<String>, String)> {
-    let text = fs::read_to_string(root().join("docs/migration.md")).expect("the page is there");
+    let text =
+        fs::read_to_string(root().join("docs/operating/migration.md")).expect("the page is there");
     let section = text.split("\n## ").find(|section| section.starts_with(heading));
     let rows = section.expect("there is such a heading").lines();
     let rows = rows.filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));

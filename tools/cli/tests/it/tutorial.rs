@@ -15,7 +15,7 @@ use crate::http::Request;
 use crate::server::{Directory, free_port};
 use crate::session::Api;
 
-const TUTORIAL: &str = include_str!("../../../../docs/tutorial.md");
+const TUTORIAL: &str = include_str!("../../../../docs/start/tutorial.md");
 
 /// The code blocks of a language, in their order.
 fn blocks(language: &str) -> Vec<&'static str> {

@@ -46,7 +46,7 @@ AsyncToken = Union[str, Callable[[], Union[str, Awaitable[str]]], None]
 
 
 class StarciteError(Exception):
-    """A request that failed. Programs branch on `code`: docs/errors.md lists the server's codes, and
+    """A request that failed. Programs branch on `code`: docs/reference/errors.md lists the server's codes, and
     `connection_lost` says that no answer came."""
 
     def __init__(

@@ -7,7 +7,7 @@ import { setTimeout as pause } from "node:timers/promises"
 import { Starcite } from "../starcite.js"
 import { numbers, serve, take, texts } from "./server.js"
 
-// An issuer, as docs/auth.md describes it.
+// An issuer, as docs/reference/auth.md describes it.
 const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 })
 const keys = JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", use: "sig", alg: "RS256" }] })
 const issuer = createServer((_, answer) => answer.end(keys)).listen(0, "127.0.0.1")

@@ -47,8 +47,8 @@ fn documents_name_the_bounds_there_are() {
         document.text.split_once(heading).expect("it is there").1
     };
     let sections = [
-        section("docs/protocol.md", "\n## Bounds\n"),
-        section("docs/architecture.md", "\n## Queues and their bounds\n"),
+        section("docs/reference/protocol.md", "\n## Bounds\n"),
+        section("docs/internals/architecture.md", "\n## Queues and their bounds\n"),
     ]
     .concat();
     let parts: Vec<&str> = sections.split('`').collect();

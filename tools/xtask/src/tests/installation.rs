@@ -72,7 +72,7 @@ fn settings_outlive_upgrades_and_data_outlives_everything() {
 
 #[test]
 fn the_tar_is_unpacked_as_the_manual_says() {
-    let manual = root().expect("the top of the tree").join("docs/install.md");
+    let manual = root().expect("the top of the tree").join("docs/start/install.md");
     let manual = fs::read_to_string(manual).expect("the page is there");
     let commands: Vec<&str> = manual.lines().filter(|line| line.starts_with("tar -xzf")).collect();
     let [install, upgrade] = commands[..] else { panic!("two commands: {commands:?}") };

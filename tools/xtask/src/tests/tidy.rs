@@ -135,9 +135,9 @@ fn manifests_are_known_and_take_the_lints() {
 
 #[test]
 fn documents_follow_the_tables() {
-    let texts = [("docs/errors.md", "new".to_owned())];
+    let texts = [("docs/reference/errors.md", "new".to_owned())];
     let stale = |files: &[File]| tidy::documents(files, &texts).len();
-    assert_eq!(stale(&[file("docs/errors.md", "new")]), 0);
-    assert_eq!(stale(&[file("docs/errors.md", "old")]), 1);
+    assert_eq!(stale(&[file("docs/reference/errors.md", "new")]), 0);
+    assert_eq!(stale(&[file("docs/reference/errors.md", "old")]), 1);
     assert_eq!(stale(&[file("docs/other.md", "new")]), 1);
 }

@@ -1,4 +1,4 @@
-//! Older names. What each line of `docs/migration.md` says is tried with the binary.
+//! Older names. What each line of `docs/operating/migration.md` says is tried with the binary.
 
 use crate::config::{DATA_DIR_DEFAULT, Environment, translate};
 
