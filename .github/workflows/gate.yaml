@@ -1,0 +1,65 @@
+# Runs the gate, which docs/internals/testing.md describes.
+name: gate
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    # Advisories and registries change while the code does not.
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: gate-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile default
+      - run: cargo xtask ci
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ci-output
+          path: target/gate
+
+  full:
+    needs: ci
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      # `--install` takes Debian's packages. The drills need network namespaces and loop devices.
+      image: rust:1.95-trixie
+      options: --privileged --init --ulimit memlock=-1 --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade drills build the last release from its commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Install the programs that the tests start
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+          apt-get update
+          apt-get install --yes --no-install-recommends default-jdk-headless e2fsprogs iproute2 \
+            nodejs npm python3-pip systemd
+      - run: cargo xtask full --install
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: full-output
+          path: target/gate
