@@ -29,10 +29,11 @@ const TOP: [&str; 11] = [
 /// Where `unsafe` may be written.
 const UNSAFE_ALLOWED: &str = "engine/runtime/src/";
 /// Who may know whom, always downward. A new edge is a change of the design.
-const EDGES: [(&str, &[&str]); 15] = [
+const EDGES: [(&str, &[&str]); 16] = [
     ("archive", &["objects", "pem", "model", "services"]),
     ("pem", &[]),
     ("objects", &["model"]),
+    ("hyper-rustls", &[]),
     ("raft", &[]),
     ("model", &[]),
     ("shard", &["raft", "model"]),
