@@ -92,6 +92,8 @@ pub struct ServeConfig {
     pub log_format: LogFormat,
     /// The lowest level that is logged.
     pub log_level: LogLevel,
+    /// Which audit lines are logged.
+    pub audit: Audit,
     /// Whether metrics are collected.
     pub telemetry: bool,
     /// How clients are authenticated.
@@ -143,6 +145,16 @@ pub enum LogLevel {
     Debug,
     /// Everything.
     Trace,
+}
+
+/// Which audit lines are logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Audit {
+    Off,
+    /// All but those of reads.
+    On,
+    /// Those of reads too.
+    Reads,
 }
 
 /// Why a configuration is invalid, in one line for the operator.
@@ -207,6 +219,7 @@ impl ServeConfig {
             log_sync: reader.log_sync()?,
             log_format: reader.log_format()?,
             log_level: reader.log_level()?,
+            audit: reader.audit()?,
             telemetry: match reader.get(&ENABLE_TELEMETRY) {
                 Some(value) => parse::boolean(&ENABLE_TELEMETRY, value)?,
                 None => true,
@@ -371,6 +384,14 @@ impl<'a> Reader<'a> {
             "debug" => LogLevel::Debug,
             "trace" => LogLevel::Trace,
             _ => LogLevel::Info,
+        })
+    }
+
+    fn audit(&self) -> Result<Audit, Problem> {
+        Ok(match self.word(&AUDIT, "on")? {
+            "off" => Audit::Off,
+            "reads" => Audit::Reads,
+            _ => Audit::On,
         })
     }
 

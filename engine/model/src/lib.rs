@@ -8,11 +8,13 @@
 //! client reaches, [`context`] has the types of the two older APIs, [`canonical`] the canonical JSON behind
 //! fingerprints, and [`json`] checks and merges metadata. [`cluster`] computes which nodes hold a group,
 //! [`doubling`] how groups divide, [`config`] turns environment variables into validated settings, [`metric`] lists every metric, [`route`] every HTTP route, and
-//! [`claims`] describes the claims in tokens.
+//! [`claims`] describes the claims in tokens. [`health`] lists what can be wrong with a cluster, and
+//! [`audit`] the classes of audit lines.
 #![forbid(unsafe_code)]
 
 pub mod api;
 pub mod ask;
+pub mod audit;
 pub mod canonical;
 pub mod claims;
 pub mod cluster;
@@ -26,6 +28,7 @@ pub mod exchange;
 pub mod expiry;
 pub mod fence;
 pub mod fork;
+pub mod health;
 pub mod history;
 pub mod ids;
 pub mod intent;

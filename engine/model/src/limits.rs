@@ -119,6 +119,18 @@ pub const TAIL_OUT_BYTES: usize = 16 * 1024;
 /// Bytes of log lines that wait for the thread that writes them: some five thousand lines. Further lines are dropped
 /// and counted.
 pub const LOG_QUEUE_BYTES: usize = 1024 * 1024;
+/// The same for each class of audit lines.
+pub const AUDIT_QUEUE_BYTES: usize = 1024 * 1024;
+/// Audit lines of refusals that a node logs at once, for known callers and again for unknown ones.
+pub const AUDIT_REFUSALS_BURST: u32 = 1_000;
+/// Further ones in each second. With the bursts, that is below the default limit of journald, which
+/// would drop the lines of deletions too.
+pub const AUDIT_REFUSALS_PER_SECOND: u32 = 10;
+/// Bytes of one field of an audit line. Clients choose ids, so longer ones are cut.
+pub const AUDIT_FIELD_BYTES_MAX: usize = 512;
+
+/// The use of a disk, or of the memory for sessions, from which operators are warned.
+pub const USE_WARNING_PERCENT: u64 = 80;
 
 /// Unit of direct IO: offsets, lengths and memory addresses of log writes are multiples of it.
 pub const BLOCK_BYTES: usize = 4096;

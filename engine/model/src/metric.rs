@@ -311,11 +311,22 @@ metrics! {
         "Wakes that this node has begun: webhook or pull-wake.";
     Webhooks "starcite_webhooks_total" Counter, Count, ["outcome"],
         "Webhooks that this node has called: ok or failed.";
+    // Health.
+    Problem "starcite_problem" Gauge, Count, ["cause"],
+        "1 while this node sees a problem that `starcite status` reports, else 0.";
+    SessionStorePercent "starcite_session_store_used_percent" Gauge, Count, [],
+        "How much of its memory for sessions the fullest shard uses, in percent.";
+    DiskUsedBytes "starcite_disk_used_bytes" Gauge, Bytes, [],
+        "Bytes in use on the file system of the data directory.";
+    DiskFreeBytes "starcite_disk_free_bytes" Gauge, Bytes, [],
+        "Bytes that the server may still write there.";
+    AuditLinesDropped "starcite_audit_lines_dropped_total" Counter, Count, ["class"],
+        "Audit lines that were dropped: change, read, refusal or unauthenticated.";
     // Cores.
     TurnStall "starcite_turn_stall_seconds" Histogram(STALL_SECONDS), Seconds, ["core"],
         "How much later than due a core's heartbeat came.";
     LogLinesDropped "starcite_log_lines_dropped_total" Counter, Count, [],
-        "Lines of the server's log that were dropped because they could not be written, or not fast enough.";
+        "Lines of the server's log that were dropped because they could not be written, or not fast enough, without audit lines.";
     Cores "starcite_cores" Gauge, Count, [],
         "Cores the node runs on.";
     BuildInfo "starcite_build_info" Gauge, Count, ["version"],

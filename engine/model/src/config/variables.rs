@@ -177,6 +177,8 @@ settings! {
         "Form of the lines on standard error; `auto` is `text` on a terminal, else `json`.";
     LOG_LEVEL "STARCITE_LOG_LEVEL" "log-level" Word(&["error", "warn", "info", "debug", "trace"]), "`info`"
         "The least important lines written.";
+    AUDIT "STARCITE_AUDIT" "audit" Word(&["off", "on", "reads"]), "`on`"
+        "Audit lines, at every log level: `on` for deletions, issued tokens, operators' commands and refusals of rights; `reads` for reads too.";
     ENABLE_TELEMETRY "STARCITE_ENABLE_TELEMETRY" "enable-telemetry" Boolean, "`true`"
         "Whether metrics are collected and shown.";
     AUTH_MODE "STARCITE_AUTH_MODE" "auth-mode" Word(&["none", "jwt"]), "jwt"

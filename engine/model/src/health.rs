@@ -1,0 +1,71 @@
+//! What can be wrong with a cluster. The verdict of `status`, the series of the problem metric and
+//! the alert rules all follow from this table, so a new cause cannot lack one of them.
+
+/// The health of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// Nothing needs an operator yet.
+    Healthy,
+    /// All sessions accept appends, but something needs an operator.
+    Degraded,
+    /// Some sessions accept no appends.
+    Unavailable,
+}
+
+impl Verdict {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Verdict::Healthy => "healthy",
+            Verdict::Degraded => "degraded",
+            Verdict::Unavailable => "unavailable",
+        }
+    }
+}
+
+macro_rules! causes {
+    ($($variant:ident $name:literal $verdict:ident;)*) => {
+        /// A kind of problem.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Cause {
+            $($variant,)*
+        }
+
+        impl Cause {
+            /// Every cause, in the order of the table.
+            pub const ALL: &[Cause] = &[$(Cause::$variant),*];
+
+            /// Its name in metrics and in the reports of nodes.
+            pub const fn name(self) -> &'static str {
+                match self { $(Cause::$variant => $name),* }
+            }
+
+            /// The best verdict that a cluster with this problem gets.
+            pub const fn verdict(self) -> Verdict {
+                match self { $(Cause::$variant => Verdict::$verdict),* }
+            }
+        }
+    };
+}
+
+causes! {
+    NoLeader            "no_leader"             Unavailable;
+    Divided             "divided"               Unavailable;
+    NodeDown            "node_down"             Degraded;
+    NodeElsewhere       "node_elsewhere"        Degraded;
+    NotReady            "node_not_ready"        Degraded;
+    StartedOnCopy       "started_on_copy"       Degraded;
+    OtherAuthMode       "other_auth_mode"       Degraded;
+    ShortOfCpu          "short_of_cpu"          Degraded;
+    DiskFull            "disk_full"             Degraded;
+    DiskLow             "disk_low"              Degraded;
+    DiskFilling         "disk_filling"          Healthy;
+    SessionStoreFull    "session_store_full"    Degraded;
+    SessionStoreFilling "session_store_filling" Healthy;
+    ErasureBlocked      "erasure_blocked"       Degraded;
+    ArchiveDown         "archive_down"          Degraded;
+    ArchiveConflict     "archive_conflict"      Degraded;
+    ArchivesDiffer      "archives_differ"       Degraded;
+    CertificateExpires  "certificate_expires"   Degraded;
+    IssuerKeys          "issuer_keys_missing"   Degraded;
+    Subscriptions       "subscriptions_fail"    Degraded;
+}
