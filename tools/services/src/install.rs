@@ -118,6 +118,42 @@ pub fn apt(
     Ok(())
 }
 
+/// Installs a package of conda-forge in the build directory, unless it is there. Returns the
+/// directory that holds its `bin`.
+///
+/// # Panics
+/// If the installation fails, or lacks the permission of `cargo xtask full --install`.
+pub fn conda_package(name: &str, version: &str) -> PathBuf {
+    needs(name);
+    install(&format!("{name}-{version}"), |place| {
+        let is_permitted = std::env::var_os("TEST_INSTALL").is_some();
+        assert!(is_permitted, "{name} is missing: install it, or run cargo xtask full --install");
+        let mut micromamba = Command::new("micromamba");
+        micromamba.args(["create", "--quiet", "--yes", "--override-channels"]);
+        micromamba.args(["--channel", "conda-forge", "--prefix"]).arg(place);
+        run(micromamba.arg(format!("{name}={version}")));
+    })
+}
+
+/// Unpacks a Debian package and the libraries that the machine lacks in the build directory.
+/// Returns the root of their files. An installation would start the package's service.
+///
+/// # Panics
+/// If the download fails, or lacks the permission of `cargo xtask full --install`.
+pub(crate) fn debian_package(name: &str) -> PathBuf {
+    needs(name);
+    install(&format!("debian-{name}"), |place| {
+        let downloads = place.join("downloads");
+        fs::create_dir_all(downloads.join("partial")).expect("the build directory is writable");
+        let cache = format!("Dir::Cache::archives={}", downloads.display());
+        let words = ["install", "-y", "--download-only", "--reinstall", "--no-install-recommends"];
+        let words = [&words[..], &["-o", &cache, name]].concat();
+        apt(place, &words, || false).unwrap_or_else(|why| panic!("{why}"));
+        let unpack = r#"for file in downloads/*.deb; do dpkg --extract "$file" .; done"#;
+        run(Command::new("sh").args(["-ec", unpack]).current_dir(place));
+    })
+}
+
 /// Installs a package in a separate directory, unless it is there.
 fn install(name: &str, bring: impl FnOnce(&Path)) -> PathBuf {
     needs("packages of npm or PyPI");

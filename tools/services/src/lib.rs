@@ -1,5 +1,5 @@
-//! Real servers for tests: [`Postgres`], [`PgBouncer`] and [`Seaweed`], an S3 store; and packages
-//! of Debian, PyPI and npm.
+//! Real servers for tests: [`Postgres`], [`PgBouncer`], a [`Proxy`] and [`Seaweed`], an S3 store;
+//! and packages of Debian, conda-forge, PyPI and npm.
 //!
 //! A test that uses one of them belongs to `cargo xtask full`, and tells the gate so by [`needs`].
 //! Packages of PyPI and npm are installed once, in the build directory. A server listens on unused
@@ -11,17 +11,23 @@ mod directory;
 mod gate;
 mod install;
 mod memory_disk;
+mod namespace;
 mod pgbouncer;
 mod ports;
 mod postgres;
 mod process;
+mod proxy;
 mod seaweed;
 
 pub use directory::Directory;
 pub use gate::{lock, needs, released_binary, skipped};
-pub use install::{apt, node_packages, node_project, python_package, python_requirements};
+pub use install::{
+    apt, conda_package, node_packages, node_project, python_package, python_requirements,
+};
 pub use memory_disk::in_memory_or;
+pub use namespace::Namespace;
 pub use pgbouncer::PgBouncer;
 pub use ports::free_port;
 pub use postgres::{Postgres, Transaction};
+pub use proxy::{Proxy, ProxyKind, RunningProxy};
 pub use seaweed::{Bucket, Seaweed};

@@ -2,8 +2,8 @@
 //! cuts packets. Clients record all requests and responses. The records are checked after the
 //! faults.
 //!
-//! In reading order: `ground` has the requirements on the machine; `namespace`, `switch` and
-//! `throttle` simulate faults; `node` and `fleet` run the real cluster; `client` and `balancer`
+//! In reading order: `ground` has the requirements on the machine; `switch` and `throttle`
+//! simulate faults; `node` and `fleet` run the real cluster; `client` and `balancer`
 //! connect to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the
 //! records; `stage` combines all of them. The other modules are tests.
 //!
@@ -29,8 +29,6 @@ mod judge;
 mod kills;
 #[cfg(test)]
 mod load;
-#[cfg(test)]
-mod namespace;
 #[cfg(test)]
 mod network;
 #[cfg(test)]

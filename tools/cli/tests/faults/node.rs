@@ -7,9 +7,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process};
+use services::Namespace;
 
 use crate::ground::{TIMEOUT, rest};
-use crate::namespace::Namespace;
 use crate::switch::{NODES, address};
 
 /// The nodes' port for clients.

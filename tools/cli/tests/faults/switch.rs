@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 
 use histories::dice::{Dice, Salt};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use services::Namespace;
 use tun_rs::{DeviceBuilder, SyncDevice};
-
-use crate::namespace::Namespace;
 
 /// The number of nodes at the switch.
 pub(crate) const NODES: usize = 3;

@@ -10,14 +10,14 @@ use std::thread;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 #[derive(Debug)]
-pub(crate) struct Namespace(File);
+pub struct Namespace(File);
 
 impl Namespace {
     /// Creates an empty namespace.
     ///
     /// # Errors
     /// If the machine does not allow it.
-    pub(crate) fn new() -> io::Result<Namespace> {
+    pub fn new() -> io::Result<Namespace> {
         let mut command = Command::new("unshare");
         command.args(["--net", "sh", "-c", "echo there; cat"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -38,7 +38,7 @@ impl Namespace {
     ///
     /// # Errors
     /// If the machine does not allow it.
-    pub(crate) fn enter(&self) -> io::Result<()> {
+    pub fn enter(&self) -> io::Result<()> {
         move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?;
         Ok(())
     }
@@ -47,7 +47,7 @@ impl Namespace {
     ///
     /// # Errors
     /// If the machine does not allow it.
-    pub(crate) fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         thread::scope(|scope| {
             let thread = scope.spawn(|| self.enter().map(|()| work()));
             thread.join().expect("work in a namespace does not panic")
