@@ -1,13 +1,21 @@
 //! What a shard knows of the cluster from its configuration: this node, the nodes that held each group when the cluster
 //! was founded, and the nodes that should hold it now.
 
+pub mod membership;
+pub mod operator_targets;
+pub mod peer;
+pub(crate) mod pulse_pace;
+pub mod route;
+pub(crate) mod stall_detector;
+pub mod timing;
+
 use std::sync::Arc;
 
 use model::cluster::{DataNode, MemberId, NameTag, replicas};
 use model::ids::GroupId;
 use raft::{Membership, NodeId};
 
-use crate::timing::Timing;
+use crate::cluster::timing::Timing;
 
 /// This node's place in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,9 +11,9 @@ pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::ids::{ArchiveId, Placement, Seq, SessionId};
 use raft::NodeId;
 
-use crate::aligned::AlignedBuffer;
-use crate::operator_targets::OperatorTargets;
-use crate::peer::PeerMessage;
+use crate::base::aligned::AlignedBuffer;
+use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::peer::PeerMessage;
 
 /// Identifies one segment of the log. The segment's file carries this number, and so does every batch in it. Each
 /// segment put to use takes the next number, also when its file is recycled.

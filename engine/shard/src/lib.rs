@@ -13,77 +13,42 @@
 //! All proposals of a turn share one write and one sync. While that batch is in flight, the next one grows. Nothing
 //! here does IO, reads a clock, draws a random number or starts a thread.
 //!
-//! In reading order: [`effect`] has the inputs and effects, [`shard`] the turn, `group` one Raft group, `machine` and
-//! [`session`] what commands do. [`wal`] is the write-ahead log, `tails` and `pages` serve readers, `flush` moves
-//! events and state from memory and log into [`chunk`] and [`checkpoint`] files. [`opening`] recovers a shard at the
-//! start, and [`offline`] does so for programs that only read.
+//! The modules, lowest first. Each imports only those before it.
+//!
+//! | module | holds |
+//! | --- | --- |
+//! | `base` | buffers, tables and encodings that know nothing of sessions |
+//! | [`cluster`] | what a shard knows of other nodes, and the messages between them |
+//! | [`effect`] | the inputs and effects |
+//! | [`wal`] | the write-ahead log |
+//! | `state` | the replicated state: sessions, and what each command does to them |
+//! | `files` | chunks and checkpoints, and the flush that writes them |
+//! | `readers` | tails, pages and watches |
+//! | [`shard`] | the turn: groups, clients, disk and peers |
+//! | `start` | recovery from the files |
 #![forbid(unsafe_code)]
 
-mod activity;
-pub mod aligned;
-mod append_outcome;
-mod batch;
-mod capture;
-pub mod checkpoint;
-pub mod chunk;
-mod chunk_writer;
+mod base;
 pub mod cluster;
-mod codec;
-mod context;
-mod deletions;
-mod divisions;
 pub mod effect;
-mod ending;
-mod expiry;
-pub mod extras;
-mod flush;
-mod forks;
-mod frames;
-mod group;
-mod history;
-mod keepers;
-mod key_index;
-mod leftovers;
-mod lines;
-mod list_keys;
-mod machine;
-pub mod membership;
-pub mod offline;
-pub mod opening;
-pub mod operator_targets;
-mod pages;
-pub mod peer;
-mod pulse_pace;
-mod reads;
-pub mod recovery;
-pub mod route;
-mod runs;
-#[cfg(feature = "sabotage")]
-mod sabotage;
-pub mod session;
-mod session_budget;
-mod sessions;
+mod files;
+mod readers;
 pub mod shard;
-mod sharers;
-mod slab;
-mod slot_set;
-mod stall_detector;
-mod stream;
-mod streams;
-mod tails;
-mod timetable;
-pub mod timing;
-mod unarchived;
-mod unerased;
+mod start;
+mod state;
 pub mod wal;
-mod watches;
 
-pub use context::ContextReplay;
-pub use divisions::Lineage;
-pub use raft::NodeId;
+pub use base::aligned;
 #[cfg(feature = "sabotage")]
-pub use sabotage::Sabotage;
-pub use shard::neighbours;
+pub use base::sabotage::Sabotage;
+pub use cluster::{membership, operator_targets, peer, route, timing};
+pub use files::{checkpoint, chunk};
+pub use raft::NodeId;
+pub use shard::peers::neighbours;
+pub use start::{offline, opening, recovery};
+pub use state::context::ContextReplay;
+pub use state::divisions::Lineage;
+pub use state::{extras, session};
 
 #[cfg(test)]
 mod tests;

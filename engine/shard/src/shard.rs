@@ -1,48 +1,15 @@
 //! The shard: owns groups, log, sessions and tails. `step` handles one input and changes state. `settle` runs once a
 //! turn and produces the effects of all its inputs.
 //!
-//! The files below `shard/` hold the parts.
-//!
-//! * Groups: `active_groups` (which groups have something to do), `commit` (entries to the log, committed entries to
-//!   the sessions), `members` (membership), `leadership` (leadership transfers that operators ask for),
-//!   `dividing` (groups that divide), `held` (requests that wait for that), `cleanup` (groups that have left).
-//! * Clients: `requests` (what clients ask for), `proposals` (commands that the leader proposes), `growth` (limits on
-//!   the memory of sessions), `contexts` (reads of the older APIs), `times` (silent runs and sessions that expire),
-//!   `keeper_copies` (events that deleted sessions shared with forks), `id_reuse` (new sessions that wait for an id).
-//! * The disk: `storage` (completions), `log_writes`, `log_reads` (entries that stayed on disk at the start),
-//!   `recycling` (flushes and rewrites that keep the log short), `eviction` (events that leave the disk once
-//!   archived), `start` (work left after the files are read).
-//! * Other nodes: `neighbours` (their pulses), `export` and `import` (snapshots), `event_server` and `repairs` (events
-//!   from other replicas).
-//! * `turn` (what a turn has produced).
+//! The modules below extend [`Shard`], in the same four parts as its fields: `groups`, `clients`,
+//! `disk` and `peers`.
 
-mod active_groups;
-mod cleanup;
-mod commit;
-mod contexts;
-pub(crate) mod dividing;
-mod erasure;
-mod event_server;
-mod eviction;
-mod export;
-mod growth;
-mod held;
-mod id_reuse;
-mod import;
-mod keeper_copies;
-mod leadership;
-mod log_reads;
-mod log_writes;
-mod members;
-pub mod neighbours;
-mod proposals;
-mod recycling;
-mod repairs;
-mod requests;
-mod start;
-mod storage;
-mod times;
+mod clients;
+mod disk;
+pub(crate) mod groups;
+pub(crate) mod peers;
 mod turn;
+mod warm_up;
 
 use std::collections::BTreeMap;
 
@@ -54,39 +21,39 @@ use model::limits::{
 };
 use raft::{NodeId, Role};
 
-use crate::checkpoint::put_session;
-use crate::cluster::{Cluster, tag};
-use crate::divisions::Lineage;
-use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
-use crate::flush::Flush;
-use crate::group::Group;
-use crate::machine::Machine;
-use crate::operator_targets::OperatorTargets;
-use crate::reads::{Purpose, Reads};
 #[cfg(feature = "sabotage")]
-use crate::sabotage::Sabotage;
-use crate::shard::active_groups::ActiveGroups;
-use crate::shard::cleanup::Cleanup;
-use crate::shard::dividing::Dividing;
-use crate::shard::erasure::Erasure;
-use crate::shard::event_server::EventServer;
-use crate::shard::eviction::Eviction;
-use crate::shard::export::Exports;
-use crate::shard::held::Held;
-use crate::shard::id_reuse::IdReuse;
-use crate::shard::import::Imports;
-use crate::shard::keeper_copies::KeeperCopies;
-use crate::shard::log_reads::LogReads;
-use crate::shard::log_writes::LogWrites;
-use crate::shard::neighbours::{NeighbourStatus, Neighbours};
-use crate::shard::proposals::Proposals;
-use crate::shard::recycling::Recycling;
-use crate::shard::repairs::Repairs;
-use crate::shard::requests::Queries;
-use crate::shard::start::Start;
+use crate::base::sabotage::Sabotage;
+use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::stall_detector::StallDetector;
+use crate::cluster::{Cluster, tag};
+use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
+use crate::files::block_reads::{Purpose, Reads};
+use crate::files::flush::Flush;
+use crate::readers::tails::Tails;
+use crate::shard::clients::held::Held;
+use crate::shard::clients::id_reuse::IdReuse;
+use crate::shard::clients::keeper_copies::KeeperCopies;
+use crate::shard::clients::proposals::Proposals;
+use crate::shard::clients::requests::Queries;
+use crate::shard::disk::erasure::Erasure;
+use crate::shard::disk::eviction::Eviction;
+use crate::shard::disk::log_reads::LogReads;
+use crate::shard::disk::log_writes::LogWrites;
+use crate::shard::disk::recycling::Recycling;
+use crate::shard::groups::active_groups::ActiveGroups;
+use crate::shard::groups::cleanup::Cleanup;
+use crate::shard::groups::dividing::Dividing;
+use crate::shard::groups::group::Group;
+use crate::shard::peers::event_server::EventServer;
+use crate::shard::peers::neighbours::{NeighbourStatus, Neighbours};
+use crate::shard::peers::repairs::Repairs;
+use crate::shard::peers::snapshot_export::Exports;
+use crate::shard::peers::snapshot_import::Imports;
 use crate::shard::turn::Turn;
-use crate::stall_detector::StallDetector;
-use crate::tails::Tails;
+use crate::shard::warm_up::WarmUp;
+use crate::state::divisions::Lineage;
+use crate::state::encoding::put_session;
+use crate::state::machine::Machine;
 use crate::wal::{LogIdentity, Wal};
 
 /// Snapshot numbers of a run start at the newest batch number, shifted by this many bits. They do not repeat after a
@@ -127,7 +94,7 @@ pub struct Options {
     pub cluster: Cluster,
     /// An invariant to break on purpose, in tests.
     #[cfg(feature = "sabotage")]
-    pub sabotage: Option<crate::sabotage::Sabotage>,
+    pub sabotage: Option<crate::base::sabotage::Sabotage>,
 }
 
 impl Options {
@@ -226,7 +193,7 @@ pub struct Shard {
     repairs: Repairs,
 
     turn: Turn,
-    start: Start,
+    warm_up: WarmUp,
     stalls: StallDetector,
     facts: Facts,
 }
@@ -285,7 +252,7 @@ impl Shard {
             event_server: EventServer::default(),
             repairs: Repairs::default(),
             turn: Turn::default(),
-            start: Start::of(&groups),
+            warm_up: WarmUp::of(&groups),
             stalls: StallDetector::default(),
             facts: Facts::default(),
             options,
@@ -416,8 +383,8 @@ impl Shard {
             groups_to_give: to_give,
             targets: self.targets.number,
             groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
-            start_entries: self.start.entries,
-            start_entries_left: self.start.left,
+            start_entries: self.warm_up.entries,
+            start_entries_left: self.warm_up.left,
             no_space: self.no_space(),
             slow: self.is_slow(),
         }

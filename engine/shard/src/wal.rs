@@ -35,7 +35,7 @@ pub use crate::wal::format::{HardState, LogFloor, LogIdentity, LogPlace, Record,
 pub use crate::wal::recover::{Corruption, Recovered, Recovery};
 pub use crate::wal::segments::Segment;
 
-use crate::aligned::AlignedBuffer;
+use crate::base::aligned::AlignedBuffer;
 use crate::effect::{BatchNumber, DiskOp, LogWrite, SegmentNumber};
 use crate::wal::format::{Builder, Seal};
 pub(crate) use crate::wal::format::{entry_payload, record_bytes};

@@ -4,8 +4,8 @@ use model::api::Reply;
 use model::limits::QUEUE_SLOTS_KEPT;
 use raft::NodeId;
 
+use crate::cluster::peer::PeerMessage;
 use crate::effect::{DiskOp, Effect, FromShard, Ticket};
-use crate::peer::PeerMessage;
 
 #[derive(Debug, Default)]
 pub(crate) struct Turn {

@@ -1,6 +1,15 @@
 //! Three shards and a network of queues: elections, replication, the death of a leader, a node that
 //! comes back far behind, one that comes back with nothing.
 
+mod cleanup;
+mod doubling;
+mod leadership;
+mod operators;
+mod pulses;
+mod route;
+mod snapshots;
+mod waiting;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 
@@ -12,11 +21,11 @@ use model::ids::{Micros, Now, Placement, Seq, ShardId};
 use raft::{Body, NodeId, Role};
 
 use super::world::{FakeClients, FakeDisk, SEGMENT_BYTES, append, create, id, open};
+use crate::cluster::peer::PeerMessage;
+use crate::cluster::timing::Timing;
 use crate::cluster::{Cluster, tag};
 use crate::effect::{Effect, Input, Peers, TailId, Ticket, ToShard, perform};
-use crate::peer::PeerMessage;
 use crate::shard::{Options, Shard};
-use crate::timing::Timing;
 
 #[derive(Debug, Default)]
 struct Outbox(Vec<(NodeId, PeerMessage)>);
@@ -211,7 +220,7 @@ impl Net {
         let leaders = self.leaders();
         let own = self.nodes[&node].shard.as_ref().unwrap();
         let wanted = own.groups.iter().filter(|group| group.wanted.contains(&tag(node)));
-        let lacks = |group: &&crate::group::Group| {
+        let lacks = |group: &&crate::shard::groups::group::Group| {
             let leader = leaders.get(&group.id.0)?;
             let shard = self.nodes[leader].shard.as_ref().unwrap();
             let members = shard.memberships().nth(shard.slot_of(group.id)).unwrap();

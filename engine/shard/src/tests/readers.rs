@@ -8,7 +8,7 @@ use model::limits::{TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES};
 
 use super::world::{World, append, id};
 use crate::effect::{Input, ToShard};
-use crate::session::{Extent, Session};
+use crate::state::session::{Extent, Session};
 
 fn filled(count: u64, bytes: usize, hot_bytes_max: u64) -> World {
     let mut world = World::new(2, hot_bytes_max);

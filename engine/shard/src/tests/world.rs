@@ -12,15 +12,15 @@ use model::error::Code;
 use model::ids::{Micros, Now, Placement, Seq, SessionId, ShardId};
 use raft::NodeId;
 
-use crate::aligned::AlignedBuffer;
-use crate::chunk::erase_blocks;
+use crate::base::aligned::AlignedBuffer;
 use crate::cluster::Cluster;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, FileName,
     FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard, perform,
 };
-use crate::recovery::{self, Files};
+use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
+use crate::start::recovery::{self, Files};
 use crate::wal::end;
 
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;

@@ -11,8 +11,8 @@
 
 use model::limits::BLOCK_BYTES;
 
-use crate::aligned::AlignedBuffer;
-use crate::codec::{Put, Take, put_frame};
+use crate::base::aligned::AlignedBuffer;
+use crate::base::codec::{Put, Take, put_frame};
 use crate::effect::{LogWrite, SegmentNumber};
 use crate::wal::LogIdentity;
 use crate::wal::format::Header;

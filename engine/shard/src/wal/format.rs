@@ -32,7 +32,7 @@
 use model::ids::{GroupId, ShardId};
 use model::limits::BLOCK_BYTES;
 
-use crate::aligned::AlignedBuffer;
+use crate::base::aligned::AlignedBuffer;
 use crate::effect::{BatchNumber, SegmentNumber};
 
 /// The first bytes of every batch.

@@ -1,0 +1,8 @@
+//! Buffers, tables and encodings that know nothing of sessions.
+
+pub mod aligned;
+pub(crate) mod codec;
+#[cfg(feature = "sabotage")]
+pub(crate) mod sabotage;
+pub(crate) mod slab;
+pub(crate) mod slot_set;

@@ -1,0 +1,8 @@
+//! Chunks and checkpoints: their formats, and how they are written and read.
+
+pub(crate) mod block_reads;
+pub mod checkpoint;
+pub mod chunk;
+pub(crate) mod chunk_writer;
+pub(crate) mod file_writer;
+pub(crate) mod flush;

@@ -1,0 +1,168 @@
+//! Reads of sealed blocks and of the archive, a bounded number at a time. Each tail or page has at most one pending
+//! read, so the queues are bounded by the tails and pages of the shard.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use model::api::Event;
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq, SessionId};
+use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
+
+use crate::base::aligned::AlignedBuffer;
+use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
+use crate::files::chunk::{Damage, read_block};
+use crate::state::forks::Source;
+use crate::state::session::{Extent, Session};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Tail(TailId),
+    Page(Ticket),
+    /// A part of a request for events from another replica.
+    EventRequest(u64, usize),
+    /// Eviction of a block, by its number.
+    Eviction(u64),
+    /// A copy for a keeper, by the `born` of the session that is read.
+    Keeper(u64),
+}
+
+/// A read that a tail, a page or another task waits for.
+#[derive(Debug, Clone)]
+pub(crate) struct PendingRead {
+    pub(crate) purpose: Purpose,
+    pub(crate) session: SessionId,
+    /// The life of its id.
+    pub(crate) life: u64,
+    /// An archive knows a life by this time.
+    pub(crate) created_at: Micros,
+    pub(crate) extent: Extent,
+    /// The reader has all events up to here.
+    pub(crate) cursor: Seq,
+    /// The last event that the reader needs. A block is read whole all the same; an archive has no blocks.
+    pub(crate) last: Seq,
+}
+
+/// Reads in flight and reads that wait for their turn. An archive may take seconds, so its reads have a queue of their
+/// own and do not delay reads from disk.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    next: u64,
+    in_flight: BTreeMap<ReadId, PendingRead>,
+    waiting: VecDeque<PendingRead>,
+    /// The same for events that only the archive has.
+    archive_in_flight: BTreeMap<ReadId, PendingRead>,
+    archive_waiting: VecDeque<PendingRead>,
+    /// Operations for the disk, submitted at the end of the turn.
+    pub(crate) ops: Vec<DiskOp>,
+}
+
+impl Reads {
+    pub(crate) fn request(&mut self, pending: PendingRead) {
+        assert!(pending.extent.first <= pending.cursor.next(), "the block holds the next event");
+        assert!(pending.cursor < pending.last, "an event is wanted");
+        match pending.extent.archive() {
+            Some(_) => self.archive_waiting.push_back(pending),
+            None => self.waiting.push_back(pending),
+        }
+        self.start();
+    }
+
+    fn start(&mut self) {
+        while self.in_flight.len() < READS_IN_FLIGHT_MAX
+            && let Some(pending) = self.waiting.pop_front()
+        {
+            let block = BLOCK_BYTES as u64;
+            let begin = pending.extent.offset / block * block;
+            let end =
+                (pending.extent.offset + u64::from(pending.extent.bytes)).next_multiple_of(block);
+            let read = self.name();
+            self.ops.push(DiskOp::FileRead {
+                read,
+                file: FileName::Chunk(pending.extent.chunk),
+                offset: begin,
+                bytes: usize::try_from(end - begin).expect("a block is bounded by a record"),
+            });
+            self.in_flight.insert(read, pending);
+        }
+        while self.archive_in_flight.len() < ARCHIVE_READS_PER_SHARD
+            && let Some(pending) = self.archive_waiting.pop_front()
+        {
+            let read = self.name();
+            self.ops.push(DiskOp::ArchiveRead(ArchiveRead {
+                read,
+                archive: pending.extent.archive().expect("it waited with those of archives"),
+                life: NumberedLife::new(pending.session.clone(), pending.created_at, pending.life),
+                first: pending.cursor.next(),
+                last: pending.last,
+            }));
+            self.archive_in_flight.insert(read, pending);
+        }
+    }
+
+    fn name(&mut self) -> ReadId {
+        self.next += 1;
+        ReadId(self.next)
+    }
+
+    /// Drops the pending read of a reader that is gone. The result of a read in flight is ignored.
+    pub(crate) fn forget(&mut self, purpose: Purpose) {
+        self.waiting.retain(|pending| pending.purpose != purpose);
+        self.archive_waiting.retain(|pending| pending.purpose != purpose);
+    }
+
+    /// Completes a read from disk. Returns the pending read, and the events after its cursor.
+    pub(crate) fn done(
+        &mut self,
+        shard: u32,
+        read: ReadId,
+        result: Result<AlignedBuffer, String>,
+    ) -> (PendingRead, Result<Vec<Event>, Damage>) {
+        let pending = self.in_flight.remove(&read).expect("the read was asked for, once");
+        self.start();
+        let events = result.map_err(|_| "block cannot be read").and_then(|buffer| {
+            let skip =
+                usize::try_from(pending.extent.offset % BLOCK_BYTES as u64).expect("a block");
+            let end = skip + pending.extent.bytes as usize;
+            let bytes = buffer.as_slice().get(skip..end).ok_or("block is cut short")?;
+            let mut events = read_block(bytes, shard, pending.session.as_str(), pending.extent)?;
+            let known = events.partition_point(|event| event.seq <= pending.cursor);
+            events.drain(..known);
+            if events.first().is_some_and(|event| event.seq == pending.cursor.next()) {
+                Ok(events)
+            } else {
+                Err("block ends before the event it should hold")
+            }
+        });
+        (pending, events)
+    }
+
+    /// Completes a read from the archive. Returns the pending read, and the events after its cursor.
+    pub(crate) fn archive_done(
+        &mut self,
+        read: ReadId,
+        result: Result<Vec<Event>, String>,
+    ) -> (PendingRead, Result<Vec<Event>, Damage>) {
+        let pending = self.archive_in_flight.remove(&read).expect("the read was asked for, once");
+        self.start();
+        let events = result.map_err(|_| "the archive cannot be read").and_then(|events| {
+            let mut follows = events.iter().zip(pending.cursor.next().0..);
+            let is_wanted = events.last().is_some_and(|event| event.seq <= pending.last);
+            if is_wanted && follows.all(|(event, seq)| event.seq.0 == seq) {
+                Ok(events)
+            } else {
+                Err("the archive gave other events")
+            }
+        });
+        (pending, events)
+    }
+}
+
+impl Source<'_> {
+    /// The read of the block behind a cursor; `None` if no block has the next event.
+    pub(crate) fn read(&self, purpose: Purpose, cursor: Seq) -> Option<PendingRead> {
+        let (extent, last) = self.session.block_of(cursor.next())?;
+        let (session, last) = (self.id.clone(), last.min(self.last));
+        let Session { life, created_at, .. } = *self.session;
+        Some(PendingRead { purpose, session, life, created_at, extent, cursor, last })
+    }
+}

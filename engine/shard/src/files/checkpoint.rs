@@ -1,0 +1,254 @@
+//! A checkpoint: the state of all sessions of a shard at one moment, so that earlier log segments can be recycled.
+//!
+//! ```text
+//!  head frame | session frame | ... | end frame (sessions u64, magic) | zeros to a whole block
+//! ```
+//!
+//! The newest events are not in the sessions' frames. They are in the chunk that the same flush wrote. Its directory
+//! completes the sessions' extents when the checkpoint is loaded.
+//!
+//! A snapshot from another node is stored in the same format: its head names one group, and its sessions' extents are
+//! complete.
+
+use std::sync::Arc;
+
+use model::doubling::HashRange;
+use model::ids::{GroupId, SessionId};
+use raft::{Index, Membership, NodeId, Term};
+
+use crate::base::codec::{Put, Take, put_frame};
+use crate::cluster::membership::{put_membership, take_membership};
+use crate::state::divisions::Lineage;
+use crate::state::encoding::{
+    Frame, Loaded, put_lineage, put_optional, take_frame, take_lineage, take_optional,
+};
+use crate::state::ending::deletions::{self, Record};
+use crate::state::ending::leftovers::Leftover;
+use crate::wal::{LogFloor, LogIdentity};
+
+const HEAD_MAGIC: &[u8; 8] = b"STARCKPT";
+const END_MAGIC: &[u8; 8] = b"STARCKND";
+/// The format that the first release reads.
+const FORMAT: u16 = 2;
+/// The same with flags after each group and sections after each session. Used as soon as a group has a command that the
+/// first release does not know.
+const FORMAT_LATER: u16 = 3;
+/// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives of ids.
+const FORMAT_ENDING: u16 = 4;
+/// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided or was dropped.
+const FORMAT_DIVIDED: u16 = 5;
+
+/// The state of the shard as a whole.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Head {
+    /// The number of the checkpoint, and of the chunk written with it.
+    pub number: u64,
+    /// Where a scan of the log must begin after this checkpoint.
+    pub floor: LogFloor,
+    /// The last applied entry and the hard state of each group, in group order.
+    pub groups: Vec<GroupMark>,
+    /// The chunk with the events that this flush moved from memory to disk, if there were any.
+    pub newest_chunk: Option<u64>,
+    /// Every chunk that holds events, the newest included, ascending.
+    pub chunks: Vec<u64>,
+    /// Ranges whose sessions have left this node, and whose events may still be in its files.
+    pub leftovers: Vec<Leftover>,
+}
+
+/// One group at the moment of a checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupMark {
+    pub group: GroupId,
+    /// The term of the last entry applied.
+    pub term: Term,
+    /// The last entry applied.
+    pub index: Index,
+    pub current_term: Term,
+    pub vote: Option<NodeId>,
+    /// Its members as of the last entry applied.
+    pub membership: Arc<Membership>,
+    /// Whether the group has a command that the first release does not know. If so, all its members can decode such
+    /// commands.
+    pub has_later_commands: bool,
+    /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
+    pub numbers_lives: bool,
+    /// Whether the group has left this node and its sessions were dropped. Entries after `index` do not count then.
+    pub is_dropped: bool,
+    /// It decides which sessions the group has. Their frames may name a group that was divided from it later.
+    pub lineage: Lineage,
+}
+
+impl GroupMark {
+    /// The oldest format that can hold the group.
+    fn format(&self) -> u16 {
+        match self {
+            GroupMark { lineage, is_dropped, .. } if *is_dropped || !lineage.is_empty() => {
+                FORMAT_DIVIDED
+            }
+            GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
+            GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
+            GroupMark { .. } => FORMAT,
+        }
+    }
+}
+
+pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
+    put_frame(out, |out| {
+        let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
+        let format = head.groups.iter().map(GroupMark::format).fold(least, u16::max);
+        out.put(HEAD_MAGIC);
+        out.put_u16(format);
+        out.put_u64(identity.log_id);
+        out.put_u32(identity.shard.0);
+        out.put_u64(head.number);
+        out.put_u64(head.floor.segment.0);
+        out.put_u64(head.floor.batch.0);
+        out.put_u64(head.floor.chain);
+        out.put_u32(u32::try_from(head.groups.len()).expect("a shard's groups are few"));
+        for mark in &head.groups {
+            out.put_u32(mark.group.0);
+            out.put_u64(mark.term.0);
+            out.put_u64(mark.index.0);
+            out.put_u64(mark.current_term.0);
+            put_optional(out, mark.vote.map(|node| node.0));
+            put_membership(out, &mark.membership);
+            if FORMAT_LATER <= format {
+                out.put_u16(
+                    u16::from(mark.has_later_commands)
+                        | u16::from(mark.numbers_lives) << 1
+                        | u16::from(mark.is_dropped) << 2,
+                );
+            }
+            if FORMAT_DIVIDED <= format {
+                put_lineage(out, &mark.lineage);
+            }
+        }
+        put_optional(out, head.newest_chunk);
+        out.put_u32(u32::try_from(head.chunks.len()).expect("chunks are numbered by flushes"));
+        for chunk in &head.chunks {
+            out.put_u64(*chunk);
+        }
+        if FORMAT_DIVIDED <= format {
+            out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
+            for (range, chunk) in &head.leftovers {
+                out.put_u32(range.group.0);
+                out.put_u16(range.doublings.into());
+                out.put_u64(*chunk);
+            }
+        }
+    });
+}
+
+/// Appends the last frame: the number of those after the head.
+pub(crate) fn put_end(out: &mut Vec<u8>, frames: u64) {
+    put_frame(out, |out| {
+        out.put(END_MAGIC);
+        out.put_u64(frames);
+    });
+}
+
+/// Decodes a checkpoint from front to back.
+#[derive(Debug)]
+pub struct Reader<'a> {
+    frames: Take<'a>,
+    read: u64,
+    /// The deletions that were read so far.
+    pub(crate) deletions: Vec<(deletions::Key, Record)>,
+    /// The same for the sessions that are yet to be erased.
+    pub(crate) unerased: Vec<SessionId>,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads the first frame.
+    ///
+    /// # Errors
+    /// What is wrong with the file.
+    pub fn open(bytes: &'a [u8], identity: LogIdentity) -> Result<(Head, Reader<'a>), String> {
+        let mut frames = Take(bytes);
+        let mut take = Take(frames.frame().ok_or("checkpoint head is damaged")?);
+        if take.take(8) != Some(HEAD_MAGIC) {
+            return Err("not a checkpoint".to_owned());
+        }
+        let format = take.u16().ok_or("checkpoint head is cut short")?;
+        if !(FORMAT..=FORMAT_DIVIDED).contains(&format) {
+            return Err(format!("checkpoint format {format} is unknown to this program"));
+        }
+        let whose = (take.u64(), take.u32());
+        if whose != (Some(identity.log_id), Some(identity.shard.0)) {
+            return Err("checkpoint belongs to another shard or data directory".to_owned());
+        }
+        let head = take_head(&mut take, format).ok_or("checkpoint head is cut short")?;
+        Ok((head, Reader { frames, read: 0, deletions: Vec::new(), unerased: Vec::new() }))
+    }
+
+    /// Reads the next session; `None` after the last.
+    ///
+    /// # Errors
+    /// What is wrong with the file.
+    pub fn next_session(&mut self) -> Result<Option<Loaded>, String> {
+        loop {
+            let damaged = || format!("checkpoint is damaged behind session {}", self.read);
+            let content = self.frames.frame().ok_or_else(damaged)?;
+            if content.starts_with(END_MAGIC) {
+                let counted = Take(&content[END_MAGIC.len()..]).u64();
+                return if counted == Some(self.read) { Ok(None) } else { Err(damaged()) };
+            }
+            let frame = take_frame(&mut Take(content)).ok_or_else(damaged)?;
+            self.read += 1;
+            match frame {
+                Frame::Session(loaded) => return Ok(Some(*loaded)),
+                Frame::Deletion(key, record) => self.deletions.push((key, record)),
+                Frame::Unerased(session) => self.unerased.push(session),
+                Frame::NumbersLives | Frame::Lineage(_) => {}
+            }
+        }
+    }
+}
+
+fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
+    let number = take.u64()?;
+    let floor = LogFloor {
+        segment: crate::effect::SegmentNumber(take.u64()?),
+        batch: crate::effect::BatchNumber(take.u64()?),
+        chain: take.u64()?,
+    };
+    let mut groups = Vec::new();
+    for _ in 0..take.u32()? {
+        groups.push(GroupMark {
+            group: GroupId(take.u32()?),
+            term: Term(take.u64()?),
+            index: Index(take.u64()?),
+            current_term: Term(take.u64()?),
+            vote: take_optional(take)?.map(NodeId),
+            membership: Arc::new(take_membership(take)?),
+            has_later_commands: false,
+            numbers_lives: false,
+            is_dropped: false,
+            lineage: Lineage::new(),
+        });
+        let mark = groups.last_mut().expect("it was just added");
+        let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
+        (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
+        mark.is_dropped = flags & 4 != 0;
+        let known = if FORMAT_DIVIDED <= format { 0b111 } else { 0b11 };
+        if known < flags {
+            return None;
+        }
+        if FORMAT_DIVIDED <= format {
+            mark.lineage = take_lineage(take)?;
+        }
+    }
+    let newest_chunk = take_optional(take)?;
+    let mut chunks = Vec::new();
+    for _ in 0..take.u32()? {
+        chunks.push(take.u64()?);
+    }
+    let mut leftovers = Vec::new();
+    let count = if FORMAT_DIVIDED <= format { take.u32()? } else { 0 };
+    for _ in 0..count {
+        let group = GroupId(take.u32()?);
+        let doublings = take.u16()?.try_into().ok()?;
+        leftovers.push((HashRange { group, doublings }, take.u64()?));
+    }
+    Some(Head { number, floor, groups, newest_chunk, chunks, leftovers })
+}

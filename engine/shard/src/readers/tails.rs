@@ -1,0 +1,309 @@
+//! Tails: each has a cursor and a window. Replay and live are one operation: whenever the session has an event after
+//! the cursor and the window has room, the next events are sent, from memory or from a sealed block. Nothing is
+//! buffered for a slow reader: it reads from the session later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use model::api::{Event, TailEnd, TailMessage, TailOpen};
+use model::cluster::MemberId;
+use model::error::Code;
+use model::ids::{GroupId, Seq};
+use model::limits::{TAIL_FETCH_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
+
+use crate::effect::TailId;
+use crate::files::block_reads::{Purpose, Reads};
+use crate::files::chunk::Damage;
+use crate::readers::activity::RecentReports;
+use crate::readers::watches::Watches;
+use crate::state::machine::Machine;
+use crate::state::session::Session;
+use crate::state::sessions::Slot;
+
+#[derive(Debug)]
+struct Tail {
+    slot: Slot,
+    /// The last event sent to the connection.
+    cursor: Seq,
+    /// Bytes sent to the connection that it has not yet written to its client.
+    owed: u64,
+    /// Whether it had all events at the last check. If so, new events are live.
+    caught_up: bool,
+    /// The `born` of the session whose block is being read.
+    fetching: Option<u64>,
+    /// Since when its window is full while events wait, in monotonic microseconds.
+    stalled_since: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Tails {
+    tails: BTreeMap<TailId, Tail>,
+    /// Sessions with new events in this turn.
+    changed: BTreeSet<Slot>,
+    /// Tails that may have something to send.
+    awake: BTreeSet<TailId>,
+    stalled: BTreeSet<TailId>,
+    /// Tails that wait until their session's `last_seq` is known.
+    opening: BTreeSet<TailId>,
+    pub(crate) watches: Watches,
+    pub(crate) reports: RecentReports,
+    /// Messages for connections, sent at the end of the turn.
+    pub(crate) messages: Vec<(TailId, TailMessage)>,
+    /// Events sent since the shard was opened.
+    pub(crate) events_sent: u64,
+    /// Tails closed as too slow since the shard was opened.
+    pub(crate) too_slow: u64,
+}
+
+impl Tails {
+    pub(crate) fn len(&self) -> usize {
+        self.tails.len()
+    }
+
+    /// Registers a tail. It opens once its session's `last_seq` is known.
+    pub(crate) fn begin(&mut self, id: TailId) {
+        self.opening.insert(id);
+    }
+
+    /// Ends a tail that cannot be opened on this node.
+    pub(crate) fn redirect(&mut self, id: TailId, leader: Option<MemberId>) {
+        if self.opening.remove(&id) {
+            self.messages.push((id, TailMessage::Elsewhere { leader }));
+        }
+    }
+
+    /// Marks a tail as no longer waiting for a heartbeat round; `false` if its connection is gone.
+    pub(crate) fn opened(&mut self, id: TailId) -> bool {
+        self.opening.remove(&id)
+    }
+
+    pub(crate) fn open(&mut self, id: TailId, open: TailOpen, machine: &mut Machine) {
+        if !self.opened(id) {
+            return;
+        }
+        let found = machine.find(open.session.as_str(), None);
+        let slot = match found {
+            Some(slot) if self.tails.len() + self.watches.len() < TAILS_PER_SHARD => slot,
+            Some(_) => return self.refuse(id, Code::EventStoreBackpressure),
+            None => return self.refuse(id, Code::SessionNotFound),
+        };
+        let session = machine.sessions.get_mut(slot);
+        let gap = session.gap(open.cursor);
+        // Its `last_seq` is not known before the whole history is imported.
+        if gap.is_some() && session.is_importing() {
+            return self.refuse(id, Code::SessionImporting);
+        }
+        if session.closed && gap.is_none() && open.cursor == session.last_seq {
+            return self.refuse(id, Code::SessionClosed);
+        }
+        session.tails.push(id);
+        let tail = Tail {
+            slot,
+            cursor: gap.map_or(open.cursor, |gap| gap.next),
+            owed: 0,
+            caught_up: false,
+            fetching: None,
+            stalled_since: None,
+        };
+        let before = self.tails.insert(id, tail);
+        assert!(before.is_none(), "a tail's name is used once");
+        self.messages.push((id, TailMessage::Opened));
+        self.messages.extend(gap.map(|gap| (id, TailMessage::Gap(Box::new(gap)))));
+        self.awake.insert(id);
+    }
+
+    pub(crate) fn refuse(&mut self, id: TailId, code: Code) {
+        self.messages.push((id, TailMessage::Refused(Box::new(code.into()))));
+    }
+
+    /// Removes a tail: its connection is gone, or was sent the tail's end.
+    pub(crate) fn close(&mut self, id: TailId, machine: &mut Machine) {
+        self.opening.remove(&id);
+        self.watches.close(id);
+        let Some(tail) = self.tails.remove(&id) else { return };
+        self.awake.remove(&id);
+        self.stalled.remove(&id);
+        let tails = &mut machine.sessions.get_mut(tail.slot).tails;
+        let place = tails.iter().position(|other| *other == id).expect("the session knows it");
+        tails.swap_remove(place);
+    }
+
+    /// Closes the tails of groups that have left this node or have no leader. Their clients resume on another node.
+    pub(crate) fn close_groups(&mut self, groups: &BTreeSet<GroupId>, machine: &mut Machine) {
+        let is_there =
+            |(_, tail): &(&TailId, &Tail)| groups.contains(&machine.sessions.get(tail.slot).group);
+        let ids: Vec<TailId> = self.tails.iter().filter(is_there).map(|(id, _)| *id).collect();
+        for id in ids {
+            self.end(id, TailEnd::Lost, machine);
+        }
+        groups.iter().for_each(|group| self.end_watches_of_contexts(*group));
+    }
+
+    /// Closes the tails of a session that was deleted, or that now belongs to another tenant: their clients must be
+    /// authorized again.
+    pub(crate) fn close_session(&mut self, slot: Slot, end: TailEnd, machine: &mut Machine) {
+        for id in machine.sessions.get(slot).tails.clone() {
+            self.end(id, end, machine);
+        }
+    }
+
+    /// Forgets a session whose slot is freed. It may have had events in this very turn.
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        self.changed.remove(&slot);
+        self.forget_reports(slot);
+    }
+
+    fn end(&mut self, id: TailId, end: TailEnd, machine: &mut Machine) {
+        self.messages.push((id, TailMessage::Closed(end)));
+        self.close(id, machine);
+    }
+
+    /// A connection has written so many bytes to its client.
+    pub(crate) fn credit(&mut self, id: TailId, bytes: u64) {
+        self.watches.credit(id, bytes);
+        let Some(tail) = self.tails.get_mut(&id) else { return };
+        assert!(bytes <= tail.owed, "a connection writes what it was given");
+        tail.owed -= bytes;
+        tail.stalled_since = None;
+        self.stalled.remove(&id);
+        self.awake.insert(id);
+    }
+
+    /// Marks a session that has new events.
+    pub(crate) fn wake(&mut self, slot: Slot) {
+        self.changed.insert(slot);
+    }
+
+    /// Sends what every tail has room for.
+    pub(crate) fn pump(&mut self, monotonic: u64, machine: &mut Machine, reads: &mut Reads) {
+        let watches_activity = self.watches_activity();
+        self.report_again(monotonic, machine);
+        for slot in std::mem::take(&mut self.changed) {
+            self.awake.extend(&machine.sessions.get(slot).tails);
+            if watches_activity {
+                self.report_activity(slot, monotonic, machine);
+            }
+        }
+        for id in std::mem::take(&mut self.awake) {
+            if let Some(end) = self.pump_one(id, monotonic, machine, reads) {
+                self.end(id, end, machine);
+            }
+        }
+    }
+
+    /// Returns why the tail ends, if it does: events after the cursor are missing, or there will be none.
+    fn pump_one(
+        &mut self,
+        id: TailId,
+        monotonic: u64,
+        machine: &Machine,
+        reads: &mut Reads,
+    ) -> Option<TailEnd> {
+        let tail = self.tails.get_mut(&id)?;
+        let session = machine.sessions.get(tail.slot);
+        while tail.fetching.is_none() && tail.cursor < session.last_seq {
+            let next = tail.cursor.next();
+            let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
+            // The size of a block's events is not known before it is read. A block may exceed the window by itself.
+            let bytes = source.session.hot_event(next).map_or(1, |event| event.json.len() as u64);
+            if 0 < tail.owed && TAIL_WINDOW_BYTES < tail.owed + bytes {
+                tail.stalled_since.get_or_insert(monotonic);
+                self.stalled.insert(id);
+                return None;
+            }
+            if next < source.session.hot_first() {
+                let Some(read) = source.read(Purpose::Tail(id), tail.cursor) else {
+                    return Some(TailEnd::Unreadable);
+                };
+                tail.fetching = Some(source.session.born);
+                tail.caught_up = false;
+                reads.request(read);
+            } else {
+                let room = TAIL_WINDOW_BYTES.saturating_sub(tail.owed);
+                let events = hot_events(source.session, next..=source.last, room);
+                self.events_sent += events.len() as u64;
+                let message = tail.hand_out(events, session.last_seq);
+                self.messages.push((id, message));
+            }
+        }
+        if session.last_seq <= tail.cursor {
+            tail.caught_up = true;
+            return session.closed.then_some(TailEnd::SessionClosed);
+        }
+        None
+    }
+
+    /// Delivers a block that a tail has waited for.
+    pub(crate) fn fetched(
+        &mut self,
+        id: TailId,
+        events: Result<Vec<Event>, Damage>,
+        machine: &mut Machine,
+    ) {
+        let Some(tail) = self.tails.get_mut(&id) else { return };
+        let born = tail.fetching.take().expect("a block comes to those who wait for it");
+        let source = machine.source(tail.slot, tail.cursor.next());
+        let Some(source) = source.filter(|source| source.session.born == born) else {
+            // A keeper has the events by now, and what was read may have been erased.
+            self.awake.insert(id);
+            return;
+        };
+        match events {
+            Ok(mut events) => {
+                events.retain(|event| event.seq <= source.last);
+                self.events_sent += events.len() as u64;
+                let last_seq = machine.sessions.get(tail.slot).last_seq;
+                let message = tail.hand_out(events, last_seq);
+                self.messages.push((id, message));
+                self.awake.insert(id);
+            }
+            Err(_) => self.end(id, TailEnd::Unreadable, machine),
+        }
+    }
+
+    /// Closes tails whose connection has not written anything for too long.
+    pub(crate) fn close_stalled(&mut self, monotonic: u64, machine: &mut Machine) {
+        let timeout = TAIL_STALL_SECONDS * 1_000_000;
+        let is_over = |id: &&TailId| {
+            let since = self.tails.get(*id).and_then(|tail| tail.stalled_since);
+            since.is_some_and(|since| timeout <= monotonic.saturating_sub(since))
+        };
+        let over: Vec<TailId> = self.stalled.iter().filter(is_over).copied().collect();
+        for id in over {
+            self.too_slow += 1;
+            self.end(id, TailEnd::TooSlow, machine);
+        }
+    }
+
+    pub(crate) fn has_stalled(&self) -> bool {
+        !self.stalled.is_empty()
+    }
+}
+
+impl Tail {
+    fn hand_out(&mut self, events: Vec<Event>, last_seq: Seq) -> TailMessage {
+        let first = events.first().expect("something is handed out");
+        assert_eq!(first.seq, self.cursor.next(), "a tail has no hole");
+        self.cursor = events[events.len() - 1].seq;
+        assert!(self.cursor <= last_seq, "a tail is never ahead of what is committed");
+        self.owed += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+        TailMessage::Events { events, replay: !self.caught_up }
+    }
+}
+
+/// The first of some events in memory: as many as fit the room, at least one.
+pub(crate) fn hot_events(session: &Session, seqs: RangeInclusive<Seq>, room: u64) -> Vec<Event> {
+    let (next, last) = seqs.into_inner();
+    assert!(session.hot_first() <= next && next <= last && last <= session.last_seq);
+    let skip = usize::try_from(next.0 - session.hot_first().0).expect("in memory");
+    let mut bytes = 0;
+    let mut events = Vec::new();
+    for (seq, json) in (next.0..=last.0).zip(session.hot.range(skip..)).take(TAIL_FETCH_EVENTS) {
+        bytes += json.len() as u64;
+        if room < bytes && !events.is_empty() {
+            break;
+        }
+        events.push(Event { seq: Seq(seq), json: json.clone() });
+    }
+    events
+}

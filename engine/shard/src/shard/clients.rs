@@ -1,0 +1,10 @@
+//! Requests of clients, and the commands that a leader proposes on its own.
+
+mod contexts;
+mod deadlines;
+mod growth;
+pub(crate) mod held;
+pub(crate) mod id_reuse;
+pub(crate) mod keeper_copies;
+pub(crate) mod proposals;
+pub(crate) mod requests;

@@ -1,0 +1,112 @@
+//! Reads of contexts and conversations, once the applied state is new enough, and messages to their watches.
+
+use model::api::{Reply, TailMessage, Watch};
+use model::ask::ContextQuery;
+use model::command::Command;
+use model::context::{
+    Action, ArchivedAction, ArchivedChange, Change, ContextReply, Notice, Progress, Replacement,
+};
+use model::error::Refusal;
+use model::ids::SessionId;
+
+use crate::effect::Ticket;
+use crate::readers::watches::Subject;
+use crate::shard::Shard;
+use crate::state::context::{not_found, record};
+use crate::state::session::Session;
+use crate::state::sessions::Slot;
+
+/// Contexts and conversations may use memory beside their events: the limit for events, divided by this.
+const MEMORY_SHARE: u64 = 4;
+
+impl Shard {
+    /// Answers a read; `None` if it waits for the disk.
+    pub(crate) fn answer_context(&mut self, ticket: Ticket, query: ContextQuery) -> Option<Reply> {
+        let kind = query.kind();
+        let Some(slot) = self.machine.find(query.session().as_str(), Some(kind)) else {
+            return Some(Refusal::from(not_found(kind)).into());
+        };
+        let session = self.machine.sessions.get(slot);
+        let context = session.context().expect("it was found by its kind");
+        let page = match query {
+            ContextQuery::Record(_, id) => {
+                let record = record(id.as_str(), session, context);
+                return Some(Reply::Context(Box::new(ContextReply::Record(record))));
+            }
+            ContextQuery::Window(_) => {
+                return Some(Reply::Context(Box::new(ContextReply::Window(context.view()))));
+            }
+            ContextQuery::Messages(_, page) => page,
+            ContextQuery::Newest(_, page) => page.in_log(session.last_seq),
+        };
+        if page.limit == 0 {
+            return Some(Reply::Events { events: Vec::new(), last_seq: session.last_seq });
+        }
+        self.queries.pages.open(ticket, page, &self.machine, &mut self.reads)
+    }
+
+    /// The present progress of a watched context or conversation. It is empty for a group's sessions, and for a subject
+    /// that does not exist.
+    pub(crate) fn progress_of(&self, watch: &Watch) -> Progress {
+        let Watch::Context(kind, id) = watch else { return Progress::default() };
+        let found = self.machine.find(id.as_str(), Some(*kind));
+        found.map_or_else(Progress::default, |slot| progress(self.machine.sessions.get(slot)))
+    }
+
+    /// Sends a change of a context or conversation to its watches.
+    pub(crate) fn announce_context(&mut self, slot: Slot, change: &ArchivedChange) {
+        let session = self.machine.sessions.get(slot);
+        let progress = progress(session);
+        let notice = match &change.action {
+            ArchivedAction::Append(_) => {
+                let event = session.hot_event(session.last_seq).expect("it was just appended");
+                let json = std::str::from_utf8(&event.json).expect("an event is JSON");
+                Notice::Added(event.seq, json.into())
+            }
+            ArchivedAction::Compact(_) => Notice::Compacted(progress),
+            ArchivedAction::Tombstone => Notice::Tombstoned(progress),
+            ArchivedAction::Put(put) if put.tombstoned => Notice::Tombstoned(progress),
+            ArchivedAction::Put(_) | ArchivedAction::SetMetadata(_) => return,
+        };
+        let kind = session.kind().expect("it is one");
+        let id = SessionId::new(change.session.as_str()).expect("a stored id is not empty");
+        self.tails.notify(&Subject::Context(kind, id), &TailMessage::Notice(Box::new(notice)));
+    }
+
+    /// Whether contexts and conversations use too much memory for this command: one that adds a context or a message,
+    /// or a window that is larger than the one it replaces.
+    pub(crate) fn refuses_to_grow(&self, command: &Command) -> bool {
+        let grows = match command {
+            Command::Import(part) => part.kind.is_some(),
+            Command::Restore(restore) => restore.part().is_some_and(|it| it.part.kind.is_some()),
+            command => command.context_change().is_some_and(|change| self.may_grow(change)),
+        };
+        grows && self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
+    }
+
+    fn may_grow(&self, change: &Change) -> bool {
+        match &change.action {
+            Action::Put(_) | Action::Append(_) => true,
+            Action::Compact(compact) => {
+                let slot = self.machine.find(change.session.as_str(), Some(change.kind));
+                let context = slot.and_then(|slot| self.machine.sessions.get(slot).context());
+                let before = context.map_or(0, |context| context.window.held_bytes());
+                let after = compact.replacements.iter().map(Replacement::bytes).sum::<usize>();
+                before < after as u64
+            }
+            Action::SetMetadata(_) | Action::Tombstone => false,
+        }
+    }
+}
+
+fn progress(session: &Session) -> Progress {
+    let context = session.context().expect("it was found by its kind");
+    let tokens = context.window.tokens();
+    Progress {
+        last_seq: session.last_seq,
+        version: context.version,
+        tokens,
+        needs_compaction: context.config.as_ref().is_some_and(|config| config.trigger < tokens),
+        tombstoned: context.tombstoned,
+    }
+}

@@ -1,0 +1,143 @@
+//! Ends what its time has come for: runs whose workers are silent, and sessions that expire. The group's leader decides,
+//! and every replica applies the same command.
+
+use model::cluster::PROTOCOL_4;
+use model::command::Command;
+use model::expiry::{Expire, ExpiryStep};
+use model::ids::{Micros, Now};
+use model::limits::TIMES_PER_TICK;
+use model::run::{Appends, ChangeRun, RunChange};
+
+use crate::cluster::peer::PeerMessage;
+use crate::shard::Shard;
+use crate::state::sessions::Slot;
+
+/// Monotonic microseconds after which a session is looked at again whose command was proposed, or must be proposed by
+/// another node.
+const AGAIN_MICROS: u64 = 500_000;
+/// The same between two messages about this node's clock.
+const CLOCK_MICROS: u64 = 10_000_000;
+
+impl Shard {
+    pub(crate) fn look_at_times(&mut self, now: Now) {
+        self.send_clock(now);
+        for turn in 0..TIMES_PER_TICK {
+            let (times, expiries) = (&mut self.machine.times, &mut self.machine.expiries);
+            // Each has a share, however many are due.
+            let due = if turn % 2 == 0 {
+                times.take_due(now.monotonic).or_else(|| expiries.take_due(now.wall.0))
+            } else {
+                expiries.take_due(now.wall.0).or_else(|| times.take_due(now.monotonic))
+            };
+            let Some(slot) = due else { return };
+            if self.machine.sessions.is_gone(slot) {
+                continue;
+            }
+            let next = [self.look_at_run(slot, now), self.look_at_expiry(slot, now)];
+            if let Some(next) = next.into_iter().flatten().min() {
+                self.machine.times.set(slot, next);
+            }
+        }
+    }
+
+    /// Has a stream whose time is over marked before an append to it, and not only at the next tick: readers already
+    /// take it for gone.
+    pub(crate) fn expire_before(&mut self, command: &Command, now: Now) {
+        let Command::AppendWith(with) = command else { return };
+        let Appends::Stream(append) = &with.events else { return };
+        let is_over = |slot: &Slot| {
+            self.machine.sessions.get(*slot).expires_at().is_some_and(|at| at <= now.wall)
+        };
+        if let Some(slot) = self.machine.find(append.session.as_str(), None).filter(is_over) {
+            self.look_at_expiry(slot, now);
+        }
+    }
+
+    /// Ends a run whose worker is silent. Returns when to look at it again.
+    fn look_at_run(&mut self, slot: Slot, now: Now) -> Option<u64> {
+        let session = self.machine.sessions.get(slot);
+        let run = session.active_run().filter(|_| !session.has_ended())?;
+        let group = self.slot_of(session.group);
+        if !self.groups[group].is_serving() {
+            // The next leader of the group counts anew.
+            return Some(now.monotonic + run.ttl_micros());
+        }
+        let heard = run.seen_at.max(self.groups[group].led_since);
+        if now.monotonic < heard + run.ttl_micros() {
+            return Some(heard + run.ttl_micros());
+        }
+        let session = self.machine.sessions.id(slot).clone();
+        let change = RunChange::Lose(run.id, run.renewals);
+        let lose = ChangeRun { session, change, by: None, at: 0 };
+        self.propose_own(group, Command::ChangeRun(Box::new(lose)), now);
+        Some(now.monotonic + AGAIN_MICROS)
+    }
+
+    /// Marks a session whose time is over, and later deletes it. Returns when to look at it again.
+    fn look_at_expiry(&mut self, slot: Slot, now: Now) -> Option<u64> {
+        let session = self.machine.sessions.get(slot);
+        let (expiry, expires_at) = (session.expiry()?, session.expires_at()?);
+        let group = self.slot_of(session.group);
+        if expiry.marked_at.is_none() && now.wall < expires_at {
+            self.machine.expiries.set(slot, expires_at.0);
+            return None;
+        }
+        let since = expiry.seen_at.max(self.groups[group].led_since);
+        let end = since.saturating_add(self.options.expired_kept_micros);
+        if expiry.marked_at.is_some() && now.monotonic < end {
+            return Some(end);
+        }
+        let again = Some(now.monotonic + AGAIN_MICROS);
+        if !self.groups[group].is_serving() {
+            return again;
+        }
+        let is_past = self.is_past(group, expires_at, now);
+        let step = match (expiry.marked_at, is_past) {
+            // This node's clock is ahead.
+            (None, Some(false)) => return again,
+            (None, _) => ExpiryStep::Mark,
+            (Some(_), Some(true)) => ExpiryStep::Delete,
+            (Some(_), Some(false)) => ExpiryStep::TakeBack,
+            (Some(_), None) => return again,
+        };
+        let expire = Expire {
+            session: self.machine.sessions.id(slot).clone(),
+            life: session.life,
+            expires_at,
+            last_seq: session.last_seq.0,
+            step,
+            at: 0,
+        };
+        self.propose_own(group, Command::Expire(Box::new(expire)), now);
+        again
+    }
+
+    /// Whether a time is over by the clocks of most members; `None` if too few are known.
+    fn is_past(&self, group: usize, time: Micros, now: Now) -> Option<bool> {
+        let members: Vec<_> = self.groups[group].node.membership().members().collect();
+        let own = self.options.cluster.own;
+        let clock = |member| match member {
+            member if member == own => Some(now.wall),
+            member => self.neighbours.clock(member, now.monotonic),
+        };
+        let clocks: Vec<Micros> = members.iter().copied().filter_map(clock).collect();
+        let past = clocks.iter().filter(|clock| time <= **clock).count();
+        let is_most = |count: usize| members.len() < 2 * count;
+        match (is_most(past), is_most(clocks.len() - past)) {
+            (true, _) => Some(true),
+            (_, true) => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Tells other nodes the time of this one, as long as sessions here expire.
+    fn send_clock(&mut self, now: Now) {
+        if now.monotonic < self.neighbours.clock_at || !self.machine.has_expiring() {
+            return;
+        }
+        self.neighbours.clock_at = now.monotonic + CLOCK_MICROS;
+        let linked = self.neighbours.linked();
+        let able = linked.filter(|node| self.neighbours.speaks(*node, PROTOCOL_4));
+        self.turn.sends.extend(able.map(|node| (node, PeerMessage::Clock(now.wall))));
+    }
+}

@@ -1,0 +1,85 @@
+//! Holds back a request for a new session while the session that has its id is about to go.
+//!
+//! The leader checks a client's fence against the applied state. If a new session were proposed right behind the end of
+//! the old one, a command that was checked against the old one could follow it in the log, and change a session of
+//! another tenant. A deleted session with forks also keeps its id until a [keeper](crate::state::forks::keepers) has its events.
+
+use std::collections::BTreeMap;
+
+use model::ask::{Ask, What};
+use model::command::Command;
+use model::expiry::{Expire, ExpiryStep};
+use model::ids::{Now, SessionId};
+use model::limits::{ANSWER_SECONDS, ID_WAITERS_PER_SHARD};
+use raft::Index;
+
+use crate::effect::Ticket;
+use crate::shard::Shard;
+use crate::state::forks::keepers::id_is_not_free;
+use crate::state::sessions::Slot;
+
+/// Monotonic microseconds for which a request waits.
+const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
+
+#[derive(Debug, Default)]
+pub(crate) struct IdReuse {
+    /// Sessions whose end this node has proposed and not applied yet: the slot of the group, and the entry.
+    ending: BTreeMap<SessionId, (usize, Index)>,
+    /// The requests, and until when each waits.
+    waiters: Vec<(u64, Ticket, Ask)>,
+}
+
+impl Shard {
+    /// Notes a command that was just proposed, if it may end its session.
+    pub(crate) fn note_ending(&mut self, group: usize, command: &Command) {
+        if matches!(command, Command::Delete(_) | Command::Expire(_)) {
+            let index = self.groups[group].node.status().last;
+            self.id_reuse.ending.insert(command.session().clone(), (group, index));
+        }
+    }
+
+    /// The session for whose id a request must wait.
+    pub(crate) fn holder_of_id(&self, ask: &Ask) -> Option<Slot> {
+        let What::Do(command) = &ask.what else { return None };
+        let id = command.makes_session().then(|| command.session())?;
+        let slot = self.machine.sessions.find(id.as_str())?;
+        let is_leaving =
+            self.machine.sessions.get(slot).has_ended() && self.machine.leaves_in_steps(slot);
+        (is_leaving || self.id_reuse.ending.contains_key(id)).then_some(slot)
+    }
+
+    pub(crate) fn wait_for_id(&mut self, ticket: Ticket, ask: Ask, now: Now) {
+        if self.id_reuse.waiters.len() == ID_WAITERS_PER_SHARD {
+            return self.turn.replies.push((ticket, id_is_not_free().into()));
+        }
+        self.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, ask));
+    }
+
+    pub(crate) fn look_at_id_waiters(&mut self, now: Now) {
+        self.id_reuse.ending.retain(|_, (group, index)| {
+            self.groups[*group].is_serving() && self.groups[*group].applied().1 < *index
+        });
+        for (until, ticket, ask) in std::mem::take(&mut self.id_reuse.waiters) {
+            if until <= now.monotonic {
+                self.turn.replies.push((ticket, id_is_not_free().into()));
+            } else if let Some(holder) = self.holder_of_id(&ask) {
+                self.delete_if_expired(holder, now);
+                self.id_reuse.waiters.push((until, ticket, ask));
+            } else {
+                self.ask(ticket, ask, now);
+                self.turn.more_work = true;
+            }
+        }
+    }
+
+    /// Begins the deletion of an expired session, which would otherwise follow in an hour.
+    fn delete_if_expired(&mut self, slot: Slot, now: Now) {
+        let (id, session) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
+        let is_due = session.is_expired() && !self.id_reuse.ending.contains_key(id);
+        let Some(expires_at) = session.expires_at().filter(|_| is_due) else { return };
+        let (life, last_seq, step) = (session.life, session.last_seq.0, ExpiryStep::Delete);
+        let expire = Expire { session: id.clone(), life, expires_at, last_seq, step, at: 0 };
+        self.propose_own(self.slot_of(session.group), Command::Expire(Box::new(expire)), now);
+        self.turn.more_work |= self.id_reuse.ending.contains_key(self.machine.sessions.id(slot));
+    }
+}

@@ -1,0 +1,158 @@
+//! Commands that this node has proposed as leader, and that are not applied yet.
+
+use std::sync::Arc;
+
+use model::api::Reply;
+use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
+use model::command::Command;
+use model::error::{Code, Refusal};
+use model::ids::{Micros, Now};
+use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
+use raft::NodeId;
+use rkyv::util::AlignedVec;
+
+use crate::effect::Ticket;
+use crate::shard::Shard;
+use crate::shard::groups::group::Reserved;
+use crate::state::machine::UNKNOWN;
+
+/// What these commands take of the shard's bounds.
+#[derive(Debug, Default)]
+pub(crate) struct Proposals {
+    requests: usize,
+    pub(crate) bytes: usize,
+    /// Bytes by which they may make sessions grow beside their events.
+    pub(crate) growth: u64,
+    /// The command that is being proposed. Kept for its memory.
+    encoded: AlignedVec,
+}
+
+impl Proposals {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests == 0
+    }
+
+    /// Whether there may be one more.
+    pub(crate) fn has_place(&self) -> bool {
+        self.requests < REQUESTS_PER_SHARD
+    }
+
+    pub(crate) fn add(&mut self, reserved: Reserved) {
+        self.requests += 1;
+        self.bytes += reserved.bytes;
+        self.growth += reserved.growth;
+    }
+
+    /// Frees what a request reserved: its entry is applied or lost, or its client has stopped waiting.
+    pub(crate) fn release(&mut self, reserved: Reserved) {
+        self.requests -= 1;
+        self.bytes -= reserved.bytes;
+        self.growth -= reserved.growth;
+    }
+}
+
+impl Shard {
+    /// Proposes a command, unless there is no room. Room is checked here and never when a command is
+    /// applied: replicas must agree on what an entry does.
+    pub(crate) fn propose(&mut self, slot: usize, ticket: Ticket, mut command: Command, now: Now) {
+        let (bytes, properties) = (command.bytes(), command.properties());
+        let (safety, since) = (properties.retry_safety, properties.since);
+        if self.refuses_to_grow(&command) {
+            return self.refuse(ticket, Code::EventStoreBackpressure);
+        }
+        let Some(growth) = self.growth(&command) else { return self.refuse_growth(ticket) };
+        if !self.all_members_speak(slot, since) {
+            return self.refuse(ticket, Code::ClusterUpgrading);
+        }
+        // A deletion frees room, so it needs none but a few bytes of the log.
+        let frees = matches!(command, Command::Delete(_)) && self.proposals.has_place();
+        if !frees && (!self.has_room(bytes) || self.waits_for_learner(slot)) {
+            return self.refuse(ticket, Code::EventStoreBackpressure);
+        }
+        if let Command::Delete(delete) = &mut command
+            && let Some(slot) = self.machine.sessions.find(delete.session.as_str())
+        {
+            delete.life = self.machine.sessions.get(slot).life;
+        }
+        let at = if command.makes_session() { self.birth(slot, &command, now) } else { now.wall };
+        command.set_at(at.0);
+        let encoded = &mut self.proposals.encoded;
+        command.encode(encoded);
+        if RECORD_BYTES_MAX < encoded.len() {
+            return self.refuse(ticket, Code::InvalidEvent);
+        }
+        let payload: Arc<[u8]> = Arc::from(encoded.as_slice());
+        let reserved = Reserved { bytes, growth };
+        if let Err(not) = self.groups[slot].propose(payload, ticket, reserved, safety) {
+            let leader = not.leader.map(|id| MemberId(id.0));
+            return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
+        }
+        self.proposals.add(reserved);
+        self.note_ending(slot, &command);
+        self.wake(slot);
+    }
+
+    /// Proposes a command of the shard itself, if this node leads the group. No client waits for it.
+    pub(crate) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
+        let frees = matches!(&command, Command::KeepShared(step) if step.events.is_empty());
+        if !self.groups[slot].is_serving() || !(frees || self.wal.has_room()) {
+            return;
+        }
+        command.set_at(now.wall.0);
+        command.encode(&mut self.proposals.encoded);
+        let payload: Arc<[u8]> = Arc::from(self.proposals.encoded.as_slice());
+        if self.groups[slot].node.propose(payload).is_ok() {
+            self.note_ending(slot, &command);
+            self.wake(slot);
+        }
+    }
+
+    /// The time of a command that may create a session. It names the life, so it differs from that
+    /// of earlier lives even if the clock stands still or was set back.
+    fn birth(&self, slot: usize, command: &Command, now: Now) -> Micros {
+        let (group, id, sessions) =
+            (self.groups[slot].id, command.session(), &self.machine.sessions);
+        let holder = sessions.find(id.as_str()).map(|slot| sessions.get(slot).created_at);
+        let mut at = now.wall;
+        while holder == Some(at) || self.machine.deletion(group, id, Some(at)).is_some() {
+            at.0 += 1;
+        }
+        at
+    }
+
+    /// Whether every member of a group knows the commands that came with a peer protocol: replicas
+    /// must agree on what an entry does. Each answer is durable, so a member may be unavailable.
+    pub(crate) fn all_members_speak(&self, slot: usize, protocol: u16) -> bool {
+        let own = self.options.cluster.own;
+        let speaks = |id: NodeId| id == own || self.neighbours.speaks(id, PROTOCOL_4);
+        let group = &self.groups[slot];
+        match protocol {
+            ..=PROTOCOL_3 => true,
+            _ if protocol <= self.targets.protocol => true,
+            PROTOCOL_4 => group.numbers_lives || group.node.membership().members().all(speaks),
+            // The present members are not enough: an older node could join the group later.
+            _ => false,
+        }
+    }
+
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        let pending = self.proposals.bytes + bytes;
+        let hot_bytes = self.machine.hot_bytes;
+        // A single request may exceed the limit. Otherwise a large event would be refused for ever.
+        let fits = hot_bytes + pending as u64 <= self.options.hot_bytes_max
+            || (self.proposals.is_empty() && hot_bytes < self.options.hot_bytes_max);
+        self.proposals.has_place()
+            && pending <= REQUEST_BYTES_PER_SHARD
+            && fits
+            && self.wal.has_room()
+    }
+
+    /// Ends requests whose entries another leader may or may not commit: this node will not learn their outcome in
+    /// time. Takes `all` of them, or only those that a client may retry.
+    pub(crate) fn give_up_waiting(&mut self, slot: usize, all: bool) {
+        for resolved in self.groups[slot].give_up_waiting(all) {
+            self.proposals.release(resolved.reserved);
+            self.turn.replies.push((resolved.ticket, Refusal::from(UNKNOWN).into()));
+        }
+    }
+}

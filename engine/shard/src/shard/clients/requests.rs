@@ -1,0 +1,462 @@
+//! Client requests: commands are proposed by the group's leader. Reads wait until the applied state is as new as any
+//! acknowledged write.
+
+use std::collections::VecDeque;
+
+use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, Watch};
+use model::ask::{Ask, Properties, Query, What};
+use model::cluster::MemberId;
+use model::command::{Command, Principal};
+use model::doubling::HashRange;
+use model::ending::{Delete, Deletion};
+use model::error::{Code, Refusal};
+use model::fence::Fence;
+use model::ids::{GroupId, Micros, Now, SessionId};
+use model::intent::is_reserved;
+use model::limits::ANSWER_SECONDS;
+use raft::NodeId;
+
+#[cfg(feature = "sabotage")]
+use crate::base::sabotage::Sabotage;
+use crate::effect::{TailId, Ticket};
+use crate::readers::pages::{Lists, Pages};
+use crate::shard::Shard;
+use crate::shard::groups::group::{Group, Read};
+use crate::state::context::not_found;
+use crate::state::ending::deletion;
+use crate::state::ending::deletions::{KEPT_MICROS, Key, Record};
+use crate::state::forks::Role;
+use crate::state::machine::UNKNOWN;
+use crate::state::session::Session;
+use crate::state::sessions::Slot;
+
+/// Reads of clients that are under way.
+#[derive(Debug)]
+pub(crate) struct Queries {
+    /// Slots of groups with reads that came in this turn.
+    gathering: Vec<usize>,
+    /// Identifies the next heartbeat round for reads.
+    next_round: u64,
+    pub(crate) pages: Pages,
+    pub(crate) lists: Lists,
+    /// Requests of archivers for events that are not archived.
+    archivers: VecDeque<(Ticket, Unarchived)>,
+}
+
+impl Queries {
+    /// Numbers heartbeat rounds from `first_round` on.
+    pub(crate) fn new(first_round: u64) -> Queries {
+        Queries {
+            gathering: Vec::new(),
+            next_round: first_round,
+            pages: Pages::default(),
+            lists: Lists::default(),
+            archivers: VecDeque::new(),
+        }
+    }
+
+    /// Whether some can go on without another input.
+    pub(crate) fn have_work(&self) -> bool {
+        !self.lists.is_empty() || !self.archivers.is_empty() || !self.gathering.is_empty()
+    }
+}
+
+impl Shard {
+    /// Continues the list that has waited longest.
+    pub(crate) fn work_on_lists(&mut self) {
+        if self.queries.lists.is_empty() {
+            return;
+        }
+        let mut lists = std::mem::take(&mut self.queries.lists);
+        let led = |group| self.is_listed(group).then(|| self.machine.divisions.range(group));
+        let ended = lists.work(&self.machine.sessions, !self.proposals.is_empty(), led);
+        self.queries.lists = lists;
+        self.turn.replies.extend(ended);
+    }
+
+    /// Whether lists take a group's sessions from this node.
+    fn is_listed(&self, group: GroupId) -> bool {
+        let slot = self.slot_of(group);
+        (self.groups[slot].shows_all() || self.dividing.campaigns_in(slot))
+            && self.machine.divisions.is_whole(group)
+    }
+
+    /// Answers archivers once there are events to archive.
+    pub(crate) fn answer_archivers(&mut self) {
+        while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
+            if !self.machine.knows_unarchived(ask.archive) {
+                return self.queries.archivers.push_front((ticket, ask));
+            }
+            let groups = self.groups_that(Group::is_serving);
+            let led = |group: GroupId| groups.binary_search(&group).is_ok();
+            let page = self.machine.unarchived(ask, led);
+            self.turn.replies.push((ticket, Reply::Unarchived(Box::new(page))));
+        }
+    }
+
+    pub(crate) fn ask(&mut self, ticket: Ticket, ask: Ask, now: Now) {
+        match ask.what {
+            What::See(Query::List(list)) => {
+                let groups = self.groups_that(|group| self.is_listed(group.id));
+                let reply = self.queries.lists.open(ticket, list, groups);
+                self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
+            }
+            What::See(Query::Unarchived(unarchived)) => {
+                self.queries.archivers.push_back((ticket, unarchived));
+            }
+            What::See(Query::Groups(page)) => {
+                let reply = Reply::Groups(self.rows_of_led(page));
+                self.turn.replies.push((ticket, reply));
+            }
+            What::Do(_) | What::See(_) => {
+                let session = ask.session().expect("all others name a session");
+                let slot = self.home(session.as_str());
+                #[cfg(feature = "sabotage")]
+                if self.options.sabotage == Some(Sabotage::AnswerWithoutRound)
+                    && matches!(ask.what, What::See(Query::Session(_) | Query::Events(_)))
+                {
+                    return self.answer_read(slot, Read::Ask(ticket, Box::new(ask)), now);
+                }
+                if ask.is_read() {
+                    self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
+                } else {
+                    self.command(slot, ticket, ask, now);
+                }
+            }
+        }
+    }
+
+    fn groups_that(&self, are: impl Fn(&Group) -> bool) -> Vec<GroupId> {
+        self.involved().filter(|group| are(group)).map(|group| group.id).collect()
+    }
+
+    /// The state of the groups that this node leads, for one page.
+    fn rows_of_led(&self, page: GroupsPage) -> Vec<GroupRow> {
+        let end = page.first.0.saturating_add(page.count);
+        let asked = |id: GroupId| (page.first.0..end).contains(&id.0);
+        let ids = |nodes: &[NodeId]| nodes.iter().map(|id| MemberId(id.0)).collect();
+        let led = self.involved().filter(|group| asked(group.id) && group.is_serving());
+        let row = |group: &Group| {
+            let (members, status) = (group.node.membership(), group.node.status());
+            let others = group.node.progress().filter(|peer| members.is_member(peer.id));
+            GroupRow {
+                group: group.id,
+                leader: MemberId(self.options.cluster.own.0),
+                term: status.term.0,
+                last: status.last.0,
+                voters: ids(&members.voters),
+                outgoing: ids(&members.outgoing),
+                learners: ids(&members.learners),
+                matched: others.map(|peer| (MemberId(peer.id.0), peer.matched.0)).collect(),
+            }
+        };
+        led.map(row).collect()
+    }
+
+    pub(crate) fn follow(&mut self, tail: TailId, what: Follow, now: Now) {
+        self.tails.begin(tail);
+        let read = match what {
+            Follow::Events(open) => Read::Tail(tail, open),
+            Follow::Changes(watch) => Read::Watch(tail, watch),
+        };
+        let slot = self.home_of(&read);
+        let group = &self.groups[slot];
+        // Without a leader no write is acknowledged. Later entries are applied here too, so the watch misses none. It
+        // may first report changes that are older than itself.
+        if group.leaderless_too_long
+            && group.is_hosted(self.options.cluster.own)
+            && matches!(read, Read::Watch(_, Watch::Group(_) | Watch::Activity(_)))
+        {
+            return self.answer_read(slot, read, now);
+        }
+        self.read(slot, read, now);
+    }
+
+    /// Opens a watch of sessions that all lie in this group.
+    fn open_watch(&mut self, slot: usize, tail: TailId, watch: Watch) {
+        let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
+        let is_wider = |range: HashRange| {
+            range.doublings < divisions.range(group).doublings || divisions.has_gap(range)
+        };
+        if !watch.range().is_some_and(is_wider) {
+            let (progress, placement) = (self.progress_of(&watch), self.options.placement);
+            self.tails.open_watch(tail, watch, group, placement, progress);
+        } else if self.tails.opened(tail) {
+            // The node that asks has yet to learn of a doubling.
+            self.tails.refuse(tail, Code::RaftUnavailable);
+        }
+    }
+
+    /// The slot of the group that a request is for.
+    pub(crate) fn home_of(&self, request: &Read) -> usize {
+        let hash_slot = request.hash_slot(self.options.placement);
+        self.slot_of(self.machine.divisions.home_of_slot(hash_slot))
+    }
+
+    /// Handles a request from its beginning, since its session has moved to this group.
+    pub(crate) fn ask_again(&mut self, slot: usize, request: Read, now: Now) {
+        match request {
+            Read::Ask(ticket, ask) if !ask.is_read() => self.command(slot, ticket, *ask, now),
+            read => self.read(slot, read, now),
+        }
+    }
+
+    /// Proposes a command if its session is known and within the client's fence. If not, a newer leader may have
+    /// changed the session, so the applied state must first be proven new enough.
+    fn command(&mut self, slot: usize, ticket: Ticket, ask: Ask, now: Now) {
+        if ask.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
+            return self.hold(Read::Ask(ticket, Box::new(ask)), now);
+        }
+        let group = &self.groups[slot];
+        if !group.is_serving() {
+            if group.node.knows_all() && !self.wal.has_room() {
+                return self.refuse(ticket, Code::EventStoreBackpressure);
+            }
+            let leader = group.leader();
+            return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
+        }
+        #[cfg(feature = "sabotage")]
+        if self.options.sabotage == Some(Sabotage::RefuseWithoutRound) && !self.is_possible(&ask) {
+            return self.refuse(ticket, Code::SessionNotFound);
+        }
+        if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {
+            return self.refuse(ticket, UNKNOWN);
+        }
+        if self.holder_of_id(&ask).is_some() {
+            return self.wait_for_id(ticket, ask, now);
+        }
+        match ask.what {
+            What::Do(command) if self.is_possible(&ask) && self.is_admitted(&ask).is_ok() => {
+                self.expire_before(&command, now);
+                self.propose(slot, ticket, command, now);
+            }
+            what => {
+                let ask = Ask { what, ..ask };
+                self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
+            }
+        }
+    }
+
+    /// Whether the session that a command needs exists, in the life that the request names.
+    fn is_possible(&self, ask: &Ask) -> bool {
+        if let What::Do(Command::Delete(delete)) = &ask.what {
+            return self.to_delete(delete, ask.fence.is_some()).is_some();
+        }
+        if let What::Do(Command::Import(part)) = &ask.what
+            && self.machine.is_complete(&part.session)
+        {
+            return false;
+        }
+        let Properties { session, needs_session, .. } = ask.properties();
+        if !needs_session && ask.created_at.is_none() {
+            return true;
+        }
+        session.is_none_or(|id| {
+            self.living(id).is_some_and(|session| {
+                ask.admits_life(session.created_at).is_ok()
+                    && !(needs_session && session.is_unfinished_copy())
+            })
+        })
+    }
+
+    /// The session with an id, unless it has ended: its successor may be in the log already.
+    fn living(&self, id: &SessionId) -> Option<&Session> {
+        let sessions = &self.machine.sessions;
+        sessions.find(id.as_str()).map(|slot| sessions.get(slot)).filter(|it| !it.has_ended())
+    }
+
+    /// Whether a session with the same id was deleted so lately that an earlier attempt may have been for that one.
+    fn may_hit_another(&self, slot: usize, ask: &Ask, now: Now) -> bool {
+        let Some(session) = ask.session() else { return false };
+        let newest = self.machine.deletion(self.groups[slot].id, session, None);
+        let patience = 2 * ANSWER_SECONDS * 1_000_000;
+        newest.is_some_and(|(_, record)| now.wall.0 < record.deleted_at.0 + patience)
+    }
+
+    /// The session that a client wants to delete, unless that was created at another time. Tokens reach sessions alone;
+    /// without them, contexts and conversations can be deleted as well.
+    pub(crate) fn to_delete(&self, delete: &Delete, is_fenced: bool) -> Option<Slot> {
+        let slot = self.machine.sessions.find(delete.session.as_str())?;
+        let session = self.machine.sessions.get(slot);
+        let is_it = delete.created_at.is_none_or(|at| Micros(at) == session.created_at);
+        let is_reached = !is_fenced || session.kind().is_none();
+        let is_own = is_reserved(delete.session.as_str()) || session.role() == Role::Keeper;
+        (is_it && is_reached && !is_own).then_some(slot)
+    }
+
+    /// The receipt of an earlier deletion, within the client's fence.
+    fn receipt(
+        &self,
+        slot: usize,
+        (session, created_at): (&SessionId, Option<Micros>),
+        fence: Option<&Fence>,
+        now: Now,
+    ) -> Reply {
+        let found = self.machine.deletion(self.groups[slot].id, session, created_at);
+        let is_reached = |(_, record): &(&Key, &Record)| {
+            let creator = record.creator.as_deref();
+            fence.is_none_or(|fence| match creator {
+                Some(creator) => fence.admits(creator).is_ok(),
+                None => fence.admits(&Principal::service()).is_ok(),
+            })
+        };
+        let is_recent = |(_, record): &(&Key, &Record)| {
+            now.wall.0 < record.erased_at.unwrap_or(now.wall).0.saturating_add(KEPT_MICROS)
+        };
+        let Some((key, record)) = found.filter(is_reached).filter(is_recent) else {
+            return Refusal::from(Code::SessionNotFound).into();
+        };
+        let waiting_for = self.holders(slot, record);
+        Reply::Deletion(Box::new(Deletion { waiting_for, ..deletion(key, record) }))
+    }
+
+    /// Checks that a session is within the client's fence, according to the applied state. An unknown session is
+    /// refused for that reason.
+    fn is_admitted(&self, ask: &Ask) -> Result<(), Code> {
+        let (Some(fence), Some(session)) = (&ask.fence, ask.session()) else { return Ok(()) };
+        let found = self.machine.sessions.find(session.as_str());
+        match found.map(|slot| self.machine.sessions.get(slot)).filter(|it| it.kind().is_none()) {
+            Some(session) if !session.has_ended() => session.admits(fence),
+            // A deletion alone still reaches a session that has ended.
+            Some(session) if matches!(ask.what, What::Do(Command::Delete(_))) => {
+                session.admits(fence).map_err(|_| Code::SessionNotFound)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Has a read wait for a heartbeat round.
+    fn read(&mut self, slot: usize, read: Read, now: Now) {
+        if self.dividing.campaigns_in(slot) {
+            return self.hold(read, now);
+        }
+        let own = self.options.cluster.own;
+        let group = &mut self.groups[slot];
+        if !group.is_hosted(own) {
+            return self.redirect(read, None);
+        }
+        if !group.gathers() {
+            self.queries.gathering.push(slot);
+        }
+        group.read(read);
+    }
+
+    /// Starts one heartbeat round for all reads of each group that came in this turn.
+    pub(crate) fn ask_rounds(&mut self, now: Now) {
+        for slot in std::mem::take(&mut self.queries.gathering) {
+            let round = self.queries.next_round;
+            self.queries.next_round = round.wrapping_add(1);
+            self.groups[slot].ask_round(round, now.monotonic);
+            self.wake(slot);
+        }
+    }
+
+    /// Refuses a read that this node cannot answer, and names the leader.
+    pub(crate) fn redirect(&mut self, read: Read, leader: Option<MemberId>) {
+        match read {
+            Read::Ask(ticket, _) => self.turn.replies.push((ticket, Reply::NotLeader { leader })),
+            Read::Tail(tail, _) | Read::Watch(tail, _) => self.tails.redirect(tail, leader),
+        }
+    }
+
+    /// Answers a read once the applied state is new enough.
+    pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
+        if 0 < self.machine.divisions.most() && self.home_of(&read) != slot {
+            // The group has divided since. The round says nothing about the writes of the other half.
+            return self.ask_again(self.home_of(&read), read, now);
+        }
+        let (ticket, ask) = match read {
+            Read::Tail(tail, open) => return self.tails.open(tail, open, &mut self.machine),
+            Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),
+            Read::Ask(ticket, ask) => (ticket, *ask),
+        };
+        if let Err(code) = self.is_admitted(&ask) {
+            return self.refuse(ticket, code);
+        }
+        let living = ask.created_at.and(ask.session()).and_then(|id| self.living(id));
+        if let Some(Err(code)) = living.map(|session| ask.admits_life(session.created_at)) {
+            return self.refuse(ticket, code);
+        }
+        let is_possible = !ask.is_read() && self.is_possible(&ask);
+        let Ask { fence, what, created_at, .. } = ask;
+        let query = match what {
+            What::See(query) => query,
+            What::Do(command) if is_possible => {
+                let ask = Ask { fence, created_at, ..command.into() };
+                return self.command(slot, ticket, ask, now);
+            }
+            What::Do(Command::Delete(delete)) => {
+                let created_at = delete.created_at.map(Micros);
+                let about = (&delete.session, created_at);
+                let reply = self.receipt(slot, about, fence.as_deref(), now);
+                return self.turn.replies.push((ticket, reply));
+            }
+            What::Do(Command::Import(part)) if self.machine.is_complete(&part.session) => {
+                return self.refuse(ticket, Code::SessionExists);
+            }
+            What::Do(command) => {
+                let change = command.context_change();
+                let code = change.map_or(Code::SessionNotFound, |change| not_found(change.kind));
+                return self.refuse(ticket, code);
+            }
+        };
+        let reply = match query {
+            Query::Session(id) => Some(match self.machine.find(id.as_str(), None) {
+                Some(place) => {
+                    let row = self.machine.sessions.get(place).row(id.as_str());
+                    Reply::Session(Box::new(row))
+                }
+                None => Refusal::from(Code::SessionNotFound).into(),
+            }),
+            Query::Events(page) => match self.machine.find(page.session.as_str(), None) {
+                Some(_) => self.queries.pages.open(ticket, page, &self.machine, &mut self.reads),
+                None => Some(Refusal::from(Code::SessionNotFound).into()),
+            },
+            Query::EventsBefore(page) => match self.machine.find(page.session.as_str(), None) {
+                Some(place) => {
+                    let last_seq = self.machine.sessions.get(place).last_seq;
+                    let page = page.in_log(last_seq);
+                    if page.limit == 0 {
+                        Some(Reply::Events { events: Vec::new(), last_seq })
+                    } else {
+                        self.queries.pages.open(ticket, page, &self.machine, &mut self.reads)
+                    }
+                }
+                None => Some(Refusal::from(Code::SessionNotFound).into()),
+            },
+            Query::Context(query) => self.answer_context(ticket, query),
+            // Until this run has written to the log, a write of an earlier run may still reach the disk.
+            Query::AppendOutcome(_) | Query::RunAppendOutcome(..)
+                if self.groups[slot].node.knows_all() =>
+            {
+                Some(Reply::NotLeader { leader: None })
+            }
+            Query::AppendOutcome(sent) => Some(self.machine.append_outcome(&sent, None)),
+            Query::RunAppendOutcome(run, sent) => {
+                Some(self.machine.append_outcome(&sent, Some(run)))
+            }
+            Query::Sharers(life) => Some(self.machine.sharers(&life)),
+            // The leader alone knows what a deletion waits for.
+            Query::Deletion(..) if !self.groups[slot].is_serving() => {
+                Some(Reply::NotLeader { leader: self.groups[slot].leader() })
+            }
+            Query::Deletion(session, created_at) => {
+                let ended = self.machine.ended(&session, created_at);
+                let is_reached = |it: &Deletion| {
+                    fence.as_ref().is_none_or(|fence| fence.admits(&it.creator).is_ok())
+                };
+                Some(match ended.filter(is_reached) {
+                    Some(deletion) => {
+                        let waiting_for = self.holders_of_ended(slot, &session);
+                        Reply::Deletion(Box::new(Deletion { waiting_for, ..deletion }))
+                    }
+                    None => self.receipt(slot, (&session, created_at), fence.as_deref(), now),
+                })
+            }
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => {
+                unreachable!("every shard answers these without a round")
+            }
+        };
+        self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
+    }
+}

@@ -1,0 +1,97 @@
+//! Completions of the disk.
+
+use model::api::Event;
+use model::ids::Now;
+
+use crate::effect::{Completion, NoSpace};
+use crate::files::block_reads::Purpose;
+use crate::files::chunk::Damage;
+use crate::shard::Shard;
+
+/// Monotonic microseconds between retries when the disk has no room.
+const SPACE_RETRY_MICROS: u64 = 500_000;
+
+impl Shard {
+    pub(crate) fn completed(&mut self, completion: Completion, now: Now) {
+        match completion {
+            Completion::LogDurable { batch, buffer } => self.batch_durable(batch, buffer, now),
+            Completion::SegmentReady { number } => {
+                self.wal.segment_ready(number);
+                self.log_writes.segment_retry_at = None;
+            }
+            Completion::FileWritten { file, buffer } => {
+                let import = self.imports.stream(file);
+                match import.or(self.repairs.stream(file)).or(self.eviction.stream(file)) {
+                    Some(stream) => stream.written(buffer),
+                    None => self.flush.written(file, buffer, &mut self.turn.ops),
+                }
+            }
+            Completion::FilePublished { file } => {
+                if !self.imports.published(file)
+                    && !self.repairs.published(file)
+                    && !self.eviction.published(file)
+                    && let Some(floor) = self.flush.published(file, &mut self.turn.ops)
+                {
+                    self.flushed(floor);
+                }
+            }
+            Completion::NoSpace { what } => self.no_space_for(what, now),
+            Completion::FileRead { read, result } if self.log_reads.is_own(read) => {
+                self.log_piece_read(result, now);
+            }
+            Completion::FileRead { read, result } => {
+                let shard = self.options.shard.0;
+                self.facts.chunk_reads += 1;
+                let (read, events) = self.reads.done(shard, read, result);
+                self.facts.chunk_read_failures += u64::from(events.is_err());
+                match events {
+                    Ok(events) => self.fetched(read.purpose, Ok(events)),
+                    Err(damage) => self.block_lost(read, damage),
+                }
+            }
+            Completion::ArchiveRead { read, result } => {
+                self.facts.archive_reads += 1;
+                let (read, events) = self.reads.archive_done(read, result);
+                self.facts.archive_read_failures += u64::from(events.is_err());
+                self.fetched(read.purpose, events);
+            }
+            Completion::ArchiveCompared { number, outcome } => self.compared(number, outcome),
+            Completion::BlocksErased { file, erased } => self.blocks_erased(file, erased),
+            Completion::ArchiveForgot { number, is_done } => {
+                self.archive_forgot(number, is_done, now)
+            }
+        }
+    }
+
+    /// Gives a reader its events, or the error of their read.
+    pub(crate) fn fetched(&mut self, purpose: Purpose, events: Result<Vec<Event>, Damage>) {
+        match purpose {
+            Purpose::Tail(tail) => self.tails.fetched(tail, events, &mut self.machine),
+            Purpose::Page(ticket) => {
+                let reads = &mut self.reads;
+                let reply = self.queries.pages.fetched(ticket, events, &self.machine, reads);
+                self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
+            }
+            Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),
+            Purpose::Eviction(number) => self.eviction_block_fetched(number, events),
+            Purpose::Keeper(born) => self.keeper_copies.fetched(born, events),
+        }
+    }
+
+    fn no_space_for(&mut self, what: NoSpace, now: Now) {
+        let retry_at = now.monotonic + SPACE_RETRY_MICROS;
+        match what {
+            NoSpace::Segment(number) => {
+                self.log_writes.segment_retry_at = Some(retry_at);
+                self.wal.prepare_failed(number);
+            }
+            NoSpace::File(file) => {
+                if self.imports.stream(file).is_some() {
+                    self.end_import(false);
+                } else if !self.repairs.give_up(file) && !self.eviction.give_up(file) {
+                    self.flush.give_up(&mut self.machine, file, retry_at, &mut self.turn.ops);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,524 @@
+//! Erases what is left of deleted sessions.
+//!
+//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, those
+//! that [others have completed](crate::state::ending::unerased), and the [leftovers](crate::state::ending::leftovers) of groups that have left the node:
+//!
+//! 1. It waits until the log has them durably, and until all files that were begun before are complete: a flush, an
+//!    eviction, a repair or a snapshot may still have brought events of those sessions to the disk.
+//! 2. Their blocks in chunks are overwritten, whose directories name the session of each block. This needs no free
+//!    space, and frees some.
+//! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and not recycled, and so
+//!    is the checkpoint before.
+//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the sessions whose
+//!    deletions wait for it.
+//!
+//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The next
+//! pass covers the same deletions again.
+//!
+//! Otherwise the node reports to the leader of each group. Once all members have done so, the leader empties the archive, and
+//! has the group record that nothing is left. It does that last: the archiver of a deposed leader could write an object
+//! anew.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::cluster::{MemberId, PROTOCOL_4};
+use model::command::Command;
+use model::ending::{ErasedSession, Holder, MarkErased, NumberedLife};
+use model::fork::is_keeper;
+use model::ids::{ArchiveId, GroupId, Now, SessionId};
+use model::limits::{ERASED_PER_PASS, ERASURES_IN_ARCHIVE};
+use raft::{Index, NodeId, Role};
+
+use crate::cluster::peer::PeerMessage;
+use crate::effect::{ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, SegmentNumber};
+use crate::shard::Shard;
+use crate::state::ending::archive_of;
+use crate::state::ending::deletions::{Key, Record};
+use crate::state::machine::Machine;
+use crate::state::session::Extent;
+
+/// Monotonic microseconds between checks of what deletions wait for.
+const LOOK_MICROS: u64 = 1_000_000;
+/// The pause between passes while the disk is full.
+const FULL_PAUSE_MICROS: u64 = 5_000_000;
+/// Deletions that are looked at in one turn, to forget the old ones.
+const LOOKED_AT_PER_TURN: usize = 1024;
+/// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and uploads.
+const ARCHIVER_REQUESTS: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Erasure {
+    pass: Option<Pass>,
+    /// For each group and other member the entry up to which nothing is left there of deleted sessions.
+    reports: BTreeMap<(GroupId, NodeId), Index>,
+    /// When the next pass may begin, and when deletions are checked next.
+    rests_until: u64,
+    look_at: u64,
+    /// Sessions that the archive is deleting, by the numbers of the requests.
+    in_archive: BTreeMap<u64, Key>,
+    /// Sessions of which the archive has nothing any more.
+    out_of_archive: BTreeSet<Key>,
+    newest: u64,
+    /// The last deletion that was checked for its age.
+    checked: Option<Key>,
+    /// Whether a checkpoint is needed that has the present places of blocks, or lacks the sessions that a pass has erased.
+    pub(crate) needs_flush: bool,
+    /// Why a chunk could not be erased, until a pass succeeds.
+    chunk_error: Option<String>,
+    /// An archive that a deletion waited for at the last check, and that this node does not use.
+    absent_archive: Option<ArchiveId>,
+}
+
+/// A pass over the files of this shard.
+#[derive(Debug)]
+struct Pass {
+    /// The last deletion of each group that it covers.
+    up_to: BTreeMap<GroupId, Index>,
+    /// The last entry of each group that was dropped, or had a session whose deletion others have completed.
+    applied: BTreeMap<GroupId, Index>,
+    sessions: Arc<BTreeSet<SessionId>>,
+    /// Sessions that the archiver has yet to forget.
+    to_forget: Vec<NumberedLife>,
+    /// The numbers of requests that it has not answered.
+    asked: BTreeSet<u64>,
+    /// The batch that makes the deletions durable.
+    batch: BatchNumber,
+    /// Files with a lower number were begun before the pass.
+    files: u64,
+    /// Whether a chunk may still hold events of the sessions.
+    is_incomplete: bool,
+    step: Step,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// Waits for the log and for earlier files. The chunks before this one are done.
+    Chunks(u64),
+    /// A chunk is being overwritten.
+    Chunk(u64),
+    /// The log moves on. Segments up to this one may hold the events.
+    Log(SegmentNumber),
+    Memory,
+    /// The archiver forgets the sessions.
+    Archiver,
+}
+
+impl Erasure {
+    /// Whether the log must begin another segment.
+    pub(crate) fn wants_segment(&self, current: Option<SegmentNumber>) -> bool {
+        self.log_waits_for().is_some_and(|last| current <= Some(last))
+    }
+
+    /// Whether a checkpoint is needed so that old segments can go.
+    pub(crate) fn wants_checkpoint(&self, current: Option<SegmentNumber>) -> bool {
+        self.log_waits_for().is_some_and(|last| Some(last) < current)
+    }
+
+    /// The last segment that must go before the pass continues.
+    pub(crate) fn log_waits_for(&self) -> Option<SegmentNumber> {
+        match self.pass.as_ref()?.step {
+            Step::Log(last) => Some(last),
+            _ => None,
+        }
+    }
+
+    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to another group. The
+    /// leaders ask again.
+    pub(crate) fn forget_requests(&mut self, group: GroupId) {
+        self.in_archive.retain(|_, key| key.0 != group);
+        self.out_of_archive.retain(|key| key.0 != group);
+    }
+
+    /// Takes the report of another member.
+    pub(crate) fn reported(&mut self, from: NodeId, group: GroupId, index: Index) {
+        let known = self.reports.entry((group, from)).or_insert(index);
+        *known = index.max(*known);
+    }
+}
+
+impl Shard {
+    /// Continues the pass, or begins one.
+    pub(crate) fn work_on_erasure(&mut self, now: Now) {
+        self.free_deleted();
+        let Some(mut pass) = self.erasure.pass.take() else { return self.begin_pass(now) };
+        let before = pass.step;
+        match pass.step {
+            Step::Chunks(next) => self.erase_next_chunk(&mut pass, next),
+            Step::Chunk(_) => {}
+            Step::Log(last) => {
+                let is_new = |oldest| last < oldest;
+                let has_file = self.files.snapshots.keys().any(|file| *file < pass.files);
+                if self.wal.oldest_segment().is_some_and(is_new) && !has_file {
+                    pass.step = Step::Memory;
+                }
+            }
+            Step::Memory => {
+                let mut groups = pass.up_to.iter().chain(&pass.applied);
+                if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
+                    pass.step = Step::Archiver;
+                }
+            }
+            Step::Archiver => {
+                if self.archiver_has_forgotten(&mut pass) {
+                    return self.end_pass(pass, now);
+                }
+            }
+        }
+        self.turn.more_work |= pass.step != before;
+        self.erasure.pass = Some(pass);
+    }
+
+    fn end_pass(&mut self, pass: Pass, now: Now) {
+        // Deletions that found no room in this pass have waited already.
+        if pass.is_incomplete || pass.sessions.len() < ERASED_PER_PASS {
+            self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+        }
+        if pass.is_incomplete {
+            return;
+        }
+        self.erasure.chunk_error = None;
+        // A checkpoint without them spares the next start another pass.
+        self.erasure.needs_flush |= self.machine.unerased.end_pass(pass.up_to);
+        self.machine.leftovers.end_pass();
+        self.turn.more_work = true;
+        // Leaders are told at once.
+        self.erasure.look_at = 0;
+    }
+
+    /// What keeps this shard from completing deletions until an operator acts.
+    pub fn erasure_obstacle(&self) -> Option<String> {
+        let archive =
+            |archive| format!("archive {archive} has events of them and is not configured");
+        let shared = |id| format!("the events that forks share with {id:?} cannot be read");
+        (self.erasure.chunk_error.clone())
+            .or_else(|| self.erasure.absent_archive.map(archive))
+            .or_else(|| self.unreadable_for_keeper().map(SessionId::as_str).map(shared))
+    }
+
+    /// Whether a pass is erasing what groups have left on this node.
+    pub(crate) fn erases_leftovers(&self) -> bool {
+        self.erasure.pass.is_some() && self.machine.leftovers.are_in_pass()
+    }
+
+    /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former state.
+    fn free_deleted(&mut self) {
+        if self.flush.is_running() || self.replaces_sessions() {
+            return;
+        }
+        for slot in self.machine.free_deleted() {
+            self.tails.forget(slot);
+            self.eviction.forget(slot);
+            self.turn.more_work = true;
+        }
+    }
+
+    fn begin_pass(&mut self, now: Now) {
+        let rests = now.monotonic < self.erasure.rests_until;
+        let pause = self.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
+        let is_urgent =
+            self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
+        let Machine { deletions, leftovers, unerased, .. } = &self.machine;
+        let has_work = deletions.has_pending() || leftovers.are_due() || !unerased.is_empty();
+        // A group that has just installed a snapshot has yet to give that to the log.
+        let is_logged = self.wal.has_begun() && self.active_groups.awake.is_empty();
+        if !has_work || (rests && !is_urgent) || !is_logged {
+            return;
+        }
+        let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
+        let mut to_forget = Vec::new();
+        for group in self.machine.deletions.pending_groups() {
+            let done = self.machine.unerased.erased_up_to(group).unwrap_or(Index(0));
+            for (index, key) in self.machine.deletions.pending_of(group, done.next()) {
+                if sessions.len() == ERASED_PER_PASS {
+                    break;
+                }
+                up_to.insert(group, index);
+                let record = self.machine.deletions.get(key).expect("what is pending is there");
+                to_forget.push(NumberedLife::new(key.1.clone(), record.created_at, key.2));
+                sessions.insert(key.1.clone());
+            }
+        }
+        let completed = self.machine.unerased.begin_pass(ERASED_PER_PASS - sessions.len());
+        // The group that a session would belong to now may not exist here.
+        let hash_slots = completed.iter().map(|id| self.options.placement.hash_slot(id.as_str()));
+        let homes: BTreeSet<_> = hash_slots.map(|it| self.machine.divisions.nearest(it)).collect();
+        sessions.extend(completed);
+        if sessions.is_empty() && !self.machine.leftovers.are_due() {
+            return;
+        }
+        self.machine.leftovers.begin_pass();
+        // The entries of a parent hold events of its children.
+        let applied = self.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
+        let applied = applied.map(|group| (group.id, group.applied().1)).collect();
+        self.erasure.pass = Some(Pass {
+            up_to,
+            applied,
+            sessions: Arc::new(sessions),
+            to_forget,
+            asked: BTreeSet::new(),
+            batch: self.wal.newest_batch(),
+            files: self.flush.next_number(),
+            is_incomplete: false,
+            step: Step::Chunks(0),
+        });
+        self.turn.more_work = true;
+    }
+
+    /// Overwrites blocks in the next chunk, if everything that was begun before the pass is complete.
+    fn erase_next_chunk(&mut self, pass: &mut Pass, next: u64) {
+        let import = self.imports.unplaced();
+        let unplaced = [self.flush.unplaced(), self.eviction.unplaced(), self.repairs.unplaced()];
+        let oldest = unplaced.into_iter().chain([import]).flatten().min();
+        if self.wal.durable_batch() < pass.batch || oldest.is_some_and(|file| file < pass.files) {
+            return;
+        }
+        let earlier = |chunk: &u64| *chunk < pass.files;
+        let Some(chunk) = self.flush.chunks().filter(earlier).find(|chunk| next <= *chunk) else {
+            let chunks = self.flush.chunks().filter(earlier).collect();
+            self.eviction.look_for_unused(chunks);
+            // All batches that may have the events are durable by now. Before, a slow disk could still bring them to a
+            // segment that did not exist yet.
+            let (last, ops) = self.wal.renew();
+            self.turn.ops.extend(ops);
+            pass.step = Step::Log(last);
+            return;
+        };
+        let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
+        // The durable checkpoint may still refer to blocks that an eviction has moved since.
+        if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
+            self.erasure.needs_flush = !self.flush.is_running();
+            return;
+        }
+        let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);
+        let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
+        self.turn.ops.push(DiskOp::EraseBlocks(EraseBlocks {
+            file: FileName::Chunk(chunk),
+            sessions: Arc::clone(&pass.sessions),
+            kept: kept.collect(),
+            ranges: self.machine.leftovers.in_chunk(chunk),
+            placement: self.options.placement,
+        }));
+        pass.step = Step::Chunk(chunk);
+    }
+
+    /// Notes that a chunk holds nothing more of the sessions, or cannot be written.
+    pub(crate) fn blocks_erased(&mut self, file: FileName, erased: Result<u64, String>) {
+        let Some(pass) = &mut self.erasure.pass else { return };
+        assert_eq!(pass.step, Step::Chunk(file.number()), "one chunk at a time");
+        match erased {
+            Ok(bytes) => self.facts.erased_bytes += bytes,
+            // The next pass tries again. Until then the receipts of these deletions name this node.
+            Err(error) => {
+                self.facts.erasures_failed += 1;
+                self.erasure.chunk_error = Some(error);
+                pass.is_incomplete = true;
+            }
+        }
+        pass.step = Step::Chunks(file.number() + 1);
+        self.turn.more_work = true;
+    }
+
+    /// Drops entries of a group from memory. Returns whether that is done: a follower that answers may still need them. One
+    /// that is away gets a snapshot.
+    fn forget_entries(&mut self, group: GroupId, up_to: Index) -> bool {
+        // The entries before a division are those of the parent.
+        let placement = self.options.placement;
+        if let Some(parent) =
+            placement.parent(group).filter(|it| self.machine.divisions.exists(*it))
+        {
+            let made_by =
+                self.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
+            let applied = self.groups[self.slot_of(parent)].applied().1;
+            if !self.forget_entries(parent, up_to.min(made_by.1).min(applied)) {
+                return false;
+            }
+        }
+        let slot = self.slot_of(group);
+        let is_passed = self.exports.passed(slot).is_none_or(|passed| up_to <= passed);
+        let group = &mut self.groups[slot];
+        let leads = group.node.status().role == Role::Leader;
+        let is_needed =
+            leads && group.node.progress().any(|peer| peer.active && peer.matched < up_to);
+        if !is_passed || is_needed {
+            return false;
+        }
+        let first = group.applied().1.0 + 1 - group.kept.len() as u64;
+        let mut next = first;
+        while next <= up_to.0
+            && let Some(bytes) = group.kept.pop_front()
+        {
+            group.kept_bytes -= bytes as usize;
+            next += 1;
+        }
+        if first < next {
+            group.node.compact(Index(next - 1));
+        }
+        true
+    }
+
+    /// Has this node's archiver write nothing more of the sessions, a limited number at a time. Returns whether that is
+    /// done for all.
+    fn archiver_has_forgotten(&mut self, pass: &mut Pass) -> bool {
+        if !self.options.has_archive {
+            return true;
+        }
+        while pass.asked.len() < ARCHIVER_REQUESTS
+            && let Some(life) = pass.to_forget.pop()
+        {
+            self.erasure.newest += 1;
+            let number = self.erasure.newest;
+            pass.asked.insert(number);
+            let forget = ArchiveForget { number, life, archive: None };
+            self.turn.ops.push(DiskOp::ArchiveForget(forget));
+        }
+        pass.asked.is_empty()
+    }
+
+    /// Takes the archiver's answer.
+    pub(crate) fn archive_forgot(&mut self, number: u64, is_done: bool, now: Now) {
+        self.turn.more_work = true;
+        if let Some(key) = self.erasure.in_archive.remove(&number) {
+            if is_done {
+                self.erasure.out_of_archive.insert(key);
+            }
+            return;
+        }
+        // An answer may also be for a pass that has ended since.
+        let asked = self.erasure.pass.as_mut().is_some_and(|pass| pass.asked.remove(&number));
+        if asked && !is_done {
+            // The next pass asks again.
+            self.erasure.pass = None;
+            self.erasure.rests_until = now.monotonic + self.options.erase_pause_micros;
+        }
+    }
+
+    /// Reports to leaders what is erased here, and completes the deletions of groups that this node leads.
+    pub(crate) fn check_erasures(&mut self, now: Now) {
+        if now.monotonic < self.erasure.look_at {
+            return;
+        }
+        self.erasure.look_at = now.monotonic + LOOK_MICROS;
+        self.erasure.absent_archive = None;
+        let checked = self.erasure.checked.take();
+        self.erasure.checked =
+            self.machine.deletions.forget_old(checked, now.wall, LOOKED_AT_PER_TURN);
+        for group in self.machine.deletions.pending_groups() {
+            let slot = self.slot_of(group);
+            if self.groups[slot].is_serving() {
+                self.complete_deletions(slot, now);
+            } else if let Some(leader) = self.groups[slot].node.status().leader
+                && let Some(index) = self.machine.unerased.erased_up_to(group)
+                && self.neighbours.speaks(leader, PROTOCOL_4)
+            {
+                self.turn.sends.push((leader, PeerMessage::Erased { group, index }));
+            }
+        }
+    }
+
+    /// Empties the archive of sessions that no member holds any more, and records those of which nothing is left.
+    fn complete_deletions(&mut self, slot: usize, now: Now) {
+        let group = self.groups[slot].id;
+        let members = self.groups[slot].node.membership().members();
+        let erased = members.map(|member| self.erased_at_member(group, member)).min();
+        let erased = erased.unwrap_or(Index(0));
+        let pending = self.machine.deletions.pending_of(group, Index(0));
+        let ready: Vec<Key> = pending
+            .take_while(|(index, _)| *index <= erased)
+            .take(ERASURES_IN_ARCHIVE)
+            .map(|(_, key)| key.clone())
+            .collect();
+        let (mut sessions, mut keeper_is_left) = (Vec::new(), false);
+        for key in ready {
+            if !self.is_archive_empty(&key) {
+                keeper_is_left |= is_keeper(key.1.as_str())
+                    && self.erasure.in_archive.values().any(|it| *it == key);
+            } else if keeper_is_left {
+                // The keeper may have held events of this session.
+                self.erasure.out_of_archive.insert(key);
+            } else {
+                sessions.push(ErasedSession { session: key.1, life: key.2 });
+            }
+        }
+        if !sessions.is_empty() {
+            let command = Command::MarkErased(Box::new(MarkErased { sessions, at: 0 }));
+            self.propose_own(slot, command, now);
+        }
+    }
+
+    /// The entry up to which nothing is left of deleted sessions at a member.
+    fn erased_at_member(&self, group: GroupId, member: NodeId) -> Index {
+        let known = if member == self.options.cluster.own {
+            self.machine.unerased.erased_up_to(group)
+        } else {
+            self.erasure.reports.get(&(group, member)).copied()
+        };
+        known.unwrap_or(Index(0))
+    }
+
+    /// Whether the archive has nothing of a deleted session. If not, has it deleted.
+    fn is_archive_empty(&mut self, key: &Key) -> bool {
+        let record = self.machine.deletions.get(key).expect("what is pending is there");
+        if record.archive.is_none() && !self.options.has_archive {
+            return true;
+        }
+        if self.erasure.out_of_archive.remove(key) {
+            return true;
+        }
+        let archive = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
+        // Another archive than the present one has some of it: its operator must bring that back.
+        let is_other = record.archive.is_some_and(|other| Some(other) != archive);
+        if is_other && (archive.is_some() || !self.options.has_archive) {
+            self.erasure.absent_archive = record.archive;
+        }
+        if archive.is_some() && !is_other && !self.erasure.in_archive.values().any(|it| it == key) {
+            self.erasure.newest += 1;
+            let number = self.erasure.newest;
+            let life = NumberedLife::new(key.1.clone(), record.created_at, key.2);
+            let forget = ArchiveForget { number, life, archive };
+            self.turn.ops.push(DiskOp::ArchiveForget(forget));
+            self.erasure.in_archive.insert(number, key.clone());
+        }
+        false
+    }
+
+    /// Deletions that are not complete. Those of groups that have left this node do not count: it never learns their end.
+    pub(crate) fn deletions_pending(&self) -> usize {
+        let Machine { deletions, forks, sessions, .. } = &self.machine;
+        let is_hosted =
+            |group| self.groups[self.slot_of(group)].is_hosted(self.options.cluster.own);
+        let left = deletions.pending_groups().into_iter().filter(|group| !is_hosted(*group));
+        let left = left.flat_map(|group| deletions.pending_of(group, Index(0))).count();
+        let begun = forks.leaving.iter().filter(|slot| is_hosted(sessions.get(**slot).group));
+        deletions.pending_count() - left + begun.count()
+    }
+
+    /// What holds a session that has ended, and whose erasure has not begun.
+    pub(crate) fn holders_of_ended(&self, slot: usize, id: &SessionId) -> Vec<Holder> {
+        let members = self.groups[slot].node.membership().members();
+        let session =
+            self.machine.sessions.find(id.as_str()).map(|it| self.machine.sessions.get(it));
+        let extents = session.into_iter().flat_map(|session| &session.extents);
+        let present = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
+        let archives = extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0);
+        let archives: BTreeSet<_> =
+            archives.chain(session.and_then(archive_of).or(present)).collect();
+        let nodes = members.map(|member| Holder::Node(MemberId(member.0)));
+        nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
+    }
+
+    /// What may still hold a part of a deleted session, as the leader of its group knows it.
+    pub(crate) fn holders(&self, slot: usize, record: &Record) -> Vec<Holder> {
+        if record.erased_at.is_some() {
+            return Vec::new();
+        }
+        let group = self.groups[slot].id;
+        let members = self.groups[slot].node.membership().members();
+        let holds = |member: &NodeId| self.erased_at_member(group, *member) < record.index;
+        let nodes = members.filter(holds).map(|member| Holder::Node(MemberId(member.0)));
+        let mut holders: Vec<Holder> = nodes.collect();
+        let present = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
+        holders.extend(record.archive.or(present).map(Holder::Archive));
+        holders
+    }
+}

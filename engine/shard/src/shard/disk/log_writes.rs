@@ -1,0 +1,88 @@
+//! Writes of the log, and what waits for them.
+
+use std::collections::VecDeque;
+
+use model::ids::Now;
+use model::limits::LOG_STALL_MS;
+use raft::{Message, Receipt};
+
+use crate::base::aligned::AlignedBuffer;
+use crate::effect::{BatchNumber, DiskOp};
+use crate::shard::Shard;
+
+/// Monotonic microseconds without a write after which a mark proves that the newest batch is durable.
+const MARK_AFTER_MICROS: u64 = 100_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct LogWrites {
+    /// What waits for a batch to become durable, in batch order.
+    pub(crate) waiting: VecDeque<AfterBatch>,
+    /// When the log last had something to do.
+    pub(crate) active_at: u64,
+    /// When to retry after the disk had no room for a segment.
+    pub(crate) segment_retry_at: Option<u64>,
+    /// Since when records wait that cannot be submitted to the disk.
+    stuck_since: Option<u64>,
+    /// Whether this node has no room for new entries, but other nodes may have.
+    pub(crate) lacks_room: bool,
+}
+
+/// What follows once a batch is durable: a receipt for the group's Raft node, and the messages that it may send then.
+#[derive(Debug)]
+pub(crate) struct AfterBatch {
+    pub(crate) batch: BatchNumber,
+    pub(crate) slot: usize,
+    pub(crate) receipt: Receipt,
+    pub(crate) messages: Vec<Message>,
+}
+
+impl Shard {
+    pub(crate) fn write_log(&mut self, now: Now) {
+        if self.log_writes.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
+            self.turn.ops.extend(self.wal.segments_wanted(self.recycling.is_rewriting()));
+        }
+        let idle = MARK_AFTER_MICROS <= now.monotonic.saturating_sub(self.log_writes.active_at);
+        let write = match self.wal.seal() {
+            None if self.erasure.wants_segment(self.wal.current_segment()) => {
+                self.wal.begin_segment()
+            }
+            None if idle => self.wal.mark(),
+            sealed => sealed,
+        };
+        if let Some(write) = write {
+            self.log_writes.active_at = now.monotonic;
+            self.facts.log_batches += 1;
+            self.facts.log_bytes += write.buffer.len() as u64;
+            self.turn.ops.insert(0, DiskOp::LogWrite(write));
+        }
+        self.look_at_room(now);
+    }
+
+    /// Updates whether this node refuses writes that another node could take: the disk reports that it has no room, or
+    /// no segment has been writable for a long time, or none yet since the start.
+    fn look_at_room(&mut self, now: Now) {
+        let is_stuck = self.wal.in_flight().is_none() && self.wal.pending();
+        let since = self.log_writes.stuck_since.unwrap_or(now.monotonic);
+        self.log_writes.stuck_since = is_stuck.then_some(since);
+        let is_over = is_stuck && LOG_STALL_MS * 1_000 <= now.monotonic.saturating_sub(since);
+        let is_full = !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes;
+        let is_refused = self.log_writes.segment_retry_at.is_some()
+            || (self.flush.retry_at.is_some() && is_full);
+        let is_lacking = is_over || is_refused || !self.wal.has_begun();
+        self.log_writes.lacks_room = !self.options.cluster.is_alone() && is_lacking;
+    }
+
+    /// Takes back the buffer of a durable batch, and carries out what has waited for it.
+    pub(crate) fn batch_durable(&mut self, batch: BatchNumber, buffer: AlignedBuffer, now: Now) {
+        self.wal.durable(batch, buffer);
+        self.recycling.note_durable(batch, &mut self.wal);
+        self.log_writes.active_at = now.monotonic;
+        let unnamed = self.files.unnamed.drain(..);
+        self.turn.ops.extend(unnamed.map(|file| DiskOp::FileRemove { file }));
+        while let Some(after) = self.log_writes.waiting.pop_front_if(|after| after.batch <= batch) {
+            self.groups[after.slot].node.persisted(after.receipt);
+            self.send_all(after.slot, after.messages);
+            self.wake(after.slot);
+        }
+    }
+}

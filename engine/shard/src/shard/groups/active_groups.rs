@@ -1,0 +1,161 @@
+//! Which groups have something to do. Most groups are quiet most of the time, so no work at a tick visits all of them.
+//! In a large cluster a node has no part in most groups, so work that is done each second visits only the others.
+//! Whatever changes a group wakes it, and the sets here are updated after each turn of a woken group.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use model::ids::Now;
+use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
+use raft::{Index, NodeId, Role};
+
+use crate::base::slot_set::SlotSet;
+use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
+use crate::cluster::tag;
+use crate::effect::Lack;
+use crate::shard::Shard;
+use crate::shard::groups::group::Group;
+
+/// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then the leader is asked.
+const BEHIND_MICROS: u64 = 500_000;
+
+/// Slots of groups that need work, some even when no input arrives for them.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveGroups {
+    /// Groups to process before the turn ends.
+    pub(crate) awake: Vec<usize>,
+    /// Groups that have more committed entries than a turn applies, in the order of their turns.
+    pub(crate) behind: VecDeque<usize>,
+    /// Groups in which this node has a part, or should have one.
+    pub(crate) involved: SlotSet,
+    /// Groups that this node has had entries of, and is no member of.
+    pub(crate) former: SlotSet,
+    /// Groups that count ticks.
+    pub(crate) ticking: SlotSet,
+    /// Groups without a leader, and those that have come to this node or left it since the last check of the hosting.
+    pub(crate) unsteady: SlotSet,
+    /// Groups with waiting requests or reads.
+    waiting: SlotSet,
+    /// Groups that this node cannot serve as it should: it is not a full member, they cannot commit, or it is behind.
+    /// The value is the time from which on the group counts as failing.
+    failing: BTreeMap<usize, u64>,
+    /// The time of the last tick.
+    now: u64,
+}
+
+impl ActiveGroups {
+    /// For groups whose state is not known yet.
+    pub(crate) fn new(groups: &[Group], own: NodeId) -> ActiveGroups {
+        let mut active_groups =
+            ActiveGroups { awake: (0..groups.len()).collect(), ..ActiveGroups::default() };
+        for (slot, group) in groups.iter().enumerate() {
+            if is_involved(group, own) {
+                active_groups.involved.put(slot, true);
+                active_groups.unsteady.put(slot, true);
+                active_groups.failing.insert(slot, 0);
+            }
+        }
+        active_groups
+    }
+
+    /// Slots of groups that this node cannot serve as it should.
+    pub(crate) fn failing(&self) -> impl Iterator<Item = usize> {
+        self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
+    }
+
+    /// Records why a group cannot be served. After a change of leader, or with a short lag, a group does not count as
+    /// failing yet: requests wait that long for a leader.
+    fn note_lack(&mut self, slot: usize, lack: Option<Lack>) {
+        match lack {
+            None => {
+                self.failing.remove(&slot);
+            }
+            Some(Lack::Leader | Lack::Progress) => {
+                self.failing.entry(slot).or_insert(self.now + TIMEOUT_WITHOUT_QUORUM_MICROS);
+            }
+            Some(Lack::Membership | Lack::Room) => {
+                self.failing.insert(slot, 0);
+            }
+        }
+    }
+}
+
+impl Shard {
+    /// Has the group processed before the turn ends.
+    pub(crate) fn wake(&mut self, slot: usize) {
+        if !std::mem::replace(&mut self.groups[slot].awake, true) {
+            self.active_groups.awake.push(slot);
+        }
+    }
+
+    /// Updates the sets after a group's turn.
+    pub(crate) fn note_activity(&mut self, slot: usize) {
+        let (group, own) = (&mut self.groups[slot], self.options.cluster.own);
+        if group.node.is_quiet() {
+            group.release_memory();
+        }
+        let active_groups = &mut self.active_groups;
+        active_groups.involved.put(slot, is_involved(group, own));
+        let is_former = group.node.status().last != Index(0) && group.node.is_outside();
+        active_groups.former.put(slot, is_former);
+        active_groups.ticking.put(slot, !is_quiet(group));
+        active_groups.unsteady.put(slot, !group.is_steady(own));
+        active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
+        active_groups.note_lack(slot, group.lack(own));
+    }
+
+    /// The groups in which this node has a part or should have one, as of the last turn.
+    pub(crate) fn involved(&self) -> impl Iterator<Item = &Group> {
+        self.active_groups.involved.iter().map(|slot| &self.groups[slot])
+    }
+
+    pub(crate) fn tick_groups(&mut self) {
+        for slot in self.active_groups.ticking.to_vec() {
+            self.groups[slot].node.tick();
+            self.wake(slot);
+        }
+    }
+
+    /// Ends requests and reads that have waited too long. A request of a term that this node no longer leads ends when
+    /// its client has stopped waiting, or as soon as the client can retry elsewhere. A read ends when there is no
+    /// leader, or when the entries that it waits for do not arrive.
+    pub(crate) fn look_at_waiting(&mut self, now: Now) {
+        self.active_groups.now = now.monotonic;
+        let timeout = DEPOSED_WAIT_MS * 1_000;
+        for slot in self.active_groups.waiting.to_vec() {
+            let group = &mut self.groups[slot];
+            let status = group.node.status();
+            let is_led = status.leader.is_some() && group.is_hosted(self.options.cluster.own);
+            let deadline = FORWARD_SECONDS * 1_000_000;
+            let since = if is_led { deadline } else { timeout };
+            let mut late = group.late_reads(now.monotonic.saturating_sub(since));
+            // A follower that is behind may stay so for long, while the leader can answer at once.
+            if is_led && status.role != Role::Leader {
+                late.extend(group.reads_behind(now.monotonic.saturating_sub(BEHIND_MICROS)));
+            }
+            let deposed_at = group.deposed_at.unwrap_or(now.monotonic);
+            group.deposed_at = group.was_deposed().then_some(deposed_at);
+            let waited = now.monotonic.saturating_sub(deposed_at);
+            let leader = group.leader();
+            late.into_iter().for_each(|read| self.redirect(read, leader));
+            if since <= waited {
+                self.give_up_waiting(slot, deadline <= waited);
+            }
+            self.note_activity(slot);
+        }
+    }
+}
+
+/// Whether a group needs no ticks: its node is quiet, or is no member and hears no leader.
+fn is_quiet(group: &Group) -> bool {
+    group.node.is_quiet() || (!group.node.asks_to_rejoin() && !group.has_reads() && is_gone(group))
+}
+
+fn is_involved(group: &Group, own: NodeId) -> bool {
+    !is_gone(group) || group.wanted.contains(&tag(own))
+}
+
+/// Whether this node is no member of a group and hears no leader of it.
+fn is_gone(group: &Group) -> bool {
+    let status = group.node.status();
+    status.leader.is_none() && status.role == Role::Follower && group.node.is_outside()
+}

@@ -1,0 +1,321 @@
+//! Divides groups when operators double them. [`crate::state::divisions`] has what that does to the sessions.
+//!
+//! 1. The leader of a group proposes a division. From then on it [holds](crate::shard::clients::held) commands for the sessions that
+//!    move.
+//! 2. Each member applies the entry. The child's log begins after it, with the parent's members. Nothing is written for
+//!    that: the entry is in the log before all records of the child, and makes the child again after a crash.
+//! 3. The parent's leader campaigns in the child at once, and carries out what it has held when it leads.
+//!
+//! A member that gets the parent's snapshot in place of the entry loses the child's sessions, and needs the child's
+//! snapshot too. It votes in the child meanwhile. No member whose log has the entry takes that way, so the quorum that
+//! committed the entry keeps all events.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::command::Command;
+use model::doubling::{Divide, HashRange};
+use model::ids::{GroupId, Now};
+use model::limits::{DIVISIONS_PER_SHARD, EARLY_MESSAGES_PER_GROUP};
+use raft::{Body, Entry, Index, Life, Message, NodeId, Restored, Role, Snapshot, Term};
+
+use crate::shard::Shard;
+use crate::shard::groups::group::{Group, open_node};
+use crate::state::divisions::Lineage;
+
+/// Divisions that are under way. Groups are named by their slots.
+#[derive(Debug, Default)]
+pub(crate) struct Dividing {
+    /// Groups whose division this node has proposed and not applied yet, with the entry.
+    proposed: BTreeMap<usize, Index>,
+    /// New groups in which this node campaigns as the leader of their parents, and until when it expects to win.
+    campaigns: BTreeMap<usize, u64>,
+    /// Messages for groups whose parents are about to divide here, the newest of each sender.
+    early: BTreeMap<usize, BTreeMap<NodeId, Message>>,
+    /// Entries that the log held at the start for groups that their parents have yet to make again.
+    parked: BTreeMap<usize, Vec<Entry>>,
+    /// Groups that do not exist here, and whose members this process has asked what it may have lost.
+    asked: BTreeSet<usize>,
+    /// The first checkpoint that has all groups which began here by an entry.
+    saved_by: Option<u64>,
+    /// Whether a snapshot waits for that checkpoint.
+    pub(crate) wants_checkpoint: bool,
+}
+
+impl Dividing {
+    /// Keeps entries of a group until it exists again.
+    pub(crate) fn park(&mut self, slot: usize, entries: Vec<Entry>) {
+        self.parked.insert(slot, entries);
+    }
+
+    pub(crate) fn is_parked(&self, slot: usize) -> bool {
+        self.parked.contains_key(&slot)
+    }
+
+    pub(crate) fn is_proposed(&self, slot: usize) -> bool {
+        self.proposed.contains_key(&slot)
+    }
+
+    /// Whether this node led the group's sessions a moment ago, and is about to lead them again.
+    pub(crate) fn campaigns_in(&self, slot: usize) -> bool {
+        self.campaigns.contains_key(&slot)
+    }
+
+    fn running(&self) -> usize {
+        self.proposed.len() + self.campaigns.len()
+    }
+}
+
+impl Shard {
+    /// Adds the groups that some doublings bring.
+    pub(crate) fn grow(&mut self, doublings: u8) {
+        let last = self.groups.last().expect("every shard has a group").id;
+        if doublings <= self.options.placement.made_by(last) {
+            return;
+        }
+        for id in self.options.groups_after(doublings).skip(self.groups.len()) {
+            let mut group = Group::empty(&self.options, id);
+            (group.wanted, group.is_expected) = (self.wanted(id), true);
+            group.awake = false;
+            self.groups.push(group);
+            self.note_activity(self.groups.len() - 1);
+        }
+    }
+
+    /// The slot of a group that another node names; `None` if it is none of this shard. That node may have learnt of
+    /// a doubling first.
+    pub(crate) fn slot_of_named(&mut self, group: GroupId) -> Option<usize> {
+        self.options.has(group).then(|| {
+            self.grow(self.options.placement.made_by(group));
+            self.slot_of(group)
+        })
+    }
+
+    /// Proposes the divisions that are due in groups that this node leads, a few at a time. A doubling is ordered only
+    /// once all nodes can read that command, so a member may be away.
+    pub(crate) fn order_divisions(&mut self, now: Now) {
+        let doublings = self.targets.doublings;
+        if !doublings.is_running() {
+            return;
+        }
+        for slot in self.active_groups.involved.to_vec() {
+            if DIVISIONS_PER_SHARD <= self.dividing.running() {
+                return;
+            }
+            let group = &self.groups[slot];
+            if !group.is_serving() {
+                continue;
+            }
+            let is_due = self.machine.divisions.range(group.id).doublings + 1 == doublings.ordered
+                && !self.dividing.is_proposed(slot)
+                && !group.node.membership().is_joint();
+            if is_due {
+                let index = group.node.status().last.next();
+                let divide = Divide { doubling: doublings.ordered };
+                self.propose_own(slot, Command::Divide(Box::new(divide)), now);
+                if self.groups[slot].node.status().last == index {
+                    self.dividing.proposed.insert(slot, index);
+                    self.turn.more_work = true;
+                }
+            }
+        }
+    }
+
+    /// Ends the divisions that are complete or have failed, and carries out what has waited for them.
+    pub(crate) fn work_on_divisions(&mut self, now: Now) {
+        let (groups, own) = (&self.groups, self.options.cluster.own);
+        let before = self.dividing.running();
+        self.dividing
+            .proposed
+            .retain(|slot, index| groups[*slot].is_serving() && groups[*slot].applied().1 < *index);
+        self.dividing.campaigns.retain(|slot, until| {
+            let group = &groups[*slot];
+            let may_win = match group.node.status().leader {
+                Some(leader) if leader != own => false,
+                // Without rivals only the disk decides how long it takes.
+                _ => now.monotonic < *until || group.node.membership().voters == [own],
+            };
+            may_win && !group.is_serving()
+        });
+        let has_ended = self.dividing.running() < before;
+        self.release_held(has_ended, now);
+        if has_ended {
+            self.order_divisions(now);
+        }
+    }
+
+    /// Begins the group that its parent's entry has just made. `was_serving` is set if this node proposed the entry.
+    pub(crate) fn begin_child(
+        &mut self,
+        parent: usize,
+        child: GroupId,
+        was_serving: bool,
+        now: Now,
+    ) {
+        let placement = self.options.placement;
+        let doublings = placement.made_by(child);
+        self.grow(doublings);
+        let (slot, of_parent) = (self.slot_of(child), &self.groups[parent]);
+        // The parent's node has not been told yet that the entries of this turn are applied.
+        let last = of_parent.applied();
+        let start = Snapshot { last, membership: of_parent.node.membership_at(last.1) };
+        // Otherwise an earlier process may have begun the child, and what it acknowledged there may be lost.
+        let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.1);
+        let (leads, parent) = (of_parent.node.status().role == Role::Leader, of_parent.id);
+        if let Some(entries) = self.dividing.parked.remove(&slot) {
+            self.unpark(slot, &start, entries);
+        } else {
+            self.groups[slot].node.inherit(&start);
+            if !is_first_time {
+                self.ask_members_once(slot, None);
+            }
+        }
+        self.dividing.asked.remove(&slot);
+        self.dividing.saved_by = Some(self.flush.next_number());
+        let group = &mut self.groups[slot];
+        group.note_begun();
+        group.note_installed(&start);
+        if is_first_time && !group.node.is_rejoining() {
+            group.rejoined_at = Some(last.1);
+        }
+        if leads {
+            group.node.campaign();
+        }
+        if was_serving || group.node.membership().voters == [self.options.cluster.own] {
+            let until = now.monotonic + self.options.cluster.timing.election_micros();
+            self.dividing.campaigns.insert(slot, until);
+        }
+        self.tails.divide_watches(parent, HashRange { group: child, doublings });
+        self.queries.lists.divide(parent, child);
+        self.erasure.forget_requests(parent);
+        for message in self.dividing.early.remove(&slot).unwrap_or_default().into_values() {
+            self.raft_message(slot, message);
+        }
+        self.wake(slot);
+    }
+
+    /// Gives a group the entries that it had before the start.
+    fn unpark(&mut self, slot: usize, start: &Snapshot, entries: Vec<Entry>) {
+        let count = entries.len() as u64;
+        (self.warm_up.entries, self.warm_up.left) =
+            (self.warm_up.entries + count, self.warm_up.left + count);
+        let group = &mut self.groups[slot];
+        let restored = Restored {
+            hard_state: group.node.hard_state(),
+            snapshot: start.clone(),
+            entries,
+            tail_uncertain: Some(Life(self.options.life)),
+        };
+        group.node = open_node(&self.options, group.id, restored);
+        self.log_reads.add(slot, group);
+        let (placement, id) = (self.options.placement, group.id);
+        for doubling in placement.made_by(id) + 1..=placement.doublings_max() {
+            self.resume_division(self.slot_of(placement.child(id, doubling)));
+        }
+    }
+
+    /// Commits the entries that made the groups whose entries are parked. A group's records prove that its parent's
+    /// entry was committed, so no leader is needed for that.
+    pub(crate) fn resume_divisions(&mut self) {
+        let parked: Vec<usize> = self.dividing.parked.keys().copied().collect();
+        parked.into_iter().for_each(|slot| self.resume_division(slot));
+    }
+
+    fn resume_division(&mut self, child: usize) {
+        let Some(first) = self.dividing.parked.get(&child).and_then(|it| it.first()) else {
+            return;
+        };
+        let Some(parent) = self.options.placement.parent(self.groups[child].id) else { return };
+        let (index, slot) = (Index(first.index.0 - 1), self.slot_of(parent));
+        let node = &mut self.groups[slot].node;
+        if let Some(term) = node.term_at(index) {
+            node.commit_known((term, index));
+            self.wake(slot);
+        }
+    }
+
+    /// Has a group that did not exist at the start ask its members what this node may have lost, before it votes.
+    fn ask_members_once(&mut self, slot: usize, contact: Option<NodeId>) {
+        if self.dividing.asked.insert(slot) {
+            let node = &mut self.groups[slot].node;
+            node.begin_rejoin(Life(self.options.life), contact);
+            if self.options.cluster.is_copy {
+                node.await_all_answers();
+            }
+        }
+    }
+
+    /// Handles a message for a group that does not exist on this node.
+    pub(crate) fn message_before_division(&mut self, slot: usize, message: Message) {
+        let group = self.groups[slot].id;
+        let is_question = matches!(message.body, Body::Rejoin { .. } | Body::RejoinReply { .. });
+        if self.dividing.is_parked(slot) {
+            // The empty node knows nothing of the entries that this one has acknowledged.
+        } else if is_question {
+            self.raft_message(slot, message);
+        } else if self.is_about_to_divide(group) {
+            // An answer now would make a leader send a snapshot, or delay an election.
+            let early = self.dividing.early.entry(slot).or_default();
+            if early.len() < EARLY_MESSAGES_PER_GROUP && message.bytes() <= SMALL_MESSAGE_BYTES {
+                early.insert(message.from, message);
+            }
+        } else {
+            if matches!(
+                message.body,
+                Body::PreVoteRequest { .. }
+                    | Body::VoteRequest { .. }
+                    | Body::Append { .. }
+                    | Body::Quiesce { .. }
+            ) {
+                self.ask_members_once(slot, Some(message.from));
+            }
+            self.raft_message(slot, message);
+        }
+    }
+
+    /// Whether the ancestor that has a group's sessions here follows a leader, and so will come to the division.
+    fn is_about_to_divide(&self, group: GroupId) -> bool {
+        let divisions = &self.machine.divisions;
+        let nearest = divisions.nearest(group.0);
+        let ancestor = &self.groups[self.slot_of(nearest)];
+        divisions.home_of_slot(group.0) == nearest
+            && ancestor.is_hosted(self.options.cluster.own)
+            && ancestor.node.status().leader.is_some()
+    }
+
+    /// Whether a group's snapshot with this lineage must wait. It replaces the group's log. So divisions in that log
+    /// are applied first, and the groups that they have made are put into a checkpoint.
+    pub(crate) fn divides_first(&mut self, slot: usize, lineage: &[(Term, Index)]) -> bool {
+        let group = &mut self.groups[slot];
+        let applied = group.applied().1;
+        let mut ahead = lineage.iter().rev().filter(|(_, index)| applied < *index);
+        if ahead.any(|entry| group.node.commit_known(*entry)) {
+            self.turn.more_work |= group.node.has_ready();
+            self.wake(slot);
+            return true;
+        }
+        self.dividing.wants_checkpoint =
+            self.dividing.saved_by.is_some_and(|number| !self.flush.has_published(number));
+        self.dividing.wants_checkpoint
+    }
+
+    /// Gives a group the lineage of the snapshot that is being installed. If the group begins by that, the ancestor
+    /// that had its sessions is left with a gap: its snapshots and watches would be incomplete.
+    pub(crate) fn take_lineage(&mut self, slot: usize, lineage: Lineage, now: Now) {
+        let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
+        if !divisions.exists(group) {
+            let ancestor = divisions.nearest(group.0);
+            self.drop_exports(self.slot_of(ancestor), now);
+            self.tails.end_watches(ancestor);
+            self.erasure.forget_requests(ancestor);
+            self.groups[slot].note_begun();
+            self.ask_members_once(slot, None);
+            self.dividing.asked.remove(&slot);
+            self.dividing.early.remove(&slot);
+        }
+        self.machine.take_range(group, lineage);
+        self.grow(self.machine.divisions.most());
+    }
+}
+
+/// Bytes of a message that is kept until a division is applied. Votes and a new leader's first append fit.
+const SMALL_MESSAGE_BYTES: usize = 4096;

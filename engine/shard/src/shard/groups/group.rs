@@ -1,0 +1,510 @@
+//! One Raft group: its node, the requests that wait for an entry to be committed, and the reads that wait for a
+//! heartbeat round to prove that no newer write was acknowledged elsewhere (Raft's ReadIndex).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use model::api::{TailOpen, Watch};
+use model::ask::{Ask, RetrySafety};
+use model::cluster::{MemberId, NameTag};
+use model::ids::{GroupId, Placement};
+use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
+use raft::{Config, Entry, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term};
+
+#[cfg(feature = "sabotage")]
+use crate::base::sabotage::Sabotage;
+use crate::cluster::tag;
+use crate::effect::{Lack, TailId, Ticket};
+use crate::files::checkpoint::GroupMark;
+use crate::shard::Options;
+use crate::state::divisions::Lineage;
+
+#[derive(Debug)]
+pub(crate) struct Group {
+    pub(crate) id: GroupId,
+    pub(crate) node: Node,
+    /// The nodes that should hold the group, the preferred leader first.
+    pub(crate) wanted: Vec<NameTag>,
+    /// Requests whose entries are not applied yet.
+    /// Invariant: their terms never fall, and within a term their indexes rise.
+    waiting: VecDeque<Waiting>,
+    /// Committed entries that are not applied yet.
+    committed: VecDeque<Entry>,
+    /// Whether the group waits for its turn to apply them.
+    pub(crate) is_behind: bool,
+    /// Whether a snapshot is replacing the group's sessions. Committed entries behind it wait.
+    pub(crate) is_replaced: bool,
+    /// Reads that came in this turn.
+    gathering: Vec<Read>,
+    /// Reads that wait for a heartbeat round, oldest first.
+    rounds: VecDeque<Round>,
+    applied: (Term, Index),
+    /// The term in which this node leads and has applied an entry. From then on its state includes every write that was
+    /// acknowledged before.
+    serving: Option<Term>,
+    /// Whether our log reaches the last commit index that the leader sent.
+    pub(crate) caught_up: bool,
+    /// The length of each applied entry that stays in memory for followers that are behind, and the sum.
+    pub(crate) kept: VecDeque<u32>,
+    pub(crate) kept_bytes: usize,
+    /// Whether the shard processes the group before the turn ends.
+    pub(crate) awake: bool,
+    /// The last term in which this node led, once the metric has counted it.
+    pub(crate) led: Option<Term>,
+    /// When this node began to lead the group the last time, in monotonic microseconds.
+    pub(crate) led_since: u64,
+    /// Since when requests wait for entries that this node can no longer commit itself: it lost the leadership of the
+    /// term in which it proposed them.
+    pub(crate) deposed_at: Option<u64>,
+    /// Whether the node was a member at the last check.
+    pub(crate) was_hosted: bool,
+    /// Since when no leader is known.
+    /// Invariant: `None` if one was known at the last check of the hosting.
+    pub(crate) leaderless_since: Option<u64>,
+    /// Since when no leader is known and no operator or placement assigns the group to this node.
+    /// Invariant: set only with `leaderless_since`, and not earlier than it.
+    pub(crate) leaderless_and_unwanted_since: Option<u64>,
+    /// Whether no leader has been known for so long that the group's tails were closed.
+    /// Invariant: only with `leaderless_since`.
+    pub(crate) leaderless_too_long: bool,
+    /// The last leadership transfer: target, term and time.
+    /// Invariant: the target is never this node, and this node led in that term. It has no meaning in a later term.
+    pub(crate) offered: Option<(NodeId, Term, u64)>,
+    /// Whether this node assumes that it was removed from the group. It may have been disconnected when that happened,
+    /// so it cannot know.
+    /// Invariant: only with `leaderless_and_unwanted_since`.
+    pub(crate) presumed_removed: bool,
+    /// Whether a command was applied that the first release does not know. If so, all members can decode such commands.
+    pub(crate) has_later_commands: bool,
+    /// Whether the group numbers the lives of ids: a command that ends sessions was applied.
+    pub(crate) numbers_lives: bool,
+    /// Where the log ended when this process had asked the other members what it may have lost. No earlier process of
+    /// this node has applied an entry behind that.
+    pub(crate) rejoined_at: Option<Index>,
+    /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile, so the node stays
+    /// ready without a vote in it.
+    pub(crate) is_expected: bool,
+    /// Whether the group has left this node and its sessions were dropped. It needs a snapshot before any entry.
+    pub(crate) is_dropped: bool,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    term: Term,
+    index: Index,
+    ticket: Ticket,
+    reserved: Reserved,
+    safety: RetrySafety,
+}
+
+/// What a request reserves of the shard's bounds until its entry is applied or lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Reserved {
+    pub(crate) bytes: usize,
+    /// Bytes by which it may make sessions grow beside their events.
+    pub(crate) growth: u64,
+}
+
+/// A request that is answered from the applied state, once that is known to be new enough.
+#[derive(Debug)]
+pub(crate) enum Read {
+    /// A read, or a command for an unknown session: the session is looked up again.
+    Ask(Ticket, Box<Ask>),
+    Tail(TailId, TailOpen),
+    Watch(TailId, Watch),
+}
+
+impl Read {
+    /// A hash slot of the sessions that it concerns.
+    pub(crate) fn hash_slot(&self, placement: Placement) -> u32 {
+        match self {
+            Read::Ask(_, ask) => {
+                placement.hash_slot(ask.session().expect("it went to one group").as_str())
+            }
+            Read::Tail(_, open) => placement.hash_slot(open.session.as_str()),
+            Read::Watch(_, watch) => watch.hash_slot(placement),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Round {
+    context: u64,
+    /// When the round was started.
+    at: u64,
+    /// The index that must be applied first; `None` until the round ends.
+    index: Option<Index>,
+    reads: Vec<Read>,
+}
+
+/// A request whose entry is applied or lost, or that has stopped waiting.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Resolved {
+    pub(crate) ticket: Ticket,
+    pub(crate) reserved: Reserved,
+    /// Whether its entry was applied. If not, the entry is lost: no log that has it can be elected.
+    pub(crate) is_applied: bool,
+}
+
+impl Group {
+    /// A group that does not exist on this node yet: it has no members and no state.
+    pub(crate) fn empty(options: &Options, id: GroupId) -> Group {
+        let snapshot = Snapshot { last: (Term(0), Index(0)), membership: Arc::default() };
+        let (hard_state, entries) = (HardState::default(), Vec::new());
+        Group::open(options, id, Restored { hard_state, snapshot, entries, tail_uncertain: None })
+    }
+
+    /// A group whose state machine has applied the entries up to the snapshot of `restored`.
+    pub(crate) fn open(options: &Options, id: GroupId, restored: Restored) -> Group {
+        let (applied, node) = (restored.snapshot.last, open_node(options, id, restored));
+        let wanted = options.cluster.wanted(options.placement.ancestor(id, 0));
+        Group {
+            id,
+            node,
+            wanted,
+            waiting: VecDeque::new(),
+            committed: VecDeque::new(),
+            is_behind: false,
+            is_replaced: false,
+            gathering: Vec::new(),
+            rounds: VecDeque::new(),
+            applied,
+            serving: None,
+            caught_up: false,
+            kept: VecDeque::new(),
+            kept_bytes: 0,
+            awake: true,
+            led: None,
+            led_since: 0,
+            deposed_at: None,
+            was_hosted: false,
+            leaderless_since: None,
+            leaderless_and_unwanted_since: None,
+            leaderless_too_long: false,
+            offered: None,
+            presumed_removed: false,
+            has_later_commands: false,
+            numbers_lives: false,
+            rejoined_at: None,
+            is_expected: false,
+            is_dropped: false,
+        }
+    }
+
+    /// Whether this node leads the group and has applied every write that was acknowledged before its term.
+    pub(crate) fn is_serving(&self) -> bool {
+        let status = self.node.status();
+        status.role == Role::Leader && self.serving == Some(status.term)
+    }
+
+    /// Whether the applied state includes every acknowledged write.
+    pub(crate) fn shows_all(&self) -> bool {
+        self.is_serving()
+            || (self.node.knows_all() && self.applied.1 == self.node.status().committed)
+    }
+
+    /// Whether this node is a member, learners included, and is not presumed removed.
+    pub(crate) fn is_hosted(&self, own: NodeId) -> bool {
+        self.node.membership().is_member(own) && !self.presumed_removed
+    }
+
+    /// Whether a leader is known. A single node needs none.
+    pub(crate) fn is_led(&self) -> bool {
+        self.node.status().leader.is_some() || self.node.knows_all()
+    }
+
+    /// Whether a check of the hosting would have no effect, now or later, unless the group is woken before.
+    pub(crate) fn is_steady(&self, own: NodeId) -> bool {
+        let is_member = self.node.membership().is_member(own);
+        let has_no_timer = if self.is_led() { self.leaderless_since.is_none() } else { !is_member };
+        has_no_timer && self.was_hosted == is_member
+    }
+
+    /// Why this node cannot serve the group as it should. A node that should hold the group must vote in it. While
+    /// members change, it must also be among the old voters as long as those count for the quorum. Until then the
+    /// quorum consists of other nodes, and none of them can be stopped in exchange for this one.
+    pub(crate) fn lack(&self, own: NodeId) -> Option<Lack> {
+        if self.lacks_vote(own) {
+            return (!self.is_expected).then_some(Lack::Membership);
+        }
+        if !self.is_hosted(own) || self.is_ready() {
+            return None;
+        }
+        let is_led = self.node.status().leader.is_some();
+        Some(if is_led { Lack::Progress } else { Lack::Leader })
+    }
+
+    /// Whether this node should hold the group, and does not count for its quorum.
+    pub(crate) fn lacks_vote(&self, own: NodeId) -> bool {
+        let members = self.node.membership();
+        let counts = members.voters.contains(&own)
+            && (!members.is_joint() || members.outgoing.contains(&own));
+        self.wanted.contains(&tag(own)) && !(counts && self.is_hosted(own))
+    }
+
+    /// Whether the group can commit and what is applied here is not behind.
+    fn is_ready(&self) -> bool {
+        let status = self.node.status();
+        match status.role {
+            Role::Leader => self.is_serving(),
+            _ => {
+                status.leader.is_some()
+                    && self.caught_up
+                    && !self.is_replaced
+                    && status.applied == status.committed
+            }
+        }
+    }
+
+    /// The leader, for requests that must go to it.
+    pub(crate) fn leader(&self) -> Option<MemberId> {
+        self.node.status().leader.map(|id| MemberId(id.0))
+    }
+
+    pub(crate) fn applied(&self) -> (Term, Index) {
+        self.applied
+    }
+
+    /// Proposes a command for a request.
+    ///
+    /// # Errors
+    /// This node does not lead the group.
+    pub(crate) fn propose(
+        &mut self,
+        payload: Arc<[u8]>,
+        ticket: Ticket,
+        reserved: Reserved,
+        safety: RetrySafety,
+    ) -> Result<(), raft::NotLeader> {
+        let (term, index) = self.node.propose(payload)?;
+        if let Some(last) = self.waiting.back() {
+            assert!(last.term < term || last.index < index, "proposals take rising places");
+        }
+        self.waiting.push_back(Waiting { term, index, ticket, reserved, safety });
+        Ok(())
+    }
+
+    /// Queues a read until the applied state is as new as any write acknowledged by now.
+    pub(crate) fn read(&mut self, read: Read) {
+        self.gathering.push(read);
+    }
+
+    /// Whether reads came in this turn.
+    pub(crate) fn gathers(&self) -> bool {
+        !self.gathering.is_empty()
+    }
+
+    /// Starts a heartbeat round for the reads of this turn.
+    pub(crate) fn ask_round(&mut self, context: u64, now: u64) {
+        let reads = std::mem::take(&mut self.gathering);
+        self.rounds.push_back(Round { context, at: now, index: None, reads });
+        self.node.read(context);
+    }
+
+    /// Ends a round. Returns its reads if the round failed.
+    pub(crate) fn round_ended(&mut self, context: u64, index: Option<Index>) -> Vec<Read> {
+        let Some(place) = self.rounds.iter().position(|round| round.context == context) else {
+            return Vec::new();
+        };
+        if index.is_none() {
+            return self.rounds.remove(place).map_or_else(Vec::new, |round| round.reads);
+        }
+        self.rounds[place].index = index;
+        Vec::new()
+    }
+
+    /// Reads that can be answered now.
+    pub(crate) fn ready_reads(&mut self) -> Vec<Read> {
+        let applied = self.applied.1;
+        let mut ready_reads = Vec::new();
+        self.rounds.retain_mut(|round| {
+            let is_ready = round.index.is_some_and(|index| index <= applied);
+            if is_ready {
+                ready_reads.append(&mut round.reads);
+            }
+            !is_ready
+        });
+        ready_reads
+    }
+
+    /// Removes reads whose rounds started before `at`: their leader is gone, or the entries that they wait for do not
+    /// arrive.
+    pub(crate) fn late_reads(&mut self, at: u64) -> Vec<Read> {
+        let late = self.rounds.iter().take_while(|round| round.at < at).count();
+        self.rounds.drain(..late).flat_map(|round| round.reads).collect()
+    }
+
+    pub(crate) fn has_reads(&self) -> bool {
+        !self.rounds.is_empty() || self.gathers()
+    }
+
+    /// Removes the reads whose rounds were asked for before `at` and have ended: they wait for entries that are yet to
+    /// be applied here.
+    pub(crate) fn reads_behind(&mut self, at: u64) -> Vec<Read> {
+        let mut behind = Vec::new();
+        self.rounds.retain_mut(|round| {
+            let is_behind = round.at < at && round.index.is_some();
+            if is_behind {
+                behind.append(&mut round.reads);
+            }
+            !is_behind
+        });
+        behind
+    }
+
+    /// Removes all reads whose rounds are in flight.
+    pub(crate) fn give_up_reads(&mut self) -> Vec<Read> {
+        self.rounds.drain(..).flat_map(|round| round.reads).collect()
+    }
+
+    /// Queues committed entries to be applied.
+    pub(crate) fn take_committed(&mut self, entries: Vec<Entry>) {
+        if self.committed.is_empty() {
+            self.committed = entries.into();
+        } else {
+            self.committed.extend(entries);
+        }
+    }
+
+    /// The next entry to apply, if its turn has come.
+    pub(crate) fn next_committed(&mut self) -> Option<Entry> {
+        let next = if self.is_replaced { None } else { self.committed.pop_front() };
+        if self.committed.is_empty() {
+            // Frees the memory that the start needed.
+            self.committed = VecDeque::new();
+        }
+        next
+    }
+
+    /// Whether committed entries can be applied.
+    pub(crate) fn has_committed(&self) -> bool {
+        !self.is_replaced && !self.committed.is_empty()
+    }
+
+    pub(crate) fn note_applied(&mut self, entry: &Entry) {
+        assert_eq!(entry.index.0, self.applied.1.0 + 1, "entries are applied in order, each once");
+        self.applied = (entry.term, entry.index);
+        let status = self.node.status();
+        if status.role == Role::Leader && status.term == entry.term {
+            self.serving = Some(entry.term);
+        }
+    }
+
+    /// Notes that the group begins on this node. What was seen of it before says nothing of its leader.
+    pub(crate) fn note_begun(&mut self) {
+        (self.leaderless_since, self.leaderless_and_unwanted_since) = (None, None);
+        (self.leaderless_too_long, self.presumed_removed) = (false, false);
+        // Its sessions bring their tails along, which must end if this node is no member.
+        self.was_hosted = true;
+        // The entry that made it is of the newest format.
+        (self.has_later_commands, self.numbers_lives) = (true, true);
+        self.rejoined_at = None;
+    }
+
+    /// Records that the group's state was replaced by that of a snapshot, or taken from its parent.
+    pub(crate) fn note_installed(&mut self, head: &Snapshot) {
+        assert!(self.applied.1 < head.last.1, "a snapshot is ahead of what it replaces");
+        self.applied = head.last;
+        self.kept.clear();
+        self.kept_bytes = 0;
+    }
+
+    /// Records that the group's state and entries were dropped.
+    pub(crate) fn note_dropped(&mut self) {
+        (self.is_dropped, self.caught_up) = (true, false);
+        (self.kept, self.kept_bytes) = (VecDeque::new(), 0);
+    }
+
+    /// Takes the next waiting request whose outcome the applied entry decides, if there is one.
+    ///
+    /// Terms never fall within a log. So a log with an entry of an older term at this index or behind it does not have
+    /// the applied entry. It lacks a committed entry, and its node is never elected.
+    pub(crate) fn resolve(&mut self, entry: &Entry) -> Option<Resolved> {
+        let applied = (entry.term, entry.index);
+        let decided = |waiting: &mut Waiting| (waiting.term, waiting.index) <= applied;
+        let Waiting { term, index, ticket, reserved, .. } = self.waiting.pop_front_if(decided)?;
+        assert!(
+            term < entry.term || index == entry.index,
+            "what this node led is applied in order"
+        );
+        Some(Resolved { ticket, reserved, is_applied: (term, index) == applied })
+    }
+
+    /// Whether requests wait for entries that this node can no longer commit itself, since it lost the leadership of
+    /// their term.
+    pub(crate) fn was_deposed(&self) -> bool {
+        self.waiting.front().is_some_and(|waiting| !self.leads(waiting.term))
+    }
+
+    fn leads(&self, term: Term) -> bool {
+        let status = self.node.status();
+        status.role == Role::Leader && status.term == term
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Stops waiting for entries that this node cannot commit itself: the outcome of those requests is unknown. Takes
+    /// `all` of them, or only those that a client may retry.
+    pub(crate) fn give_up_waiting(&mut self, all: bool) -> Vec<Resolved> {
+        let waiting = std::mem::take(&mut self.waiting);
+        let (given_up, kept): (VecDeque<_>, _) = waiting.into_iter().partition(|waiting| {
+            !self.leads(waiting.term) && (all || waiting.safety != RetrySafety::Unsafe)
+        });
+        self.waiting = kept;
+        let unknown =
+            |Waiting { ticket, reserved, .. }| Resolved { ticket, reserved, is_applied: false };
+        given_up.into_iter().map(unknown).collect()
+    }
+
+    /// Frees the queues of a group that has gone quiet.
+    pub(crate) fn release_memory(&mut self) {
+        self.waiting.shrink_to_fit();
+        self.rounds.shrink_to_fit();
+    }
+
+    /// The group's part of a checkpoint.
+    pub(crate) fn mark(&self, lineage: Lineage) -> GroupMark {
+        let hard_state = self.node.hard_state();
+        GroupMark {
+            group: self.id,
+            term: self.applied.0,
+            index: self.applied.1,
+            current_term: hard_state.term,
+            vote: hard_state.vote,
+            membership: self.node.membership_applied(),
+            has_later_commands: self.has_later_commands,
+            numbers_lives: self.numbers_lives,
+            is_dropped: self.is_dropped,
+            lineage,
+        }
+    }
+}
+
+/// The Raft node of a group. If this node is the only member, it becomes leader at once.
+pub(crate) fn open_node(options: &Options, id: GroupId, restored: Restored) -> Node {
+    let timing = options.cluster.timing;
+    let config = Config {
+        id: options.cluster.own,
+        election_ticks: timing.election_ticks,
+        heartbeat_ticks: timing.heartbeat_ticks,
+        quiet_ticks: timing.quiet_ticks,
+        seed: options.log_id ^ u64::from(id.0),
+        inflight_max: APPENDS_IN_FLIGHT_MAX,
+        append_bytes_max: APPEND_BYTES_MAX,
+        #[cfg(feature = "sabotage")]
+        sabotage: match options.sabotage {
+            Some(Sabotage::Raft(rule)) => Some(rule),
+            _ => None,
+        },
+    };
+    let mut node = Node::new(config, restored);
+    if options.cluster.is_copy {
+        node.await_all_answers();
+    }
+    if node.membership().voters == [options.cluster.own] && !node.membership().is_joint() {
+        node.campaign();
+    }
+    node
+}

@@ -1,0 +1,134 @@
+//! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being drained.
+
+use model::cluster::{NameTag, replicas};
+use model::ids::{GroupId, Now};
+use model::limits::{DECLINED_MS, LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
+use raft::{NodeId, PeerState};
+
+use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::tag;
+use crate::shard::Shard;
+use crate::shard::groups::group::Group;
+
+impl Shard {
+    /// Takes new targets from operators. Groups move, and leaderships are transferred, from the next tick on.
+    pub(crate) fn intent(&mut self, targets: OperatorTargets) {
+        assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
+        assert!(!targets.write.is_empty(), "some node holds data");
+        let (placement, own) = (self.options.placement, self.options.cluster.own);
+        self.grow(targets.doublings.ordered.min(placement.doublings_max()));
+        // A node that starts, or is new, is not ready before it has all its groups.
+        let was_running = self.targets.complete && self.targets.number != 0;
+        // Most targets only drain a node, and the placement takes a hash for each group and node.
+        let moves = targets.write != self.targets.write
+            || targets.doublings.complete != self.targets.doublings.complete;
+        self.targets = targets;
+        for slot in 0..self.groups.len() {
+            if moves {
+                self.groups[slot].wanted = self.wanted(self.groups[slot].id);
+            }
+            let group = &mut self.groups[slot];
+            let is_expected = self.targets.doublings.complete < placement.made_by(group.id)
+                || (was_running && group.is_expected && group.lacks_vote(own));
+            if std::mem::replace(&mut group.is_expected, is_expected) != is_expected || moves {
+                self.note_activity(slot);
+            }
+        }
+        self.neighbours.order_soon();
+    }
+
+    /// The nodes that should hold a group. A new group stays on the nodes of its parent until all groups have divided.
+    pub(crate) fn wanted(&self, group: GroupId) -> Vec<NameTag> {
+        let placed_as = self.options.placement.ancestor(group, self.targets.doublings.complete);
+        replicas(placed_as, &self.targets.write, self.options.cluster.factor)
+    }
+
+    /// Whether this node should lead no group that another node can lead: operators drain it, it is about to stop, it
+    /// has no room to write, or it gets too little CPU while other nodes have enough.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.targets.drains(tag(self.options.cluster.own))
+            || self.log_writes.lacks_room
+            || self.is_slow()
+    }
+
+    /// Whether a node is alive and accepts leaderships.
+    pub(crate) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
+        self.neighbours.can_lead(node, group) && !self.targets.drains(tag(node))
+    }
+
+    /// Transfers leaderships to the nodes that should have them, a few each second. A node that is being drained may be
+    /// about to stop, so it transfers a quarter of them at once.
+    pub(crate) fn spread_leaders(&mut self, now: Now) {
+        // A group is not served while its leader changes, which takes long on a busy node.
+        if self.stalls.is_slow() && !self.is_draining() {
+            return;
+        }
+        let led = self.involved().filter(|group| group.is_serving()).count();
+        let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
+        let mut left = share.max(TRANSFERS_PER_SECOND);
+        for slot in self.active_groups.involved.to_vec() {
+            if left == 0 {
+                return;
+            }
+            let Some(transferee) = self.transferee(slot, now) else { continue };
+            assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
+            let group = &mut self.groups[slot];
+            if group.node.transfer(transferee).is_ok() {
+                group.offered = Some((transferee, group.node.status().term, now.monotonic));
+                left -= 1;
+                self.facts.leaderships_given += 1;
+                self.wake(slot);
+            }
+        }
+    }
+
+    /// The node that should lead a group in place of this one. That is the node that operators prefer, else the first
+    /// of those that should hold the group, if it can take over and is not being drained. If this node must give up its
+    /// leaderships and none of them can take over, it is any other voter that can.
+    pub(crate) fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
+        let group = &self.groups[slot];
+        let own = self.options.cluster.own;
+        if !group.is_serving() {
+            return None;
+        }
+        let draining = self.is_draining();
+        let fit = |id: &&NodeId| {
+            **id != own
+                && self.can_lead(**id, group.id)
+                && (draining || self.neighbours.is_settled(**id, now.monotonic))
+                && is_caught_up(&group.node, **id)
+                && !has_declined(group, **id, now)
+        };
+        let voters = &group.node.membership().voters;
+        for name in self.targets.preferred(group.id).iter().chain(&group.wanted) {
+            if *name == tag(own) && !draining {
+                return None;
+            }
+            let transferee = voters.iter().filter(|id| tag(**id) == *name).find(fit);
+            if transferee.is_some() {
+                return transferee.copied();
+            }
+        }
+        voters.iter().filter(|_| draining).find(fit).copied()
+    }
+}
+
+/// Whether a recent transfer to a node did not succeed.
+fn has_declined(group: &Group, node: NodeId, now: Now) -> bool {
+    let term = group.node.status().term;
+    group.offered.is_some_and(|(transferee, offered_in, at)| {
+        let ago = now.monotonic.saturating_sub(at);
+        transferee == node && offered_in == term && ago < DECLINED_MS * 1_000
+    })
+}
+
+/// Whether a follower answers and has nearly all entries of its leader. A transfer waits for the rest.
+pub(crate) fn is_caught_up(node: &raft::Node, peer: NodeId) -> bool {
+    let last = node.status().last.0;
+    node.progress().any(|progress| {
+        progress.id == peer
+            && progress.active
+            && progress.state == PeerState::Replicate
+            && last <= progress.matched.0.saturating_add(LEARNER_LAG_MAX)
+    })
+}

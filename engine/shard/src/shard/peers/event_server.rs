@@ -1,0 +1,180 @@
+//! Sends events to other replicas, which need them for a snapshot or in place of a block that they cannot read. Events
+//! never change, so every replica that has applied them can send them, whatever they are for.
+//!
+//! All blocks for an answer are read at once. The answer is sent when the last read is complete.
+
+use std::collections::BTreeMap;
+
+use model::api::Event;
+use model::ids::{GroupId, Seq, SessionId};
+use model::limits::{EVENT_REQUESTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_PART_BYTES};
+use raft::NodeId;
+
+use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
+use crate::files::block_reads::{PendingRead, Purpose};
+use crate::files::chunk::Damage;
+use crate::readers::tails::hot_events;
+use crate::shard::Shard;
+use crate::state::session::Session;
+
+/// Answers in progress.
+#[derive(Debug, Default)]
+pub(crate) struct EventServer {
+    running: BTreeMap<u64, EventRequest>,
+    newest: u64,
+}
+
+#[derive(Debug)]
+struct EventRequest {
+    to: NodeId,
+    group: GroupId,
+    /// The requester's number for it.
+    number: u64,
+    /// In the order of the request.
+    pieces: Vec<Piece>,
+    /// Pieces whose reads are in flight.
+    missing: usize,
+}
+
+#[derive(Debug)]
+enum Piece {
+    Here(Run),
+    /// Events of a session, up to this one, are being read.
+    Read(SessionId, Seq),
+    /// They cannot be read.
+    Lost,
+}
+
+impl Piece {
+    fn of(session: SessionId, events: Vec<Event>, last: Seq) -> Piece {
+        let Some(first) = events.first().map(|event| event.seq) else { return Piece::Lost };
+        let wanted = events.into_iter().take_while(|event| event.seq <= last);
+        Piece::Here(Run { session, first, events: wanted.map(|event| event.json).collect() })
+    }
+}
+
+/// An answer before its blocks are read.
+struct Plan {
+    id: u64,
+    pieces: Vec<Piece>,
+    reads: Vec<PendingRead>,
+    /// Bytes that still fit into the answer.
+    bytes: usize,
+    blocks: usize,
+}
+
+impl Plan {
+    /// Adds the requested events of one session, as many as exist and fit.
+    fn add(&mut self, want: &Want, session: &Session) {
+        let last = want.last.min(session.last_seq);
+        let mut have = want.after;
+        while have < last && 0 < self.bytes && 0 < self.blocks {
+            let next = have.next();
+            self.blocks -= 1;
+            if session.hot_first() <= next {
+                let events = hot_events(session, next..=last, self.bytes as u64);
+                have = last.min(Seq(have.0 + events.len() as u64));
+                let bytes: usize = events.iter().map(|event| event.json.len()).sum();
+                self.bytes = self.bytes.saturating_sub(bytes);
+                self.pieces.push(Piece::of(want.session.clone(), events, have));
+                continue;
+            }
+            let Some((extent, end)) = session.block_of(next) else {
+                return self.pieces.push(Piece::Lost);
+            };
+            let purpose = Purpose::EventRequest(self.id, self.pieces.len());
+            let cursor = have;
+            have = last.min(end);
+            self.reads.push(PendingRead {
+                purpose,
+                session: want.session.clone(),
+                life: want.life,
+                created_at: session.created_at,
+                extent,
+                cursor,
+                last: have,
+            });
+            self.pieces.push(Piece::Read(want.session.clone(), have));
+            self.bytes = match extent.archive() {
+                // The size of a block's events is not known before it is read, so a block ends the answer.
+                Some(_) => 0,
+                None => self.bytes.saturating_sub(extent.bytes as usize),
+            };
+        }
+    }
+}
+
+impl Shard {
+    pub(crate) fn serve_events(&mut self, to: NodeId, group: GroupId, number: u64, wants: &[Want]) {
+        let running = &self.event_server.running;
+        let is_known = |request: &EventRequest| request.to == to && request.number == number;
+        if EVENT_REQUESTS_PER_SHARD <= running.len() || running.values().any(is_known) {
+            return;
+        }
+        let id = self.event_server.newest + 1;
+        let (bytes, blocks) = (SNAPSHOT_PART_BYTES, SNAPSHOT_BLOCKS_MAX);
+        let mut plan = Plan { id, pieces: Vec::new(), reads: Vec::new(), bytes, blocks };
+        for want in wants {
+            let found = self.machine.sessions.find(want.session.as_str());
+            let session = found.map(|slot| self.machine.sessions.get(slot));
+            match session {
+                Some(session) if session.life == want.life => plan.add(want, session),
+                _ if self.is_deleted(want) => plan.pieces.push(Piece::Here(Run {
+                    session: want.session.clone(),
+                    first: want.after.next(),
+                    events: Vec::new(),
+                })),
+                _ => break,
+            }
+        }
+        let Plan { pieces, reads, .. } = plan;
+        let request = EventRequest { to, group, number, pieces, missing: reads.len() };
+        if reads.is_empty() {
+            return self.send_events(request);
+        }
+        self.event_server.newest = id;
+        self.event_server.running.insert(id, request);
+        for read in reads {
+            self.reads.request(read);
+        }
+    }
+
+    /// Whether this node knows that a session was deleted.
+    fn is_deleted(&self, want: &Want) -> bool {
+        // The node that asks may be before or behind a division.
+        let group = self.machine.divisions.home(want.session.as_str());
+        let key = (group, want.session.clone(), want.life);
+        self.machine.deletions.get(&key).is_some()
+    }
+
+    /// Adds a block to its answer, or notes that it cannot be read.
+    pub(crate) fn served_block_fetched(
+        &mut self,
+        id: u64,
+        place: usize,
+        events: Result<Vec<Event>, Damage>,
+    ) {
+        let request = self.event_server.running.get_mut(&id).expect("it waits for its blocks");
+        let before = std::mem::replace(&mut request.pieces[place], Piece::Lost);
+        let Piece::Read(session, last) = before else { unreachable!("each block comes once") };
+        if let Ok(events) = events {
+            request.pieces[place] = Piece::of(session, events, last);
+        }
+        request.missing -= 1;
+        if request.missing == 0
+            && let Some(request) = self.event_server.running.remove(&id)
+        {
+            self.send_events(request);
+        }
+    }
+
+    fn send_events(&mut self, request: EventRequest) {
+        let EventRequest { to, group, number, pieces, .. } = request;
+        let here = pieces.into_iter().map_while(|piece| match piece {
+            Piece::Here(run) => Some(run),
+            Piece::Read(..) | Piece::Lost => None,
+        });
+        let step = SnapshotStep::Events { number, runs: here.collect() };
+        self.turn.sends.push((to, PeerMessage::Snapshot { group, step }));
+    }
+}

@@ -1,0 +1,493 @@
+//! Other nodes: their messages, whether they are alive, and what that means for leaders.
+//!
+//! A group with nothing to do goes quiet: its nodes count no ticks and send no heartbeats. Instead each shard sends a
+//! pulse, one message for all its groups. When the pulses of a shard stop, the groups that it leads are woken to elect
+//! another leader. When they return, the groups led here with a member there are woken to bring it up to date. Groups
+//! without a leader then hold an election at once, without the backoff of earlier failed ones. `pulse_pace` says which
+//! nodes get every pulse.
+
+use std::collections::BTreeMap;
+
+use model::cluster::PROTOCOL_4;
+use model::command::decode;
+use model::ids::{GroupId, Micros, Now, Placement, ShardId};
+use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
+use raft::{Body, Content, Message, NodeId, Role};
+
+use crate::cluster::peer::{PeerMessage, Pulse};
+use crate::cluster::pulse_pace::PulsePace;
+use crate::shard::Shard;
+
+/// Records that may wait for the log's disk before append messages are dropped, in segments.
+const LOG_BACKLOG_SEGMENTS: u64 = 2;
+/// How long a node must have been alive before leaderships are transferred to it.
+const SETTLED_MICROS: u64 = 2_000_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Neighbours {
+    nodes: BTreeMap<NodeId, Neighbour>,
+    /// The number of groups that the cluster was founded with.
+    founding_groups: u32,
+    /// When the next tick, the next pulse, and the next check of leaders and members are due.
+    pub(crate) tick_at: u64,
+    pub(crate) pulse_at: u64,
+    pub(crate) order_at: u64,
+    /// When this node next sends its time to the others.
+    pub(crate) clock_at: u64,
+    /// How many checks of leaders and members there were.
+    pub(crate) looks: u64,
+    /// Whether this shard gets too little CPU.
+    pub(crate) is_slow: bool,
+    /// No shard of another node counts as silent until then.
+    all_heard_until: u64,
+    /// What the last pulse of this shard said.
+    said: Option<Pulse>,
+}
+
+/// The state of another node, for status reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NeighbourStatus {
+    pub node: NodeId,
+    /// Whether it is connected and the pulses of all its shards arrive.
+    pub alive: bool,
+    /// Whether it reports that it votes in every group it should hold, and that every group it holds can commit and is
+    /// caught up there.
+    pub ready: bool,
+    /// The version of the operators' targets that it has.
+    pub intent: u64,
+    /// Whether it transfers its leaderships away and accepts none.
+    pub draining: bool,
+}
+
+#[derive(Debug)]
+struct Neighbour {
+    linked: bool,
+    /// The newest peer protocol that it has spoken; 0 if none is known yet.
+    protocol: u16,
+    /// When it was last connected, or last sent a pulse.
+    seen: u64,
+    /// Until when each of its shards counts as heard without another pulse; `None` if its pulses have stopped.
+    heard: Vec<Option<u64>>,
+    /// When the last of its shards came back.
+    since: u64,
+    /// Whether each of its shards reports that it is ready.
+    ready: Vec<bool>,
+    intent: u64,
+    draining: bool,
+    /// Its wall-clock time, and when that arrived here.
+    clock: Option<(u64, Micros)>,
+    /// How often it gets this shard's pulse.
+    pace: PulsePace,
+}
+
+impl Neighbour {
+    /// Whether it is connected and the pulses of all its shards arrive.
+    fn is_alive(&self) -> bool {
+        self.linked && !self.heard.is_empty() && self.heard.iter().all(Option::is_some)
+    }
+
+    /// Whether all its shards report that they are ready.
+    fn is_ready(&self) -> bool {
+        self.ready.iter().all(|ready| *ready)
+    }
+}
+
+/// The shard that has a group on a node with so many shards.
+fn shard_there(group: GroupId, founding_groups: u32, shards: usize) -> usize {
+    (group.0 % founding_groups) as usize % shards
+}
+
+impl Neighbours {
+    pub(crate) fn new(placement: Placement) -> Neighbours {
+        Neighbours { founding_groups: placement.groups(), ..Neighbours::default() }
+    }
+
+    /// Whether a node is connected and the pulses of its shard for a group arrive.
+    fn is_alive(&self, node: NodeId, group: model::ids::GroupId) -> bool {
+        self.nodes.get(&node).is_some_and(|neighbour| {
+            let shards = neighbour.heard.len();
+            neighbour.linked
+                && 0 < shards
+                && neighbour.heard[shard_there(group, self.founding_groups, shards)].is_some()
+        })
+    }
+
+    /// Whether a node is known to speak a peer protocol.
+    pub(crate) fn speaks(&self, node: NodeId, protocol: u16) -> bool {
+        self.nodes.get(&node).is_some_and(|neighbour| protocol <= neighbour.protocol)
+    }
+
+    /// The present wall-clock time of a node that is connected, by the time that it last sent.
+    pub(crate) fn clock(&self, node: NodeId, monotonic: u64) -> Option<Micros> {
+        let neighbour = self.nodes.get(&node).filter(|neighbour| neighbour.linked)?;
+        let (heard_at, wall) = neighbour.clock?;
+        Some(Micros(wall.0.saturating_add(monotonic.saturating_sub(heard_at))))
+    }
+
+    pub(crate) fn linked(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|(_, neighbour)| neighbour.linked).map(|(node, _)| *node)
+    }
+
+    pub(crate) fn statuses(&self) -> Vec<NeighbourStatus> {
+        let status = |(node, neighbour): (&NodeId, &Neighbour)| NeighbourStatus {
+            node: *node,
+            alive: neighbour.is_alive(),
+            ready: neighbour.is_ready(),
+            intent: neighbour.intent,
+            draining: self.is_draining(neighbour),
+        };
+        self.nodes.iter().map(status).collect()
+    }
+
+    /// Whether a node is alive and accepts leaderships.
+    pub(crate) fn can_lead(&self, node: NodeId, group: model::ids::GroupId) -> bool {
+        let draining = self.nodes.get(&node).is_some_and(|neighbour| self.is_draining(neighbour));
+        self.is_alive(node, group) && !draining
+    }
+
+    /// Whether at least half of the other live nodes report that they accept no leaderships. Then this node is slow
+    /// because of the load, and the others are no better.
+    pub(crate) fn are_slow(&self) -> bool {
+        let living = || self.nodes.values().filter(|neighbour| neighbour.is_alive());
+        let draining = living().filter(|neighbour| neighbour.draining).count();
+        0 < draining && living().count() <= 2 * draining
+    }
+
+    /// Whether a node accepts no leaderships. If all nodes are slow, one that is ready accepts as many as any other.
+    fn is_draining(&self, neighbour: &Neighbour) -> bool {
+        neighbour.draining && !(self.is_slow && neighbour.is_ready() && self.are_slow())
+    }
+
+    /// The newest version of the operators' targets that a connected node has.
+    pub(crate) fn intent_known(&self) -> u64 {
+        let linked = self.nodes.values().filter(|neighbour| neighbour.linked);
+        linked.map(|neighbour| neighbour.intent).max().unwrap_or(0)
+    }
+
+    /// In how many rounds a node that does not need every pulse gets one.
+    fn slow_rounds(&self, spare_pulses: usize) -> u8 {
+        u8::try_from(self.nodes.len().div_ceil(spare_pulses)).unwrap_or(u8::MAX)
+    }
+
+    /// Has the next tick check leaders and members.
+    pub(crate) fn order_soon(&mut self) {
+        self.order_at = 0;
+    }
+
+    /// Whether a node has been alive for long enough to be given leaderships.
+    pub(crate) fn is_settled(&self, node: NodeId, now: u64) -> bool {
+        let neighbour = self.nodes.get(&node);
+        neighbour.is_some_and(|n| n.linked && SETTLED_MICROS <= now.saturating_sub(n.since))
+    }
+}
+
+impl Shard {
+    /// Handles a message from another node.
+    pub(crate) fn peer(&mut self, from: NodeId, message: PeerMessage, now: Now) {
+        match message {
+            PeerMessage::Raft { group, message } => {
+                let Some(slot) = self.slot_of_named(group) else { return };
+                if message.from != from || !self.has_room_for(&message) || !is_readable(&message) {
+                    return;
+                }
+                if self.machine.divisions.exists(group) {
+                    self.raft_message(slot, message);
+                } else {
+                    self.message_before_division(slot, message);
+                }
+            }
+            PeerMessage::Pulse(pulse) => self.pulse(from, pulse, now),
+            PeerMessage::Clock(wall) => {
+                self.nodes_entry(from, now).clock = Some((now.monotonic, wall));
+            }
+            PeerMessage::Erased { group, index } => self.erasure.reported(from, group, index),
+            PeerMessage::Snapshot { group, step } => {
+                if let Some(slot) = self.slot_of_named(group)
+                    && !self.dividing.is_parked(slot)
+                {
+                    self.snapshot_step(from, slot, step, now);
+                }
+            }
+        }
+    }
+
+    /// Whether the log's queue has room for a message's entries. If not, the message is dropped, and the leader sends
+    /// them again.
+    fn has_room_for(&self, message: &Message) -> bool {
+        let Body::Append { entries, .. } = &message.body else { return true };
+        let backlog = self.wal.backlog_bytes() as u64;
+        entries.is_empty() || backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
+    }
+
+    pub(crate) fn raft_message(&mut self, slot: usize, message: Message) {
+        let leader_committed = match &message.body {
+            Body::Append { committed, .. } => Some(*committed),
+            _ => None,
+        };
+        let (from, term) = (message.from, message.term);
+        let group = &mut self.groups[slot];
+        if group.is_dropped && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. }) {
+            return self.request_snapshot(slot, from);
+        }
+        group.node.step(message);
+        let status = group.node.status();
+        if let Some(committed) = leader_committed
+            && status.term == term
+            && status.leader == Some(from)
+        {
+            group.caught_up = committed <= status.committed;
+        }
+        self.wake(slot);
+    }
+
+    fn pulse(&mut self, from: NodeId, pulse: Pulse, now: Now) {
+        let shards = pulse.shards as usize;
+        if pulse.shards <= pulse.shard.0 || self.options.placement.groups() < pulse.shards {
+            return;
+        }
+        let timeout =
+            self.options.cluster.timing.election_micros() * u64::from(pulse.rounds.max(1));
+        let until = now.monotonic + timeout;
+        self.neighbours.all_heard_until = self.neighbours.all_heard_until.min(until);
+        let neighbour = self.nodes_entry(from, now);
+        if neighbour.heard.len() != shards {
+            neighbour.heard = vec![None; shards];
+            neighbour.ready = vec![false; shards];
+        }
+        neighbour.seen = now.monotonic;
+        let place = pulse.shard.0 as usize;
+        neighbour.ready[place] = pulse.ready;
+        neighbour.intent = pulse.intent;
+        neighbour.draining = pulse.draining;
+        let was_silent = neighbour.heard[place].replace(until).is_none();
+        if was_silent {
+            // It has probably missed the pulses of this shard too.
+            neighbour.pace.hurry();
+            neighbour.since = now.monotonic;
+            self.returned(from, pulse.shard, shards);
+        }
+    }
+
+    fn nodes_entry(&mut self, node: NodeId, now: Now) -> &mut Neighbour {
+        let fresh = || Neighbour {
+            linked: false,
+            protocol: 0,
+            seen: now.monotonic,
+            heard: Vec::new(),
+            since: now.monotonic,
+            ready: Vec::new(),
+            intent: 0,
+            draining: false,
+            clock: None,
+            pace: PulsePace::default(),
+        };
+        self.neighbours.nodes.entry(node).or_insert_with(fresh)
+    }
+
+    /// Handles a new connection from a node, or the loss of the last one.
+    pub(crate) fn link(&mut self, node: NodeId, protocol: Option<u16>, now: Now) {
+        if node == self.options.cluster.own {
+            return;
+        }
+        let neighbour = self.nodes_entry(node, now);
+        (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
+        neighbour.protocol = protocol.unwrap_or(neighbour.protocol);
+        // The connection to it may come later than the one from it, and pulses are dropped until then.
+        neighbour.pace.hurry();
+        if protocol.is_none() {
+            self.lose_sender(node);
+            let neighbour = self.nodes_entry(node, now);
+            let shards = neighbour.heard.len();
+            let silenced: Vec<usize> =
+                (0..shards).filter(|shard| neighbour.heard[*shard].take().is_some()).collect();
+            for shard in silenced {
+                self.fell_silent(node, shard, shards);
+            }
+        }
+    }
+
+    /// Handles the return of another node's shard. Leaders send it the entries that it may have missed. A group that
+    /// had no leader for lack of live voters may now elect one.
+    fn returned(&mut self, node: NodeId, shard: ShardId, shards: usize) {
+        for slot in self.active_groups.involved.to_vec() {
+            let group = &self.groups[slot];
+            let theirs =
+                shard_there(group.id, self.options.placement.groups(), shards) == shard.0 as usize;
+            if !theirs || !group.node.membership().is_member(node) {
+                continue;
+            }
+            let status = group.node.status();
+            if status.role == Role::Leader {
+                self.groups[slot].node.wake();
+            } else if status.leader.is_none() && self.makes_enough(slot, node) {
+                self.groups[slot].node.peer_is_back();
+            } else {
+                continue;
+            }
+            self.wake(slot);
+        }
+    }
+
+    /// Whether a majority of a group's voters is alive only with this one. If there is a majority without it, only a
+    /// pulse of its was late. That may happen again and again, so elections keep their backoff then.
+    fn makes_enough(&self, slot: usize, node: NodeId) -> bool {
+        let (members, own) = (self.groups[slot].node.membership(), self.options.cluster.own);
+        [&members.voters, &members.outgoing].into_iter().any(|voters| {
+            let is_alive = |id: &&NodeId| **id == own || self.is_alive(**id, slot);
+            let others = voters.iter().filter(|id| **id != node).filter(is_alive).count();
+            let needed = voters.len() / 2 + 1;
+            voters.contains(&node) && others + 1 == needed
+        })
+    }
+
+    /// Handles the silence of another node's shard: the groups that it leads need another leader.
+    fn fell_silent(&mut self, node: NodeId, shard: usize, shards: usize) {
+        for slot in self.active_groups.involved.to_vec() {
+            let group = &mut self.groups[slot];
+            if shard_there(group.id, self.options.placement.groups(), shards) != shard {
+                continue;
+            }
+            let status = group.node.status();
+            if status.leader == Some(node) {
+                group.node.suspect_leader();
+            } else if status.role == Role::Leader && group.node.membership().is_member(node) {
+                group.node.wake();
+            } else {
+                continue;
+            }
+            self.wake(slot);
+        }
+    }
+
+    /// Wakes groups that are quiet but should not be. Groups that are quiet when a neighbour falls silent or returns
+    /// are woken at that moment. But the permission to go quiet may arrive after its sender has fallen silent. And a
+    /// leader may go quiet without a follower that it lost sight of, though that follower's pulses never stopped.
+    pub(crate) fn look_at_quiet(&mut self) {
+        for slot in self.active_groups.involved.to_vec() {
+            let group = &self.groups[slot];
+            if !group.node.is_quiet() {
+                continue;
+            }
+            let status = group.node.status();
+            let is_alive = |node: NodeId| self.neighbours.is_alive(node, group.id);
+            if status.role == Role::Leader {
+                // Also if an active follower is gone: the leader may have lost its quorum.
+                if group.node.progress().any(|peer| peer.active != is_alive(peer.id)) {
+                    self.groups[slot].node.wake();
+                    self.wake(slot);
+                }
+            } else if !status.leader.is_some_and(is_alive) {
+                self.groups[slot].node.suspect_leader();
+                self.wake(slot);
+            }
+        }
+    }
+
+    /// Removes nodes that have been gone for long and are members of no group here.
+    pub(crate) fn forget_neighbours(&mut self, now: Now) {
+        let groups = &self.groups;
+        let belongs = |node| groups.iter().any(|group| group.node.membership().is_member(node));
+        self.neighbours.nodes.retain(|node, neighbour| {
+            let gone = now.monotonic.saturating_sub(neighbour.seen);
+            neighbour.linked || gone < NEIGHBOUR_FORGET_SECONDS * 1_000_000 || belongs(*node)
+        });
+    }
+
+    /// Sends every pulse for a while to the nodes that need it for these groups: a leader and its members need each
+    /// other's, and so do all members of a group without a leader.
+    pub(crate) fn hurry_pulses(&mut self, slots: Vec<usize>) {
+        if self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses) <= 1 {
+            return;
+        }
+        let own = self.options.cluster.own;
+        let mut hurry = |node: NodeId| {
+            if let Some(neighbour) = self.neighbours.nodes.get_mut(&node) {
+                neighbour.pace.hurry();
+            }
+        };
+        for slot in slots {
+            let node = &self.groups[slot].node;
+            match node.status().leader {
+                Some(leader) if leader != own => hurry(leader),
+                None if node.is_outside() => {}
+                Some(_) | None => node.membership().members().for_each(&mut hurry),
+            }
+        }
+    }
+
+    pub(crate) fn send_pulses(&mut self) {
+        // A group ticks for several rounds after its leader or its members have changed. So the pace is right before
+        // the group goes quiet and depends on it.
+        self.hurry_pulses(self.active_groups.ticking.to_vec());
+        let pulse = Pulse {
+            shard: self.options.shard,
+            shards: self.options.placement.shards(),
+            intent: self.targets.seq,
+            ready: self.is_ready(),
+            draining: self.is_draining() || self.stalls.is_slow(),
+            rounds: 1,
+        };
+        let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
+        let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
+        for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
+            // A node whose protocol is not known yet gets every pulse.
+            let slow_rounds = if PROTOCOL_4 <= neighbour.protocol { slow_rounds } else { 1 };
+            if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
+                self.turn.sends.push((*node, PeerMessage::Pulse(Pulse { rounds, ..pulse })));
+            }
+        }
+    }
+
+    pub(crate) fn look_for_silence(&mut self, now: Now) {
+        if now.monotonic <= self.neighbours.all_heard_until {
+            return;
+        }
+        let (mut silenced, mut earliest) = (Vec::new(), u64::MAX);
+        for (node, neighbour) in &mut self.neighbours.nodes {
+            let shards = neighbour.heard.len();
+            for (shard, heard) in neighbour.heard.iter_mut().enumerate() {
+                if heard.take_if(|until| *until < now.monotonic).is_some() {
+                    silenced.push((*node, shard, shards));
+                }
+                earliest = earliest.min(heard.unwrap_or(u64::MAX));
+            }
+        }
+        self.neighbours.all_heard_until = earliest;
+        for (node, shard, shards) in silenced {
+            self.fell_silent(node, shard, shards);
+        }
+    }
+
+    /// Steps down if this node's own log has stalled: another leader could go on. Returns whether it has stalled.
+    pub(crate) fn drop_leaderships_if_stalled(&mut self, now: Now) -> bool {
+        let stands = now.monotonic.saturating_sub(self.log_writes.active_at);
+        if self.wal.in_flight().is_none() || stands < LOG_STALL_MS * 1_000 {
+            return false;
+        }
+        for slot in self.active_groups.involved.to_vec() {
+            let group = &mut self.groups[slot];
+            let has_others = 1 < group.node.membership().voters.len();
+            if has_others && group.node.status().role == Role::Leader {
+                group.node.step_down();
+                self.facts.leaderships_dropped += 1;
+                self.wake(slot);
+            }
+        }
+        true
+    }
+
+    /// Whether a node is connected and the pulses of its shard for a group arrive.
+    pub(crate) fn is_alive(&self, node: NodeId, slot: usize) -> bool {
+        self.neighbours.is_alive(node, self.groups[slot].id)
+    }
+}
+
+/// Whether this version can decode every command in a message: another version may have encoded them.
+fn is_readable(message: &Message) -> bool {
+    let Body::Append { entries, .. } = &message.body else { return true };
+    entries.iter().all(|entry| match &entry.content {
+        Content::Command(payload) => decode(payload).is_ok(),
+        Content::NoOp | Content::Membership(_) => true,
+        Content::Stored { .. } => false,
+    })
+}

@@ -1,0 +1,448 @@
+//! Sends snapshots to nodes that need entries that have left the log. The sessions of a group are encoded as of one
+//! moment, in slices, as the receiver asks for them. Events never change, so the receiver can fetch those it lacks from
+//! any replica at any time.
+//!
+//! 1. A follower needs entries that are gone from the log. The leader offers it a snapshot, which costs nothing yet.
+//! 2. The receiver asks for the first frames. The snapshot shows the state of this moment. From here on the log keeps
+//!    the entries after it, up to a bound for the shard.
+//! 3. The receiver asks for the next part when it has one. The frames end with the snapshot's index, term and members.
+//! 4. The receiver reports that it has installed the snapshot. The log keeps the entries after it until the follower
+//!    replicates from there, or makes no progress for a while.
+//! 5. In a busy group, a learner may fall behind several snapshots in a row. From the next snapshot on the group waits
+//!    for it, for a bounded time: while the shard has no room to keep more entries, the group refuses commands. If the
+//!    learner does not catch up, the group takes commands again for a while, each time for longer.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use model::ids::{GroupId, Now};
+use model::limits::{
+    EXPORTS_PER_SHARD, LEARNER_OUTRUN_MAX, LEARNER_PAUSE_DOUBLED_MAX, LEARNER_WAIT_MAX_MS,
+    LEARNER_WAIT_MS, LOG_KEPT_WHILE_SENDING, SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS,
+    SNAPSHOT_SILENCE_MS,
+};
+use raft::{Index, NodeId, PeerState, Snapshot, Term};
+
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
+use crate::shard::Shard;
+use crate::state::machine::Place;
+
+/// Snapshots that are being sent, and those that wait for their turn.
+#[derive(Debug, Default)]
+pub(crate) struct Exports {
+    running: BTreeMap<u64, Export>,
+    /// Slots and receivers.
+    waiting: VecDeque<(usize, NodeId)>,
+    /// Receivers that refused a snapshot, and until when they are offered none.
+    backoff: BTreeMap<(usize, NodeId), u64>,
+    /// Followers that have installed a snapshot and replicate from there.
+    catching_up: BTreeMap<(usize, NodeId), CatchingUp>,
+    /// Followers that had to ask for another snapshot after they had installed one.
+    lagging: BTreeMap<(usize, NodeId), Lag>,
+    /// Slots of groups that wait for such a follower, or did so before.
+    waits: BTreeMap<usize, Wait>,
+    newest: u64,
+}
+
+#[derive(Debug)]
+struct Export {
+    slot: usize,
+    group: GroupId,
+    to: NodeId,
+    /// The last applied entry when it was offered.
+    offered: (Term, Index),
+    /// When it was last offered.
+    offered_at: u64,
+    /// When the receiver last sent anything about it.
+    heard_at: u64,
+    /// The snapshot's index, term and members, once the receiver has asked for it.
+    head: Option<Snapshot>,
+    /// When the receiver first asked for it.
+    begun_at: u64,
+    /// The part that was sent last, and its offset; empty after the last part.
+    part: (u64, Bytes),
+    /// Encoded frames after that part.
+    rest: Bytes,
+}
+
+/// A follower that replicates from an installed snapshot.
+#[derive(Debug)]
+struct CatchingUp {
+    /// The last entry that it is known to have.
+    has: Index,
+    /// When it got that entry.
+    at: u64,
+    /// When its snapshot was begun.
+    begun_at: u64,
+    /// Whether it has asked for another snapshot since, though the log still has the entries after this one.
+    asked: bool,
+}
+
+/// A follower that falls behind the log again while it installs snapshots.
+#[derive(Debug, Default)]
+struct Lag {
+    /// How many snapshots in a row were too old once installed.
+    times: u32,
+    /// Microseconds from the beginning of the last of them until it proved too old.
+    took: u64,
+}
+
+/// A group's wait for a learner to catch up. There is one for all learners of the group, so that their waits do not add
+/// up.
+#[derive(Debug, Default)]
+struct Wait {
+    /// When the present wait ends; `None` if the group does not wait.
+    until: Option<u64>,
+    /// How many waits ended before the learner had caught up.
+    failed: u32,
+    /// When the next wait may begin.
+    backoff_until: u64,
+}
+
+impl Wait {
+    /// Begins to wait for a follower, if the group may.
+    fn begin(&mut self, lag: &Lag, now: Now) -> bool {
+        if self.until.is_some() || now.monotonic < self.backoff_until {
+            return false;
+        }
+        let micros = lag.took.saturating_mul(2);
+        let micros = micros.clamp(LEARNER_WAIT_MS * 1_000, LEARNER_WAIT_MAX_MS * 1_000);
+        self.until = Some(now.monotonic + micros);
+        true
+    }
+
+    /// Ends a wait whose time is over.
+    fn end_late(&mut self, now: Now) {
+        if self.until.is_some_and(|until| until <= now.monotonic) {
+            let doubled = self.failed.min(LEARNER_PAUSE_DOUBLED_MAX);
+            self.backoff_until = now.monotonic + ((LEARNER_WAIT_MAX_MS * 1_000) << doubled);
+            self.failed += 1;
+            self.until = None;
+        }
+    }
+}
+
+impl Exports {
+    /// Numbers snapshots from `first` on. No run of this node may use the number of an earlier run, or a receiver could
+    /// combine parts of two snapshots.
+    pub(crate) fn new(first: u64) -> Exports {
+        Exports { newest: first, ..Exports::default() }
+    }
+
+    /// The last entry of a group that no receiver of its snapshots will ask for; `None` if there is no
+    /// receiver.
+    pub(crate) fn passed(&self, slot: usize) -> Option<Index> {
+        let running = self.running.values().filter(|export| export.slot == slot);
+        let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.1));
+        let catching_up = self.catching_up.range((slot, NodeId(0))..=(slot, NodeId(u64::MAX)));
+        heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
+    }
+
+    /// Whether a follower has just installed a snapshot of a group.
+    pub(crate) fn has_installed(&self, slot: usize, follower: NodeId) -> bool {
+        self.catching_up.contains_key(&(slot, follower))
+    }
+
+    /// The slots of groups whose log keeps more entries, for receivers of snapshots.
+    fn kept_slots(&self) -> BTreeSet<usize> {
+        let taken = self.running.values().filter(|export| export.head.is_some());
+        let catching_up = self.catching_up.keys().map(|(slot, _)| *slot);
+        taken.map(|export| export.slot).chain(catching_up).collect()
+    }
+
+    /// Whether a group waits for a learner to catch up.
+    pub(crate) fn holds(&self, slot: usize) -> bool {
+        self.waits.get(&slot).is_some_and(|wait| wait.until.is_some())
+    }
+
+    /// A follower begins to fetch a snapshot. Returns whether its group begins to wait for it.
+    fn wait_for(&mut self, slot: usize, to: NodeId, now: Now) -> bool {
+        let lag = self.lagging.get(&(slot, to));
+        let lag = lag.filter(|lag| LEARNER_OUTRUN_MAX <= lag.times);
+        lag.is_some_and(|lag| self.waits.entry(slot).or_default().begin(lag, now))
+    }
+
+    fn is_wanted(&self, slot: usize, to: NodeId) -> bool {
+        self.waiting.contains(&(slot, to))
+            || self.running.values().any(|export| export.slot == slot && export.to == to)
+    }
+}
+
+impl Export {
+    /// Whether a request continues at this offset: after the last part, or at its beginning, for a retry.
+    fn is_asked(&self, offset: u64) -> bool {
+        offset == self.part.0 || offset == self.next_offset()
+    }
+
+    fn next_offset(&self) -> u64 {
+        self.part.0 + self.part.1.len() as u64
+    }
+}
+
+impl Shard {
+    /// Queues a snapshot that a follower needs.
+    pub(crate) fn begin_export(&mut self, slot: usize, to: NodeId, now: Now) {
+        if let Some(catching_up) = self.exports.catching_up.get_mut(&(slot, to)) {
+            let group = &mut self.groups[slot];
+            let goes_on = group.node.status().first <= catching_up.has.next();
+            if goes_on && !std::mem::replace(&mut catching_up.asked, true) {
+                // The follower asked before it had installed the snapshot, and its later progress has overtaken that.
+                group.node.snapshot_ended(to);
+                return self.wake(slot);
+            }
+            let lag = self.exports.lagging.entry((slot, to)).or_default();
+            lag.times += 1;
+            lag.took = now.monotonic.saturating_sub(catching_up.begun_at);
+            self.exports.catching_up.remove(&(slot, to));
+        }
+        if self.exports.is_wanted(slot, to) {
+            return;
+        }
+        self.exports.waiting.push_back((slot, to));
+        self.start_exports(now);
+    }
+
+    fn start_exports(&mut self, now: Now) {
+        while self.exports.running.len() < EXPORTS_PER_SHARD
+            && let Some((slot, to)) = self.next_export()
+        {
+            let group = &self.groups[slot];
+            let last = group.applied();
+            if last.1.0 == 0 || !group.node.status().role.leads() {
+                self.groups[slot].node.snapshot_ended(to);
+                continue;
+            }
+            self.exports.newest += 1;
+            let export = Export {
+                slot,
+                group: group.id,
+                to,
+                offered: last,
+                offered_at: now.monotonic,
+                heard_at: now.monotonic,
+                head: None,
+                begun_at: now.monotonic,
+                part: (0, Bytes::new()),
+                rest: Bytes::new(),
+            };
+            self.offer(self.exports.newest, &export);
+            self.exports.running.insert(self.exports.newest, export);
+        }
+    }
+
+    /// Takes the first waiting receiver that is connected. A snapshot for one that is not would be out of date once it
+    /// is. A group whose sessions are being replaced, or that has a gap, has no consistent state to send.
+    fn next_export(&mut self) -> Option<(usize, NodeId)> {
+        let place = self.exports.waiting.iter().position(|(slot, to)| {
+            let reached =
+                self.is_alive(*to, *slot) && !self.exports.backoff.contains_key(&(*slot, *to));
+            let group = &self.groups[*slot];
+            !group.is_replaced
+                && self.machine.divisions.is_whole(group.id)
+                && (reached || !group.node.status().role.leads())
+        })?;
+        self.exports.waiting.remove(place)
+    }
+
+    fn offer(&mut self, number: u64, export: &Export) {
+        let step = SnapshotStep::Offer { number, last: export.offered };
+        self.turn.sends.push((export.to, PeerMessage::Snapshot { group: export.group, step }));
+    }
+
+    /// Repeats offers without an answer, and ends snapshots whose receivers have stopped asking.
+    pub(crate) fn check_exports(&mut self, now: Now) {
+        let is_over = |at: u64| SNAPSHOT_SILENCE_MS * 1_000 <= now.monotonic.saturating_sub(at);
+        let running = self.exports.running.iter();
+        let over = running.filter(|(_, export)| is_over(export.heard_at));
+        for number in over.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end_export(number, now);
+        }
+        let mut running = std::mem::take(&mut self.exports.running);
+        for (number, export) in &mut running {
+            let quiet =
+                SNAPSHOT_RETRY_MS * 1_000 <= now.monotonic.saturating_sub(export.offered_at);
+            if export.head.is_none() && quiet {
+                export.offered_at = now.monotonic;
+                self.offer(*number, export);
+            }
+        }
+        self.exports.running = running;
+        self.exports.backoff.retain(|_, until| now.monotonic < *until);
+        self.look_at_catching_up(now);
+        self.start_exports(now);
+    }
+
+    /// Removes followers that replicate again and need no more than the log keeps anyway, and those that make no
+    /// progress.
+    fn look_at_catching_up(&mut self, now: Now) {
+        let (groups, limit) = (&self.groups, self.kept_limit());
+        let lagging = &mut self.exports.lagging;
+        self.exports.catching_up.retain(|(slot, to), catching_up| {
+            let group = &groups[*slot];
+            let peer = group.node.progress().find(|progress| progress.id == *to);
+            let Some(peer) = peer else { return false };
+            if catching_up.has < peer.matched {
+                *catching_up = CatchingUp { has: peer.matched, at: now.monotonic, ..*catching_up };
+            }
+            if peer.state == PeerState::Replicate && group.kept_bytes <= limit {
+                lagging.remove(&(*slot, *to));
+                return false;
+            }
+            let silent = now.monotonic.saturating_sub(catching_up.at);
+            silent < SNAPSHOT_SILENCE_MS * 1_000
+        });
+        // A voter is only behind for a while, but a learner in this state would never become a voter.
+        lagging.retain(|(slot, to), _| {
+            let node = &groups[*slot].node;
+            node.status().role.leads() && node.membership().learners.contains(to)
+        });
+        let is_lagging = |slot: usize| lagging.keys().any(|(other, _)| *other == slot);
+        self.exports.waits.retain(|slot, wait| {
+            wait.end_late(now);
+            is_lagging(*slot)
+        });
+    }
+
+    /// Bytes of applied entries that each group keeps for followers that are a little behind. In a large cluster a node
+    /// holds few of the groups, and only those get a share.
+    pub(crate) fn kept_limit(&self) -> usize {
+        self.options.log_kept_bytes / self.active_groups.involved.len().max(1)
+    }
+
+    /// Bytes beyond that limit that are left for all groups whose snapshots are being sent.
+    pub(crate) fn room_to_keep(&self) -> usize {
+        let slots = self.exports.kept_slots().into_iter();
+        let kept: usize = slots.map(|slot| self.groups[slot].kept_bytes).sum();
+        (self.options.log_kept_bytes * LOG_KEPT_WHILE_SENDING).saturating_sub(kept)
+    }
+
+    /// Whether a group refuses commands for now: the log has no room to keep the entries that a learner needs after its
+    /// snapshot.
+    pub(crate) fn waits_for_learner(&self, slot: usize) -> bool {
+        let holds = self.exports.holds(slot) && self.exports.passed(slot).is_some();
+        holds && self.room_to_keep() == 0
+    }
+
+    /// Ends a snapshot. The Raft node then checks again what the follower needs.
+    fn end_export(&mut self, number: u64, now: Now) {
+        let Some(export) = self.exports.running.remove(&number) else { return };
+        self.machine.end_frames(number);
+        self.groups[export.slot].node.snapshot_ended(export.to);
+        self.wake(export.slot);
+        self.start_exports(now);
+    }
+
+    /// Ends a group's snapshots: its sessions are about to be replaced, so their state is no longer of one moment.
+    pub(crate) fn drop_exports(&mut self, slot: usize, now: Now) {
+        let running = self.exports.running.iter();
+        let of_it = running.filter(|(_, export)| export.slot == slot);
+        for number in of_it.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end_export(number, now);
+        }
+    }
+
+    /// Handles a receiver's request for frames.
+    pub(crate) fn pull_frames(
+        &mut self,
+        from: NodeId,
+        slot: usize,
+        (number, offset): (u64, u64),
+        now: Now,
+    ) {
+        let group = self.groups[slot].id;
+        let part = self.next_part((from, slot), number, offset, now);
+        if offset == 0 && matches!(part, Part::Bytes(_)) {
+            self.facts.learner_waits += u64::from(self.exports.wait_for(slot, from, now));
+        }
+        let step = match part {
+            Part::Bytes(bytes) => SnapshotStep::Frames { number, offset, bytes },
+            Part::End(head) => SnapshotStep::FramesEnd { number, offset, head },
+            Part::Nothing => return,
+            Part::Gone => {
+                self.end_export_to(from, number, now);
+                SnapshotStep::Gone { number }
+            }
+        };
+        self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
+    }
+
+    fn end_export_to(&mut self, to: NodeId, number: u64, now: Now) {
+        if self.exports.running.get(&number).is_some_and(|export| export.to == to) {
+            self.end_export(number, now);
+        }
+    }
+
+    fn next_part(
+        &mut self,
+        (from, slot): (NodeId, usize),
+        number: u64,
+        offset: u64,
+        now: Now,
+    ) -> Part {
+        let known = self.exports.running.get_mut(&number);
+        let is_whole = self.machine.divisions.is_whole(self.groups[slot].id);
+        let known = known.filter(|export| export.to == from && export.slot == slot);
+        let Some(export) = known.filter(|_| is_whole) else {
+            return Part::Gone;
+        };
+        if !export.is_asked(offset) {
+            return Part::Nothing;
+        }
+        export.heard_at = now.monotonic;
+        if export.head.is_none() {
+            let group = &self.groups[slot];
+            let membership = group.node.membership_applied();
+            export.head = Some(Snapshot { last: group.applied(), membership });
+            export.begun_at = now.monotonic;
+            let ((term, index), numbers_lives) = (group.applied(), group.numbers_lives);
+            let at = Place { group: export.group, term, index, numbers_lives };
+            let frames = self.machine.begin_frames(number, at);
+            #[cfg(feature = "sabotage")]
+            {
+                let broken = self.options.sabotage;
+                frames.forgets = broken == Some(crate::base::sabotage::Sabotage::ForgetProducers);
+            }
+            assert_eq!(frames.group(), group.id, "a slot is of one group");
+        }
+        if offset == export.next_offset() {
+            if export.rest.is_empty() {
+                let Some(frames) = self.machine.next_frames(number) else { return Part::Gone };
+                export.rest = frames.into();
+            }
+            let length = export.rest.len().min(SNAPSHOT_PART_BYTES);
+            export.part = (offset, export.rest.split_to(length));
+        }
+        if export.part.1.is_empty() {
+            return Part::End(export.head.clone().expect("it was taken when the first part was"));
+        }
+        Part::Bytes(export.part.1.clone())
+    }
+
+    /// Ends a snapshot that the receiver has installed, or refused.
+    pub(crate) fn export_ended(&mut self, from: NodeId, number: u64, installed: bool, now: Now) {
+        let known = self.exports.running.get(&number);
+        let Some(export) = known.filter(|export| export.to == from) else { return };
+        let key = (export.slot, from);
+        if installed {
+            self.facts.snapshots_sent += 1;
+            let has = export.head.as_ref().map_or(export.offered, |head| head.last).1;
+            let (at, begun_at) = (now.monotonic, export.begun_at);
+            let catching_up = CatchingUp { has, at, begun_at, asked: false };
+            self.exports.catching_up.insert(key, catching_up);
+        } else {
+            let until = now.monotonic + SNAPSHOT_SILENCE_MS * 1_000;
+            self.exports.backoff.insert(key, until);
+        }
+        self.end_export(number, now);
+    }
+}
+
+/// The answer to a request for frames.
+enum Part {
+    Bytes(Bytes),
+    End(Snapshot),
+    /// Nothing is sent: the receiver has this part already.
+    Nothing,
+    /// The snapshot no longer exists.
+    Gone,
+}

@@ -1,0 +1,658 @@
+//! Installs a snapshot: replaces a group's state with that of another node.
+//!
+//! 1. The sender offers a snapshot. This node fetches the frames of all sessions, and decodes them as they arrive.
+//! 2. For each session it fetches the events of which it has no block, and writes them to a chunk. They come from the
+//!    sender or, if that does not answer, from other members. Events that the sender names as archived are not fetched:
+//!    this node can read them from the archive too, even if the archive cannot be reached now.
+//! 3. The chunk is published, then a file with the sessions and the extents of all their events.
+//! 4. While no flush runs, the group's Raft node restarts after the snapshot's last entry, and a record in the log says
+//!    so. The node acknowledges the snapshot only once that record is durable. A crash before leaves unused files.
+//!    After it, the record leads to the file, until a checkpoint covers it.
+//! 5. The sessions in memory are replaced, some each turn. Until that is complete, no entry after the snapshot is
+//!    applied, no flush begins, and no node is sent a snapshot of the group.
+
+mod install;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use model::doubling::HashRange;
+use model::ids::{ArchiveId, GroupId, Now, Seq, SessionId};
+use model::limits::{
+    OFFERS_PER_SHARD, SNAPSHOT_FRAMES_BYTES_MAX, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS,
+    SNAPSHOT_WANTS_MAX,
+};
+use raft::{Index, NodeId, Snapshot, Term};
+
+use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
+use crate::effect::{DiskOp, FileName};
+use crate::files::chunk::{Entry, put_block, put_header};
+use crate::files::file_writer::FileWriter;
+use crate::shard::Shard;
+use crate::state::divisions::{Lineage, doublings};
+use crate::state::encoding::{Contents, take_contents};
+use crate::state::ending::deletions::{Key, Record};
+use crate::state::session::{Extent, Session};
+use crate::wal::LogIdentity;
+
+const SESSIONS_PER_TURN: usize = 1024;
+
+/// A snapshot that another node has offered.
+#[derive(Debug, Clone, Copy)]
+struct Offer {
+    from: NodeId,
+    /// The sender's number for the snapshot.
+    number: u64,
+    last: (Term, Index),
+    at: u64,
+}
+
+/// The snapshot that is being installed, and those that wait for it.
+#[derive(Debug, Default)]
+pub(crate) struct Imports {
+    pub(crate) running: Option<Import>,
+    /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is not repeated can be
+    /// dropped.
+    offers: BTreeMap<usize, Offer>,
+}
+
+/// A snapshot that is being installed.
+#[derive(Debug)]
+pub(crate) struct Import {
+    slot: usize,
+    group: GroupId,
+    from: NodeId,
+    /// The sender's number for the snapshot.
+    number: u64,
+    /// The node that is asked for events.
+    source: NodeId,
+    /// The number of the files.
+    file: u64,
+    /// The snapshot's index, term and members. They come after the last frame.
+    head: Option<Snapshot>,
+    /// Bytes of frames received, and the beginning of an incomplete frame.
+    offset: u64,
+    partial: Vec<u8>,
+    /// Sessions before the one whose events are being fetched have the extents of all their events. Those after it have
+    /// only the ranges that the sender holds in archives alone.
+    sessions: Vec<(SessionId, Session)>,
+    /// Whether the group's log had entries that were not applied when the snapshot replaced it.
+    skips_entries: bool,
+    /// The group's deletions, and whether it numbers the lives of ids.
+    deletions: Vec<(Key, Record)>,
+    numbers_lives: bool,
+    lineage: Lineage,
+    /// Sessions that still have to replace their earlier state, once that has begun.
+    left: VecDeque<(SessionId, Session)>,
+    /// How many of the group's present sessions were compared with the snapshot, once all are replaced.
+    looked_at: usize,
+    /// The ranges that the sender holds in archives alone, for the session whose events are being fetched.
+    archived: Vec<Extent>,
+    stage: Stage,
+    chunk: FileWriter,
+    /// The chunk's blocks so far.
+    entries: Vec<Entry>,
+    snapshot: FileWriter,
+    /// When the last useful message arrived.
+    heard_at: u64,
+    /// When the sender was last sent a sign of progress, and when events were last asked for.
+    told_at: u64,
+    asked_at: u64,
+    /// Whether a request for events is in flight.
+    waits: bool,
+    scratch: Vec<u8>,
+    #[cfg(feature = "sabotage")]
+    names_own_chunk_only: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Frames,
+    /// Fetches events of the session at this place. All sessions before it are complete.
+    Events {
+        place: usize,
+        /// The last seq of it that has arrived.
+        have: Seq,
+    },
+    /// The last bytes of the chunk are being written.
+    EndChunk,
+    PublishChunk,
+    /// Sessions from this place on are still to be written.
+    Sessions {
+        place: usize,
+    },
+    EndSessions,
+    PublishSessions,
+    /// All files are durable. Waits until no flush runs and all committed entries are applied.
+    Install,
+    /// Sessions replace their earlier state.
+    Replace,
+}
+
+impl Imports {
+    /// The number of the files that are being written, until sessions refer to them.
+    pub(crate) fn unplaced(&self) -> Option<u64> {
+        self.running.as_ref().map(|import| import.file)
+    }
+
+    /// The stream of a file, if it belongs to the running import.
+    pub(crate) fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
+        let import = self.running.as_mut()?;
+        let streams = [&mut import.chunk, &mut import.snapshot];
+        streams.into_iter().find(|stream| stream.file() == file)
+    }
+
+    /// Notes that a file is durable under its name. Returns whether it belongs to the running import.
+    pub(crate) fn published(&mut self, file: FileName) -> bool {
+        let Some(import) = &mut self.running else { return false };
+        if file == import.chunk.file() {
+            assert_eq!(import.stage, Stage::PublishChunk, "published when asked for");
+            import.stage = Stage::Sessions { place: 0 };
+        } else if file == import.snapshot.file() {
+            assert_eq!(import.stage, Stage::PublishSessions, "published when asked for");
+            import.stage = Stage::Install;
+        } else {
+            return false;
+        }
+        true
+    }
+}
+
+impl Stage {
+    fn pulls(self) -> bool {
+        matches!(self, Stage::Frames | Stage::Events { .. })
+    }
+}
+
+impl Import {
+    fn new((slot, group): (usize, GroupId), offer: Offer, file: u64, now: Now) -> Import {
+        Import {
+            slot,
+            group,
+            from: offer.from,
+            number: offer.number,
+            source: offer.from,
+            file,
+            head: None,
+            offset: 0,
+            partial: Vec::new(),
+            sessions: Vec::new(),
+            skips_entries: false,
+            deletions: Vec::new(),
+            numbers_lives: false,
+            lineage: Lineage::new(),
+            looked_at: 0,
+            left: VecDeque::new(),
+            archived: Vec::new(),
+            stage: Stage::Frames,
+            chunk: FileWriter::new(FileName::Chunk(file)),
+            entries: Vec::new(),
+            snapshot: FileWriter::new(FileName::Snapshot(file)),
+            heard_at: now.monotonic,
+            told_at: now.monotonic,
+            asked_at: now.monotonic,
+            waits: false,
+            scratch: Vec::new(),
+            #[cfg(feature = "sabotage")]
+            names_own_chunk_only: false,
+        }
+    }
+
+    /// Decodes some frames. `None` if they are invalid.
+    fn take_frames(&mut self, placement: model::ids::Placement, bytes: &[u8]) -> Option<()> {
+        self.offset += bytes.len() as u64;
+        self.partial.extend_from_slice(bytes);
+        let mut contents = Contents::default();
+        let taken = take_contents(&self.partial, &mut contents)?;
+        self.partial.drain(..taken);
+        // It is the first frame, if there is one.
+        if let Some(lineage) = contents.lineage {
+            self.lineage = lineage;
+        }
+        let range = Some(self.range()).filter(|range| placement.can_have_range(*range))?;
+        let own = |(id, session): &(SessionId, Session)| {
+            session.group == self.group
+                && placement.contains(range, placement.hash_slot(id.as_str()))
+        };
+        let is_whole = self.offset <= SNAPSHOT_FRAMES_BYTES_MAX;
+        let is_own = contents.sessions.iter().all(own)
+            && contents.deletions.iter().all(|((group, ..), _)| *group == self.group);
+        self.sessions.append(&mut contents.sessions);
+        self.deletions.append(&mut contents.deletions);
+        self.numbers_lives |= contents.numbers_lives;
+        (is_whole && is_own).then_some(())
+    }
+
+    /// Writes received events as blocks of the chunk. Returns whether they were the next events of the session.
+    fn take_run(&mut self, identity: LogIdentity, run: &Run) -> bool {
+        let Stage::Events { place, have } = self.stage else { return false };
+        let Some((id, known)) = self.sessions.get_mut(place) else { return false };
+        let count = run.events.len() as u64;
+        if *id == run.session && run.first == have.next() && count == 0 {
+            // It was deleted since, and so it will be here, before anyone can read it.
+            known.extents.push(Extent::in_archive(run.first, ArchiveId(0)));
+            self.stage = Stage::Events { place, have: known.last_seq };
+            return true;
+        }
+        let fits = count <= known.last_seq.0 - have.0;
+        if *id != run.session || run.first != have.next() || count == 0 || !fits {
+            return false;
+        }
+        let mut next = run.first;
+        let mut left = &run.events[..];
+        while !left.is_empty() {
+            self.scratch.clear();
+            let target = (identity, self.file);
+            let taken = put_block(&mut self.scratch, target, (id.as_str(), next), left.iter());
+            let bytes = u32::try_from(self.scratch.len()).expect("a block is bounded by a record");
+            let offset = self.chunk.position();
+            let extent = Extent { first: next, chunk: self.file, offset, bytes };
+            self.chunk.put(&self.scratch);
+            known.extents.push(extent);
+            self.entries.push(Entry { session: id.as_str().into(), count: taken, extent });
+            next = Seq(next.0 + u64::from(taken));
+            left = &left[taken as usize..];
+        }
+        self.stage = Stage::Events { place, have: Seq(next.0 - 1) };
+        self.pass_archived();
+        true
+    }
+
+    /// Adds extents for the next events as long as only archives have them.
+    fn pass_archived(&mut self) {
+        let Stage::Events { place, mut have } = self.stage else { return };
+        let Some((_, session)) = self.sessions.get_mut(place) else { return };
+        while have < session.last_seq
+            && let Some((archive, last)) = archive_of(&self.archived, have.next())
+        {
+            Extent::in_archive(have.next(), archive).push_to(&mut session.extents);
+            have = last.min(session.last_seq);
+        }
+        self.stage = Stage::Events { place, have };
+    }
+
+    /// The sessions that the snapshot stands for.
+    fn range(&self) -> HashRange {
+        HashRange { group: self.group, doublings: doublings(&self.lineage) }
+    }
+
+    fn head(&self) -> &Snapshot {
+        self.head.as_ref().expect("it came with the end of the frames")
+    }
+}
+
+/// The archive that alone holds an event, according to the snapshot, and the last event of that range.
+fn archive_of(places: &[Extent], seq: Seq) -> Option<(ArchiveId, Seq)> {
+    let behind = places.partition_point(|place| place.first <= seq);
+    let archive = places[behind.checked_sub(1)?].archive().filter(|archive| archive.0 != 0)?;
+    let last = places.get(behind).map_or(u64::MAX, |next| next.first.0 - 1);
+    Some((archive, Seq(last)))
+}
+
+/// The next event after `have` to fetch, and the last one before a range that only archives hold.
+fn next_want((id, life): (&SessionId, u64), places: &[Extent], have: Seq, last: Seq) -> Want {
+    let mut after = have;
+    while let Some((_, end)) = archive_of(places, after.next()).filter(|_| after < last) {
+        after = end.min(last);
+    }
+    let archived = places.iter().find(|place| {
+        after.next() < place.first && place.archive().is_some_and(|archive| archive.0 != 0)
+    });
+    let last = archived.map_or(last, |place| Seq(place.first.0 - 1).min(last));
+    Want { session: id.clone(), life, after, last }
+}
+
+impl Shard {
+    /// Handles a message about a snapshot, as its sender or its receiver.
+    pub(crate) fn snapshot_step(
+        &mut self,
+        from: NodeId,
+        slot: usize,
+        step: SnapshotStep,
+        now: Now,
+    ) {
+        match step {
+            SnapshotStep::Request => self.snapshot_requested(slot, from, now),
+            SnapshotStep::Offer { number, last } => {
+                self.offered(slot, Offer { from, number, last, at: now.monotonic });
+            }
+            SnapshotStep::Frames { number, offset, bytes } => {
+                let placement = self.options.placement;
+                let Some(import) = self.import_at(slot, (from, number), offset) else { return };
+                import.heard_at = now.monotonic;
+                match import.take_frames(placement, &bytes) {
+                    Some(()) => self.ask_for_frames(now),
+                    None => self.end_import(false),
+                }
+            }
+            SnapshotStep::FramesEnd { number, offset, head } => {
+                if self.import_at(slot, (from, number), offset).is_some() {
+                    self.end_frames(head, now);
+                }
+            }
+            SnapshotStep::Events { number, runs } => {
+                if !self.block_came(from, number, &runs) {
+                    self.events_came(slot, (from, number), &runs, now);
+                }
+            }
+            SnapshotStep::Gone { number } => {
+                let asked = (slot, from, number, Stage::Frames);
+                let of_it = |i: &Import| (i.slot, i.from, i.number, i.stage) == asked;
+                if self.imports.running.as_ref().is_some_and(of_it) {
+                    self.give_up_import();
+                }
+            }
+            SnapshotStep::PullFrames { number, offset } => {
+                self.pull_frames(from, slot, (number, offset), now);
+            }
+            SnapshotStep::PullEvents { number, wants } => {
+                self.serve_events(from, self.groups[slot].id, number, &wants);
+            }
+            SnapshotStep::End { number, installed } => {
+                self.export_ended(from, number, installed, now);
+            }
+        }
+    }
+
+    /// The running import, if it fetches this snapshot's frames and has received them up to here. Each shard of the sender
+    /// counts its snapshots by itself, so the group is part of the name.
+    fn import_at(
+        &mut self,
+        slot: usize,
+        (from, number): (NodeId, u64),
+        offset: u64,
+    ) -> Option<&mut Import> {
+        let asked = (slot, from, number, Stage::Frames, offset);
+        let running = self.imports.running.as_mut();
+        running.filter(|i| (i.slot, i.from, i.number, i.stage, i.offset) == asked)
+    }
+
+    /// Ends what depended on the connection to a node.
+    pub(crate) fn lose_sender(&mut self, node: NodeId) {
+        self.imports.offers.retain(|_, offer| offer.from != node);
+        let pulls = |import: &Import| import.from == node && import.stage == Stage::Frames;
+        if self.imports.running.as_ref().is_some_and(pulls) {
+            self.give_up_import();
+        }
+    }
+
+    /// Takes an offer. The snapshot is installed when its turn comes.
+    fn offered(&mut self, slot: usize, offer: Offer) {
+        if let Some(import) = &self.imports.running
+            && import.slot == slot
+            && import.from == offer.from
+        {
+            // A sender's numbers rise, so an offer with a lower number is out of date.
+            if offer.number <= import.number || !import.stage.pulls() {
+                return;
+            }
+            // The sender has ended the snapshot that was being fetched.
+            self.give_up_import();
+        }
+        let known = self.imports.offers.get(&slot).filter(|known| known.from == offer.from);
+        if known.is_some_and(|known| offer.number < known.number) {
+            return;
+        }
+        if self.imports.offers.len() < OFFERS_PER_SHARD || self.imports.offers.contains_key(&slot) {
+            self.imports.offers.insert(slot, offer);
+        }
+        self.turn.more_work = true;
+    }
+
+    /// Begins with the next snapshot that was offered.
+    fn next_import(&mut self, now: Now) {
+        while let Some((slot, offer)) = self.imports.offers.pop_first() {
+            let Offer { from, number, last, at } = offer;
+            let group = &self.groups[slot];
+            let (group, applied) = (group.id, group.applied().1);
+            if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(at) {
+                continue;
+            }
+            if last.1 <= applied {
+                let step = SnapshotStep::End { number, installed: true };
+                self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
+                continue;
+            }
+            let file = self.flush.take_number();
+            let mut import = Import::new((slot, group), offer, file, now);
+            #[cfg(feature = "sabotage")]
+            {
+                let broken = self.options.sabotage;
+                import.names_own_chunk_only =
+                    broken == Some(crate::base::sabotage::Sabotage::NameOwnChunkOnly);
+            }
+            put_header(&mut import.scratch, self.options.identity(), file);
+            import.chunk.put(&import.scratch);
+            self.imports.running = Some(import);
+            return self.ask_for_frames(now);
+        }
+    }
+
+    fn ask_for_frames(&mut self, now: Now) {
+        let Some(import) = &mut self.imports.running else { return };
+        import.told_at = now.monotonic;
+        let step = SnapshotStep::PullFrames { number: import.number, offset: import.offset };
+        let message = PeerMessage::Snapshot { group: import.group, step };
+        self.turn.sends.push((import.from, message));
+    }
+
+    /// Continues after the last frame.
+    fn end_frames(&mut self, head: Snapshot, now: Now) {
+        let Some(mut import) = self.imports.running.take() else { return };
+        let is_news = self.groups[import.slot].applied().1 < head.last.1;
+        if !is_news || !import.partial.is_empty() {
+            self.imports.running = Some(import);
+            return self.end_import(!is_news);
+        }
+        (import.head, import.partial, import.heard_at) = (Some(head), Vec::new(), now.monotonic);
+        self.enter_session(&mut import, 0);
+        self.imports.running = Some(import);
+        self.turn.more_work = true;
+    }
+
+    /// Takes events that arrived, if they are the next ones.
+    fn events_came(&mut self, slot: usize, (from, number): (NodeId, u64), runs: &[Run], now: Now) {
+        let identity = self.options.identity();
+        let asked = (slot, from, number);
+        let is_asked = |import: &mut Import| (import.slot, import.source, import.number) == asked;
+        let Some(mut import) = self.imports.running.take_if(is_asked) else { return };
+        for run in runs {
+            self.pass_complete(&mut import);
+            if !import.take_run(identity, run) {
+                break;
+            }
+            import.heard_at = now.monotonic;
+            import.waits = false;
+            self.turn.more_work = true;
+        }
+        self.imports.running = Some(import);
+    }
+
+    /// Asks for the next missing events.
+    fn ask_for_events(&mut self, import: &mut Import, now: Now) {
+        let wants = self.wants(import);
+        if wants.is_empty() {
+            return;
+        }
+        (import.waits, import.asked_at) = (true, now.monotonic);
+        let step = SnapshotStep::PullEvents { number: import.number, wants };
+        self.turn.sends.push((import.source, PeerMessage::Snapshot { group: import.group, step }));
+    }
+
+    /// The next missing events, of some sessions.
+    fn wants(&self, import: &Import) -> Vec<Want> {
+        let Stage::Events { place, have } = import.stage else { return Vec::new() };
+        let ahead = import.sessions.iter().skip(place).take(SESSIONS_PER_TURN).enumerate();
+        let wants = ahead.map(|(behind, (id, session))| match behind {
+            0 => next_want((id, session.life), &import.archived, have, session.last_seq),
+            _ => {
+                let have = self.in_blocks(id, session.life).max(session.shared_seq());
+                next_want((id, session.life), &session.extents, have, session.last_seq)
+            }
+        });
+        wants.filter(|want| want.after < want.last).take(SNAPSHOT_WANTS_MAX).collect()
+    }
+
+    /// Repeats requests without an answer, those for events to another member, and gives up when nothing arrives.
+    pub(crate) fn check_import(&mut self, now: Now) {
+        let Some(mut import) = self.imports.running.take() else { return };
+        let since = |at: u64| now.monotonic.saturating_sub(at);
+        let is_late = SNAPSHOT_RETRY_MS * 1_000 <= since(import.asked_at);
+        let is_asking = import.stage == Stage::Frames || import.waits;
+        let is_over = is_asking && SNAPSHOT_SILENCE_MS * 1_000 <= since(import.heard_at);
+        if is_late && import.waits {
+            import.source = self.next_source(&import);
+            self.ask_for_events(&mut import, now);
+        }
+        // Also after the last frame: the sender's log keeps entries only for a receiver that shows progress.
+        let tells = SNAPSHOT_RETRY_MS * 1_000 <= since(import.told_at);
+        self.imports.running = Some(import);
+        if is_over {
+            self.end_import(false);
+        } else if tells {
+            self.ask_for_frames(now);
+        }
+    }
+
+    /// The member to ask for events after one that did not answer.
+    fn next_source(&self, import: &Import) -> NodeId {
+        let own = self.options.cluster.own;
+        let reached = |id: &NodeId| *id != own && self.is_alive(*id, import.slot);
+        let mut members: Vec<NodeId> = import.head().membership.members().filter(reached).collect();
+        members.sort_unstable();
+        let next = members.iter().find(|id| import.source < **id).or(members.first());
+        next.copied().unwrap_or(import.from)
+    }
+
+    /// Ends an import before its installation. `installed` tells the sender that this node needs no snapshot, since it
+    /// has all entries of this one.
+    pub(crate) fn end_import(&mut self, installed: bool) {
+        if let Some(Import { from, group, number, .. }) = &self.imports.running {
+            let step = SnapshotStep::End { number: *number, installed };
+            self.turn.sends.push((*from, PeerMessage::Snapshot { group: *group, step }));
+        }
+        self.give_up_import();
+    }
+
+    /// Ends an import before its installation, and removes its files.
+    pub(crate) fn give_up_import(&mut self) {
+        let Some(import) = self.imports.running.take() else { return };
+        for file in [import.chunk.file(), import.snapshot.file()] {
+            self.turn.ops.push(DiskOp::FileRemove { file });
+        }
+        self.turn.more_work = true;
+    }
+
+    /// Does a slice of work on the running import.
+    pub(crate) fn work_on_import(&mut self, now: Now) {
+        self.turn.more_work = false;
+        if self.imports.running.is_none() && !self.cleanup.is_running() {
+            self.next_import(now);
+        }
+        let Some(mut import) = self.imports.running.take() else { return };
+        let before = import.stage;
+        self.import_slice(&mut import, now);
+        let changed = import.stage != before;
+        if import.stage == Stage::Replace {
+            return self.replace_sessions(import);
+        }
+        if import.stage == Stage::Install
+            && !self.flush.is_running()
+            && !self.groups[import.slot].is_behind
+            && !self.divides_first(import.slot, &import.lineage)
+        {
+            return self.install(import, now);
+        }
+        self.imports.running = Some(import);
+        self.turn.more_work |= changed;
+    }
+
+    fn import_slice(&mut self, import: &mut Import, now: Now) {
+        match import.stage {
+            Stage::Events { .. } => {
+                self.go_through_sessions(import, now);
+                self.turn.ops.extend(import.chunk.write());
+            }
+            Stage::EndChunk => {
+                self.turn.ops.extend(import.chunk.finish());
+                if import.chunk.is_written() {
+                    import.stage = Stage::PublishChunk;
+                    self.turn.ops.push(DiskOp::FilePublish { file: import.chunk.file() });
+                }
+            }
+            Stage::Sessions { place } => self.write_sessions(import, place),
+            Stage::EndSessions => {
+                self.turn.ops.extend(import.snapshot.finish());
+                if import.snapshot.is_written() {
+                    import.stage = Stage::PublishSessions;
+                    self.turn.ops.push(DiskOp::FilePublish { file: import.snapshot.file() });
+                }
+            }
+            Stage::Frames
+            | Stage::PublishChunk
+            | Stage::PublishSessions
+            | Stage::Install
+            | Stage::Replace => {}
+        }
+    }
+
+    /// Begins with the session at a place: keeps the events in this node's blocks, and fetches the rest.
+    fn enter_session(&self, import: &mut Import, place: usize) {
+        let mut have = Seq(0);
+        import.archived.clear();
+        if let Some((id, session)) = import.sessions.get_mut(place) {
+            import.archived = std::mem::take(&mut session.extents);
+            have = session.shared_seq();
+            if let Some(known) = self.known(id, session.life) {
+                session.extents.clone_from(&known.extents);
+                have = self.in_blocks(id, session.life);
+            }
+        }
+        import.stage = Stage::Events { place, have };
+        import.pass_archived();
+    }
+
+    /// This node's state of a session.
+    fn known(&self, id: &SessionId, life: u64) -> Option<&Session> {
+        let session = self.machine.sessions.get(self.machine.sessions.find(id.as_str())?);
+        (session.life == life).then_some(session)
+    }
+
+    /// The last seq of a session that this node has in a block.
+    fn in_blocks(&self, id: &SessionId, life: u64) -> Seq {
+        let Some(known) = self.known(id, life) else { return Seq(0) };
+        #[cfg(feature = "sabotage")]
+        if self.options.sabotage == Some(crate::base::sabotage::Sabotage::TrustMemory) {
+            return known.last_seq;
+        }
+        Seq(known.hot_first().0 - 1)
+    }
+
+    /// Skips sessions that lack no events, some at a time. Returns whether it reached one that does, or the end.
+    fn pass_complete(&self, import: &mut Import) -> bool {
+        for _ in 0..SESSIONS_PER_TURN {
+            let Stage::Events { place, have } = import.stage else { return true };
+            if import.sessions.get(place).is_none_or(|(_, session)| have < session.last_seq) {
+                return true;
+            }
+            self.enter_session(import, place + 1);
+        }
+        false
+    }
+
+    fn go_through_sessions(&mut self, import: &mut Import, now: Now) {
+        if import.chunk.is_full() {
+            return;
+        }
+        let Stage::Events { place: before, .. } = import.stage else { return };
+        let is_there = self.pass_complete(import);
+        let Stage::Events { place, .. } = import.stage else { return };
+        self.turn.more_work |= !is_there;
+        // An answer to an earlier request is of no use for a later session.
+        import.waits &= place == before;
+        if place == import.sessions.len() {
+            self.end_chunk(import);
+        } else if is_there && !import.waits {
+            self.ask_for_events(import, now);
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Recovers a shard from its files, for a server or for a program that only reads.
+
+pub mod offline;
+pub mod opening;
+pub mod recovery;

@@ -1,0 +1,198 @@
+//! Reads the sessions of a shard whose server does not run, for programs that copy them elsewhere. Like everything in
+//! this crate it does no IO: the caller reads the files and passes their bytes to an [`Opening`].
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use model::command::{COMMAND_FORMAT_3, decode};
+use model::ending::Deletion;
+use model::expiry::Expiry;
+use model::fork::is_keeper;
+use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::life::Life;
+use model::run::RunId;
+use raft::Content;
+
+use crate::start::opening::Opening;
+use crate::state::context::Context;
+use crate::state::ending::deletion;
+use crate::state::forks::{Role, Source};
+use crate::state::machine::{Machine, Place};
+use crate::state::session::{DedupeTable, Extent, Session};
+
+/// The sessions of some groups, as of the end of the log.
+#[derive(Debug)]
+pub struct StoredSessions {
+    machine: Machine,
+    groups: BTreeSet<GroupId>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct StoredSession<'a> {
+    pub id: &'a SessionId,
+    session: &'a Session,
+}
+
+impl Opening {
+    /// The sessions of these founding groups and their descendants, with the effect of all entries in the log. That includes entries that this replica
+    /// cannot know to be committed: no acknowledged event may be missing. The records of the groups must have been
+    /// read.
+    ///
+    /// # Errors
+    /// A command that cannot be decoded.
+    pub fn into_sessions(self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, String> {
+        let (mut machine, logs) = self.into_history();
+        // A parent comes before the groups that its entries make.
+        for (group, numbers_lives, entries) in logs {
+            let mut numbers_lives = numbers_lives || !machine.divisions.lineage(group).is_empty();
+            for entry in entries {
+                let (term, index) = (entry.term, entry.index);
+                match &entry.content {
+                    Content::Command(payload) => {
+                        let command = decode(payload)?;
+                        numbers_lives |= COMMAND_FORMAT_3 <= command.format();
+                        machine.apply(Place { group, term, index, numbers_lives }, command);
+                    }
+                    Content::NoOp | Content::Membership(_) => {}
+                    // Without this error, its events would be missing without notice.
+                    Content::Stored { .. } => {
+                        return Err("the log exceeds the memory for events".to_owned());
+                    }
+                }
+            }
+        }
+        Ok(StoredSessions { machine, groups })
+    }
+}
+
+impl StoredSessions {
+    fn is_wanted(&self, group: GroupId) -> bool {
+        self.groups.contains(&self.machine.divisions.placement.ancestor(group, 0))
+    }
+
+    /// All of them, in byte order of their ids.
+    pub fn iter(&self) -> impl Iterator<Item = StoredSession<'_>> {
+        let sessions = &self.machine.sessions;
+        let all = sessions.after(None);
+        let all = all.map(|(id, slot)| StoredSession { id, session: sessions.get(slot) });
+        let all = all.filter(|stored| stored.session.role() == Role::Shown);
+        all.filter(|stored| self.is_wanted(stored.session.group))
+    }
+
+    /// The session that stores an event for one of them, and the last event that it stores for it. For a fork this may
+    /// be another session.
+    pub fn source(&self, session: &SessionId, seq: Seq) -> Option<(StoredSession<'_>, Seq)> {
+        let slot = self.machine.sessions.find(session.as_str())?;
+        let Source { id, session, last } = self.machine.source(slot, seq)?;
+        Some((StoredSession { id, session }, last))
+    }
+
+    /// The archives that alone hold some of their events.
+    pub fn archives(&self) -> BTreeSet<ArchiveId> {
+        let sessions = &self.machine.sessions;
+        let all = sessions.after(None).map(|(_, slot)| sessions.get(slot));
+        let extents = all.filter(|it| self.is_wanted(it.group)).flat_map(|it| &it.extents);
+        // Archive 0 stands for events of deleted sessions.
+        extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0).collect()
+    }
+
+    pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
+        let all = self.machine.deletions.after(None);
+        let all =
+            all.filter(|((group, id, _), _)| self.is_wanted(*group) && !is_keeper(id.as_str()));
+        let Machine { forks, sessions, .. } = &self.machine;
+        let begun = forks.leaving.iter().filter(|slot| self.is_wanted(sessions.get(**slot).group));
+        let begun = begun.filter_map(|slot| self.machine.ended(sessions.id(*slot), None));
+        all.map(|(key, record)| deletion(key, record)).chain(begun)
+    }
+}
+
+impl<'a> StoredSession<'a> {
+    pub fn life(&self) -> Life {
+        Life { session: self.id.clone(), created_at: self.session.created_at }
+    }
+
+    /// When its expiry was last set or renewed, other than by an event.
+    pub fn ttl_from(&self) -> Micros {
+        self.session.expiry().map_or(self.session.created_at, |expiry| expiry.set_at)
+    }
+
+    /// Its active run, if that has an event for the case that it is lost.
+    pub fn on_lost(&self) -> Option<(RunId, Box<str>)> {
+        let run = self.session.active_run()?;
+        Some((run.id, run.on_lost.clone()?))
+    }
+
+    /// The `seq` of the newest event.
+    pub fn last_seq(&self) -> Seq {
+        self.session.last_seq
+    }
+
+    /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq order.
+    pub fn extents(&self) -> &'a [Extent] {
+        &self.session.extents
+    }
+
+    /// The events that only the log holds, and the seq of the first.
+    pub fn recent(&self) -> (Seq, impl Iterator<Item = &'a Bytes> + use<'a>) {
+        (self.session.hot_first(), self.session.hot.iter())
+    }
+
+    /// Everything but its events, as one part that follows them.
+    pub fn state(&self) -> Import {
+        let session = self.session;
+        let context = session.context();
+        let row = session.row(self.id.as_str());
+        let made = ImportedSession {
+            title: row.title,
+            metadata: row.metadata,
+            creator: row.creator,
+            created_at: session.created_at.0,
+            updated_at: session.updated_at.0,
+            version: session.version,
+            hidden: session.hidden,
+            context: context.map(Context::exported),
+        };
+        let window = context.map(|context| context.window.export());
+        let window = window.filter(|entries| !entries.is_empty());
+        let batches = session.extras.as_ref().map(|extras| remembered(&extras.batches));
+        Import {
+            session: self.id.clone(),
+            kind: session.kind(),
+            made: Some(Box::new(made)),
+            first: session.last_seq.next().0,
+            events: Vec::new(),
+            last_at: session.last_at.0,
+            producers: remembered(&session.producers),
+            keys: remembered(&session.keys),
+            batches: batches.unwrap_or_default(),
+            window: window.map(|entries| ImportedWindow { place: 0, entries }),
+            is_last: !session.is_importing(),
+        }
+    }
+
+    /// Fields that few sessions need. A session whose time was over has that time.
+    pub fn extras(&self) -> ImportedExtras {
+        let extras = self.session.extras.as_ref();
+        let rule = extras.and_then(|extras| Some(extras.expiry.as_ref()?.rule));
+        let ended = self.session.expires_at().filter(|_| self.session.is_expired());
+        ImportedExtras {
+            closed: self.session.closed,
+            expiry: ended.map(Expiry::At).or(rule),
+            forked_from: extras.and_then(|extras| extras.forked_from.clone()),
+            stream: self.session.stream_settings().cloned(),
+            epochs: extras.map(|extras| remembered(&extras.epochs)).unwrap_or_default(),
+        }
+    }
+}
+
+fn remembered(table: &DedupeTable) -> Vec<ImportedDedupe> {
+    let known = table.iter().map(|(name, entry)| ImportedDedupe {
+        name: name.into(),
+        counter: entry.counter,
+        seq: entry.seq.0,
+        fingerprint: entry.fingerprint,
+    });
+    known.collect()
+}

@@ -1,0 +1,487 @@
+//! Recovers a shard from its files, in this order: the checkpoint, the directory of the chunk that was written with it,
+//! the log after it, and the installed snapshots that the log refers to. The caller reads the files and passes their
+//! bytes in.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::command::decode;
+use model::doubling::HashRange;
+use model::ids::GroupId;
+use model::limits::OPENED_LOG_SHARE;
+use raft::{Content, Entry, HardState, Index, Life, Membership, NodeId, Restored, Snapshot, Term};
+
+#[cfg(feature = "sabotage")]
+use crate::base::sabotage::Sabotage;
+use crate::cluster::membership::{read_membership, read_snapshot_record};
+use crate::effect::FileName;
+use crate::files::checkpoint::{GroupMark, Head, Reader};
+use crate::files::chunk;
+use crate::files::flush::Flush;
+use crate::shard::groups::dividing::Dividing;
+use crate::shard::groups::group::Group;
+use crate::shard::{OldFiles, Options, Shard};
+use crate::state::divisions::doublings;
+use crate::state::ending::leftovers::Leftover;
+use crate::state::ending::leftovers::Leftovers;
+use crate::state::machine::Machine;
+use crate::state::sessions::Slot;
+use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
+
+/// A shard that is being recovered.
+#[derive(Debug)]
+pub struct Opening {
+    options: Options,
+    machine: Machine,
+    head: Option<Head>,
+    groups: BTreeMap<GroupId, GroupLog>,
+    /// Chunks whose files must exist.
+    chunks: BTreeSet<u64>,
+    /// Bytes of commands that are held in memory.
+    command_bytes: u64,
+}
+
+/// The recovered log of one group.
+#[derive(Debug)]
+struct GroupLog {
+    hard_state: HardState,
+    /// The last entry whose effect the sessions have, and the members as of it.
+    floor: (Term, Index),
+    membership: Arc<Membership>,
+    /// The snapshot file that has this state, if it came from another node and no checkpoint covers it.
+    snapshot: Option<u64>,
+    /// By index. There may be holes until the end of the log is read.
+    entries: BTreeMap<Index, (Term, Content)>,
+    /// The terms of entries up to the floor that the log still has.
+    below: BTreeMap<Index, Term>,
+    /// See [`GroupMark::has_later_commands`].
+    has_later_commands: bool,
+    /// See [`GroupMark::numbers_lives`].
+    numbers_lives: bool,
+    /// See [`GroupMark::is_dropped`].
+    is_dropped: bool,
+}
+
+impl Opening {
+    /// An empty shard.
+    pub fn new(options: Options) -> Opening {
+        let groups = options.placement.groups_of(options.shard);
+        let fresh = |group| (group, GroupLog::new(options.cluster.first_members(group)));
+        let groups = groups.map(fresh).collect();
+        let mut machine = Machine::new(options.placement, !options.cluster.is_alone());
+        machine.sessions.index_later();
+        Opening { machine, head: None, groups, chunks: BTreeSet::new(), command_bytes: 0, options }
+    }
+
+    /// The log of a group; `None` if this shard cannot have the group.
+    fn log_of(&mut self, group: GroupId) -> Option<&mut GroupLog> {
+        let is_own = self.options.has(group);
+        is_own.then(|| self.groups.entry(group).or_insert_with(|| GroupLog::new(Arc::default())))
+    }
+
+    /// Loads the newest checkpoint. Must be the first call, if there is a checkpoint.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn checkpoint(&mut self, bytes: &[u8]) -> Result<&Head, String> {
+        assert!(self.head.is_none(), "one checkpoint is loaded");
+        let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
+        for mark in &head.groups {
+            let GroupMark { group, term, index, current_term, vote, membership, .. } = mark;
+            let is_possible = self.machine.divisions.is_possible(*group, &mark.lineage);
+            let log = self.log_of(*group).filter(|_| is_possible);
+            let log = log.ok_or("checkpoint names a foreign group")?;
+            log.hard_state = HardState { term: *current_term, vote: *vote };
+            log.floor = (*term, *index);
+            log.membership = Arc::clone(membership);
+            log.has_later_commands = mark.has_later_commands;
+            log.numbers_lives = mark.numbers_lives;
+            log.is_dropped = mark.is_dropped;
+            self.machine.divisions.set(*group, mark.lineage.clone());
+        }
+        let placement = self.options.placement;
+        let is_own = |(range, _): &Leftover| {
+            placement.can_have_range(*range) && self.options.has(range.group)
+        };
+        if !head.leftovers.iter().all(is_own) {
+            return Err("checkpoint names a foreign group".to_owned());
+        }
+        self.machine.leftovers = Leftovers::of(&head.leftovers);
+        while let Some((id, mut session)) = reader.next_session()? {
+            let named = session.group;
+            session.group = self.machine.divisions.home(id.as_str());
+            let is_related = placement.ancestor(named, 0) == placement.ancestor(session.group, 0);
+            if !is_related || !self.machine.divisions.exists(session.group) {
+                return Err(format!("checkpoint holds session {id}, which lives elsewhere"));
+            }
+            if self.machine.sessions.find(id.as_str()).is_some() {
+                return Err(format!("checkpoint holds session {id} twice"));
+            }
+            self.machine.insert(id, session);
+        }
+        for ((_, id, life), record) in reader.deletions {
+            let group = self.machine.divisions.home(id.as_str());
+            self.machine.deletions.add((group, id, life), record);
+        }
+        reader.unerased.into_iter().for_each(|id| self.machine.unerased.add(id));
+        self.chunks.extend(&head.chunks);
+        Ok(self.head.insert(head))
+    }
+
+    /// Loads the directory of the chunk that was written with the checkpoint.
+    ///
+    /// # Errors
+    /// An entry that matches no session of the checkpoint.
+    pub fn newest_chunk(&mut self, directory: &[chunk::Entry]) -> Result<(), String> {
+        let mut ends = BTreeMap::new();
+        for entry in directory {
+            let slot = self.machine.sessions.find(&entry.session);
+            let slot = slot.ok_or("chunk holds events of a session the checkpoint lacks")?;
+            let (first, count) = (entry.extent.first.0, u64::from(entry.count));
+            let end = first.checked_add(count).ok_or("chunk holds absurd seqs")?;
+            if ends.insert(slot, end).is_some_and(|before| before != first) {
+                return Err(format!("chunk has a hole in session {}", entry.session));
+            }
+            self.machine.sessions.get_mut(slot).extents.push(entry.extent);
+        }
+        let torn = |(slot, end): &(&Slot, &u64)| {
+            self.machine.sessions.get(**slot).last_seq.next().0 != **end
+        };
+        match ends.iter().find(torn) {
+            None => Ok(()),
+            Some(_) => Err("chunk does not hold a session's events to their end".to_owned()),
+        }
+    }
+
+    /// Where the scan of the log begins; `None` for the start of the log.
+    pub fn floor(&self) -> Option<LogFloor> {
+        self.head.as_ref().map(|head| head.floor)
+    }
+
+    /// Chunks whose files must exist, as far as is known by now.
+    pub fn chunks(&self) -> &BTreeSet<u64> {
+        &self.chunks
+    }
+
+    /// Takes the next record of the log, and its place.
+    ///
+    /// # Errors
+    /// A record that cannot follow those before it: this program did not write such a log.
+    pub fn record(&mut self, record: &Record<'_>, place: LogPlace) -> Result<(), String> {
+        let group = record.group;
+        let content = match record.kind {
+            RecordKind::Entry { payload, .. } | RecordKind::EntryAgain { payload, .. } => {
+                Some(self.command(payload, place)?)
+            }
+            _ => None,
+        };
+        #[cfg(feature = "sabotage")]
+        let forgets = self.options.sabotage == Some(Sabotage::ForgetPromises);
+        let log = self.log_of(group);
+        let log = log.ok_or_else(|| format!("log holds a record of foreign group {}", group.0))?;
+        match record.kind {
+            RecordKind::HardState { term, vote } => {
+                let hard_state = HardState { term: Term(term), vote: vote.map(NodeId) };
+                #[cfg(feature = "sabotage")]
+                if forgets {
+                    log.hard_state = hard_state;
+                }
+                log.promised(hard_state);
+                Ok(())
+            }
+            RecordKind::Entry { term, index, .. } => {
+                log.entry(Term(term), Index(index), content.expect("an entry has one"));
+                Ok(())
+            }
+            RecordKind::Membership { term, index, payload } => {
+                log.entry(Term(term), Index(index), members(payload)?);
+                Ok(())
+            }
+            RecordKind::EntryAgain { term, index, .. } => {
+                log.entry_again(Term(term), Index(index), content.expect("an entry has one"));
+                Ok(())
+            }
+            RecordKind::MembershipAgain { term, index, payload } => {
+                log.entry_again(Term(term), Index(index), members(payload)?);
+                Ok(())
+            }
+            RecordKind::Snapshot { term, index, payload } => {
+                let (file, members) =
+                    read_snapshot_record(payload).ok_or("log holds an absurd snapshot")?;
+                log.restart((Term(term), Index(index)), file, members);
+                Ok(())
+            }
+        }
+    }
+
+    /// The content of an entry. If commands exceed a share of the memory for events, further ones stay on disk: it may
+    /// take long until they are known to be committed, and only applied events can leave memory.
+    fn command(&mut self, payload: &[u8], place: LogPlace) -> Result<Content, String> {
+        if payload.is_empty() {
+            return Ok(Content::NoOp);
+        }
+        decode(payload)?;
+        let bytes = u32::try_from(payload.len()).expect("a record has less than 4 GiB");
+        self.command_bytes += u64::from(bytes);
+        if self.options.hot_bytes_max / OPENED_LOG_SHARE < self.command_bytes {
+            return Ok(Content::Stored { place: place.to_number(), bytes });
+        }
+        Ok(Content::Command(Arc::from(payload)))
+    }
+
+    /// Snapshot files that must be loaded once the log is read, in this order: a parent before its children.
+    pub fn snapshots(&self) -> Vec<u64> {
+        self.groups.values().filter_map(|log| log.snapshot).collect()
+    }
+
+    /// Loads a snapshot file. Returns the chunks that it names, which must exist.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn snapshot(&mut self, file: u64, bytes: &[u8]) -> Result<Vec<u64>, String> {
+        let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
+        let [mark] = head.groups.as_slice() else {
+            return Err("a snapshot is of one group".to_owned());
+        };
+        let log = self.groups.get_mut(&mark.group).ok_or("snapshot names a foreign group")?;
+        if head.number != file || log.snapshot != Some(file) || log.floor != (mark.term, mark.index)
+        {
+            return Err("the snapshot is not the one the log speaks of".to_owned());
+        }
+        log.has_later_commands |= mark.has_later_commands;
+        log.numbers_lives |= mark.numbers_lives;
+        let (group, placement) = (mark.group, self.options.placement);
+        if !self.machine.divisions.is_possible(group, &mark.lineage) {
+            return Err("snapshot names a foreign group".to_owned());
+        }
+        self.machine.take_range(group, mark.lineage.clone());
+        let range = HashRange { group, doublings: doublings(&mark.lineage) };
+        let mut missing = self.machine.lives_of(group);
+        while let Some((id, session)) = reader.next_session()? {
+            if session.group != group
+                || !placement.contains(range, placement.hash_slot(id.as_str()))
+            {
+                return Err(format!("snapshot holds session {id}, which lives elsewhere"));
+            }
+            match missing.remove(&id) {
+                Some(life) if life != session.life => drop(self.machine.remove_missing(&id)),
+                Some(_) | None => {}
+            }
+            self.machine.install(id, session);
+        }
+        // They were deleted while this node was away, or went to a group that was divided from this one.
+        for id in missing.keys() {
+            self.machine.remove_missing(id);
+        }
+        while !self.machine.free_deleted().is_empty() {}
+        self.machine.replace_deletions(group, reader.deletions, true);
+        self.chunks.extend(&head.chunks);
+        Ok(head.chunks)
+    }
+
+    /// Selects files that can be removed at once: nothing refers to them, and nothing ever will. `files` are all files
+    /// of the shard except its log.
+    ///
+    /// This never selects snapshots or the chunks that came with them: a late batch of the previous run may reach the
+    /// disk after its log was read, and refer to one.
+    pub fn removable(&self, files: &[FileName]) -> Vec<FileName> {
+        let removable = |name: &FileName| match name {
+            FileName::Chunk(file) => !files.contains(&FileName::Snapshot(*file)),
+            FileName::Checkpoint(_) => true,
+            FileName::Snapshot(_) | FileName::Segment(_) => false,
+        };
+        let unnamed = files.iter().filter(|name| !self.names(**name));
+        unnamed.filter(|name| removable(name)).copied().collect()
+    }
+
+    /// Whether the newest checkpoint or the log refers to a file.
+    fn names(&self, name: FileName) -> bool {
+        match name {
+            FileName::Chunk(file) => self.chunks.contains(&file),
+            FileName::Checkpoint(file) => {
+                self.head.as_ref().is_some_and(|head| head.number == file)
+            }
+            FileName::Snapshot(file) => self.groups.values().any(|log| log.snapshot == Some(file)),
+            // The log manages its own segments.
+            FileName::Segment(_) => true,
+        }
+    }
+
+    /// Whether any group has a member other than this node, as of the end of the log.
+    pub fn names_others(&self) -> bool {
+        let own = self.options.cluster.own;
+        self.groups.values().any(|log| log.newest_members().members().any(|id| id != own))
+    }
+
+    /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers the lives of ids, and
+    /// its entries after them.
+    pub(crate) fn into_history(self) -> (Machine, Vec<(GroupId, bool, Vec<Entry>)>) {
+        let divisions = &self.machine.divisions;
+        let history = |(group, mut log): (GroupId, GroupLog)| {
+            (group, log.numbers_lives, log.history(divisions.exists(group)))
+        };
+        let logs = self.groups.into_iter().map(history).collect();
+        (self.machine, logs)
+    }
+
+    /// Completes the shard. `files` are all its files except the log and those already removed. The shard removes those
+    /// that nothing refers to, once no late write can refer to them either.
+    ///
+    /// # Panics
+    /// If a snapshot was not loaded.
+    pub fn finish(mut self, mut recovered: Recovered, files: Vec<FileName>) -> Shard {
+        let identity = self.options.identity();
+        let mut unnamed = files.clone();
+        unnamed.retain(|name| !self.names(*name));
+        let mut snapshot_files = BTreeMap::new();
+        let placement = self.options.placement;
+        let named = self.groups.keys().next_back().map_or(0, |last| placement.made_by(*last));
+        for group in self.options.groups_after(named.max(self.machine.divisions.most())) {
+            self.log_of(group);
+        }
+        let mut groups = Vec::with_capacity(self.groups.len());
+        let mut dividing = Dividing::default();
+        for (id, mut log) in self.groups {
+            let exists = self.machine.divisions.exists(id);
+            let mut entries = log.history(exists);
+            if !exists && !entries.is_empty() {
+                dividing.park(groups.len(), std::mem::take(&mut entries));
+            }
+            if let Some(file) = log.snapshot {
+                snapshot_files.insert(file, (id, log.floor.1.0));
+            }
+            let HardState { term, vote } = log.hard_state;
+            let vote = vote.map(|node| node.0);
+            if term != Term(0) {
+                recovered.hard_states.insert(id, wal::HardState { term: term.0, vote });
+            }
+            groups.push(open_group(&self.options, id, log, entries, exists));
+        }
+        let (number, chunks) = (self.head.as_ref().map(|head| head.number), self.chunks);
+        // No file number is reused: a record that refers to the first file may still be in flight to the log.
+        let newest = files.iter().map(|name| name.number()).max().unwrap_or(0);
+        let flush = Flush::new(identity, number, chunks, newest);
+        let wal = Wal::new(identity, self.options.segment_bytes, recovered);
+        let files = OldFiles { snapshots: snapshot_files, unnamed };
+        Shard::assemble(self.options, groups, self.machine, wal, flush, files, dividing)
+    }
+}
+
+/// A group as it was when its node stopped.
+fn open_group(
+    options: &Options,
+    id: GroupId,
+    log: GroupLog,
+    entries: Vec<Entry>,
+    exists: bool,
+) -> Group {
+    let snapshot = Snapshot { last: log.floor, membership: log.membership };
+    // A torn end of the log may have been acknowledged, and a disk that reported a sync too early may have lost the end
+    // without a trace. So a node that restarts asks the other members before it votes, whatever its log looks like.
+    let tail_uncertain = exists.then_some(Life(options.life));
+    let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
+    let mut group = Group::open(options, id, restored);
+    group.has_later_commands = log.has_later_commands;
+    group.numbers_lives = log.numbers_lives;
+    group.is_dropped = log.is_dropped;
+    group
+}
+
+/// Decodes the members in an entry's payload.
+fn members(payload: &[u8]) -> Result<Content, String> {
+    let members = read_membership(payload).ok_or("log holds absurd members")?;
+    Ok(Content::Membership(Arc::new(members)))
+}
+
+impl GroupLog {
+    fn new(membership: Arc<Membership>) -> GroupLog {
+        GroupLog {
+            hard_state: HardState::default(),
+            floor: (Term(0), Index(0)),
+            membership,
+            snapshot: None,
+            entries: BTreeMap::new(),
+            below: BTreeMap::new(),
+            has_later_commands: false,
+            numbers_lives: false,
+            is_dropped: false,
+        }
+    }
+
+    /// Takes a hard state from the log. The checkpoint's may be newer: it has the accepted state, and is published
+    /// without waiting for the log.
+    fn promised(&mut self, hard_state: HardState) {
+        let known = self.hard_state;
+        let is_newer =
+            known.term < hard_state.term || (known.term == hard_state.term && known.vote.is_none());
+        if is_newer {
+            self.hard_state = hard_state;
+        }
+    }
+
+    /// Takes an entry. It replaces all entries at its index and after it.
+    fn entry(&mut self, term: Term, index: Index, content: Content) {
+        if self.floor.1 < index {
+            self.entries.split_off(&index);
+            self.entries.insert(index, (term, content));
+        } else if self.below.get(&index) != Some(&term) {
+            self.below.split_off(&index);
+            self.below.insert(index, term);
+            self.entries.clear();
+        }
+    }
+
+    /// Takes a rewritten entry. It is the same entry that the log had at this index.
+    fn entry_again(&mut self, term: Term, index: Index, content: Content) {
+        if self.floor.1 < index {
+            self.entries.entry(index).or_insert((term, content));
+        }
+    }
+
+    /// The entries after the floor, once the log is read to its end. Stops at the first entry that is not part of the
+    /// same history.
+    ///
+    /// Entries that are not were replaced, in a segment that is gone, or by entries that were applied before they were
+    /// durable here: a quorum has those. An older history has a lower term than the entries that replaced it, or its
+    /// beginning was replaced and is missing. The log's entry at the floor itself proves nothing. It may belong to an
+    /// older history although the entries after it do not, since the floor's entry was durable in the checkpoint and
+    /// never written to the log again.
+    ///
+    /// A group that does not exist yet has no floor. Its entries begin after the one of its parent that makes it.
+    fn history(&mut self, exists: bool) -> Vec<Entry> {
+        let first = self.entries.keys().next().filter(|_| !exists);
+        let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
+        let mut history = Vec::new();
+        for (index, (term, content)) in std::mem::take(&mut self.entries) {
+            if self.is_dropped || index != last.1.next() || term < last.0 {
+                break;
+            }
+            last = (term, index);
+            history.push(Entry { term, index, content });
+        }
+        history
+    }
+
+    /// The members as of the last entry, committed or not.
+    fn newest_members(&self) -> &Membership {
+        let changes = self.entries.values().rev().find_map(|(_, content)| match content {
+            Content::Membership(members) => Some(members),
+            Content::NoOp | Content::Command(_) | Content::Stored { .. } => None,
+        });
+        changes.unwrap_or(&self.membership)
+    }
+
+    /// Restarts after a snapshot of another node that has the state up to `place`.
+    fn restart(&mut self, place: (Term, Index), file: u64, members: Membership) {
+        if place.1 <= self.floor.1 {
+            return;
+        }
+        let continues = self.entries.get(&place.1).is_some_and(|(term, _)| *term == place.0);
+        let behind = self.entries.split_off(&place.1.next());
+        self.entries = if continues { behind } else { BTreeMap::new() };
+        self.floor = place;
+        self.below = BTreeMap::from([(place.1, place.0)]);
+        self.membership = Arc::new(members);
+        (self.snapshot, self.is_dropped) = (Some(file), false);
+    }
+}

@@ -1,0 +1,264 @@
+//! Opens a shard from its files: checkpoint, chunks, log, snapshots, and files to remove. The server, simulated nodes
+//! and the crash tests all use this code; only the files differ.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use model::ids::GroupId;
+use model::limits::BLOCK_BYTES;
+
+use crate::effect::{BatchNumber, FileName, SegmentNumber};
+use crate::files::checkpoint::Head;
+use crate::files::chunk::{self, Trailer};
+use crate::shard::{Options, Shard};
+use crate::start::opening::Opening;
+use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
+
+/// The files of one shard.
+pub trait Files {
+    /// Why the shard cannot be opened.
+    type Error;
+
+    /// All published files, including the segments of the log.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    fn names(&self) -> Result<Vec<FileName>, Self::Error>;
+
+    /// The length of a file in bytes.
+    ///
+    /// # Errors
+    /// If it is missing.
+    fn length(&self, file: FileName) -> Result<u64, Self::Error>;
+
+    /// Reads a part of a file, complete.
+    ///
+    /// # Errors
+    /// If it cannot be read, or the file is too short.
+    fn read(&self, file: FileName, part: Range<u64>) -> Result<Cow<'_, [u8]>, Self::Error>;
+
+    /// The stored [end](wal::end) of the log; empty if there is none.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    fn log_end(&self) -> Result<Vec<u8>, Self::Error> {
+        Ok(Vec::new())
+    }
+
+    /// Syncs the log after it was read: the last writes of a killed process may not be durable yet.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn sync_log(&self) -> Result<(), Self::Error>;
+
+    /// Removes segments in this order, and makes each removal durable before the next. Then removes the other files,
+    /// and all that were never published.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn remove(
+        &mut self,
+        segments: &[SegmentNumber],
+        others: &[FileName],
+    ) -> Result<(), Self::Error>;
+
+    /// The error for a file with invalid content.
+    fn damaged(&self, file: FileName, what: &str) -> Self::Error;
+}
+
+/// Reports what is read, for callers that need it.
+#[derive(Debug, Clone, Copy)]
+pub enum Seen<'a> {
+    Checkpoint(&'a Head),
+    Record(&'a Record<'a>),
+}
+
+/// What was read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryReport {
+    pub segments: usize,
+    /// Records that were passed to the shard.
+    pub records: u64,
+    /// The first valid batch of the log, and the number after the last.
+    pub batches: Range<BatchNumber>,
+    /// Where a batch that was never acknowledged was cut: segment and byte.
+    pub cut: Option<(SegmentNumber, usize)>,
+    /// The newest segment that has a batch; 0 if there is none.
+    pub last_segment: SegmentNumber,
+    /// The segments that were removed, in that order.
+    pub removed: Vec<SegmentNumber>,
+}
+
+/// Everything that was read of a shard, before any file is changed.
+#[derive(Debug)]
+pub struct Read {
+    /// The shard, as far as its files describe it.
+    pub opening: Opening,
+    /// Where the log continues.
+    pub recovered: Recovered,
+    /// The files except the log.
+    pub others: Vec<FileName>,
+    /// How many segments and records there were.
+    pub counts: (usize, u64),
+}
+
+/// Reads a shard's files, with the log records of the selected founding groups and their descendants.
+///
+/// # Errors
+/// Files that cannot be read, are missing or are damaged.
+pub fn read<F: Files>(
+    options: Options,
+    files: &F,
+    is_wanted: impl Fn(GroupId) -> bool,
+    mut see: impl FnMut(Seen<'_>),
+) -> Result<Read, F::Error> {
+    let (identity, segment_bytes) = (options.identity(), options.segment_bytes);
+    let placement = options.placement;
+    let mut opening = Opening::new(options);
+    let (segments, others): (Vec<FileName>, Vec<FileName>) =
+        files.names()?.into_iter().partition(|name| matches!(name, FileName::Segment(_)));
+    if let Some(newest) = newest_checkpoint(&others) {
+        load_checkpoint(files, newest, identity, &mut opening, &mut see)?;
+    }
+    let mut recovery = Recovery::new(identity, segment_bytes, opening.floor());
+    let mut numbers: Vec<SegmentNumber> =
+        segments.iter().map(|name| SegmentNumber(name.number())).collect();
+    numbers.sort_unstable();
+    for number in &numbers {
+        let name = FileName::Segment(*number);
+        let length = files.length(name)?.min(BLOCK_BYTES as u64);
+        recovery.peek(*number, &files.read(name, 0..length)?);
+    }
+    let mut records = 0;
+    for number in &numbers {
+        let name = FileName::Segment(*number);
+        let mut refused = None;
+        let mut sink = |record: &Record<'_>, place| {
+            records += 1;
+            see(Seen::Record(record));
+            if is_wanted(placement.ancestor(record.group, 0))
+                && let Err(what) = opening.record(record, place)
+            {
+                refused.get_or_insert(what);
+            }
+        };
+        let read = recovery.segment(*number, &whole(files, name)?, &mut sink);
+        read.map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
+        if let Some(what) = refused {
+            return Err(files.damaged(name, &what));
+        }
+    }
+    let recovered = recovery.finish();
+    let recovered = recovered
+        .map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
+    check_end(files, identity, recovered.next.segment, &numbers)?;
+    for number in opening.snapshots() {
+        let name = FileName::Snapshot(number);
+        let chunks = opening.snapshot(number, &whole(files, name)?);
+        for chunk in chunks.map_err(|what| files.damaged(name, &what))? {
+            open_chunk(files, identity, chunk)?;
+        }
+    }
+    Ok(Read { opening, recovered, others, counts: (numbers.len(), records) })
+}
+
+/// Opens a shard from its files, and removes those that it does not need.
+///
+/// # Errors
+/// Files that cannot be read, are missing or are damaged.
+pub fn open<F: Files>(
+    options: Options,
+    files: &mut F,
+    see: impl FnMut(Seen<'_>),
+) -> Result<(Shard, RecoveryReport), F::Error> {
+    let read = read(options, &*files, |_| true, see)?;
+    let Read { opening, recovered, mut others, counts: (segments, records) } = read;
+    files.sync_log()?;
+    let removable = opening.removable(&others);
+    files.remove(&recovered.remove, &removable)?;
+    others.retain(|name| !removable.contains(name));
+    let first = opening.floor().map_or(BatchNumber(1), |floor| floor.batch);
+    let found = RecoveryReport {
+        segments,
+        records,
+        batches: first..recovered.next.batch,
+        cut: recovered.cut.map(|place| (place.segment, place.offset)),
+        last_segment: SegmentNumber(recovered.next.segment.0 - 1),
+        removed: recovered.remove.clone(),
+    };
+    Ok((opening.finish(recovered, others), found))
+}
+
+/// The checkpoint to recover from.
+pub fn newest_checkpoint(files: &[FileName]) -> Option<FileName> {
+    files.iter().filter(|name| matches!(name, FileName::Checkpoint(_))).max().copied()
+}
+
+/// Checks that the log reaches its stored end. `next` is the first segment without a batch.
+fn check_end<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    next: SegmentNumber,
+    present: &[SegmentNumber],
+) -> Result<(), F::Error> {
+    let end = wal::end::decode(&files.log_end()?, identity);
+    let Some(end) = end.filter(|end| next <= *end) else { return Ok(()) };
+    let found = if present.contains(&next) { "has lost its batches" } else { "is missing" };
+    let what = format!(
+        "log of shard {}, segment {}: its file {found}, and the log had reached segment {}. \
+         Restore the file, the whole directory from a backup, or the node from a replica; a start \
+         without it would forget acknowledged events",
+        identity.shard.0, next.0, end.0
+    );
+    Err(files.damaged(FileName::Segment(next), &what))
+}
+
+fn whole<F: Files>(files: &F, name: FileName) -> Result<Cow<'_, [u8]>, F::Error> {
+    files.read(name, 0..files.length(name)?)
+}
+
+fn load_checkpoint<F: Files>(
+    files: &F,
+    name: FileName,
+    identity: LogIdentity,
+    opening: &mut Opening,
+    see: &mut impl FnMut(Seen<'_>),
+) -> Result<(), F::Error> {
+    let bytes = whole(files, name)?;
+    let head = opening.checkpoint(&bytes).map_err(|what| files.damaged(name, &what))?;
+    see(Seen::Checkpoint(head));
+    let newest_chunk = head.newest_chunk;
+    for number in opening.chunks().clone() {
+        let trailer = open_chunk(files, identity, number)?;
+        if newest_chunk != Some(number) {
+            continue;
+        }
+        let name = FileName::Chunk(number);
+        let directory = files.read(name, trailer.offset..trailer.offset + trailer.bytes)?;
+        let entries = chunk::read_directory(&directory, trailer, number);
+        let entries = entries.map_err(|what| files.damaged(name, what))?;
+        opening.newest_chunk(&entries).map_err(|what| files.damaged(name, &what))?;
+    }
+    Ok(())
+}
+
+/// Checks both ends of a chunk. So a file that is missing, truncated or from elsewhere is noticed at the start, not at
+/// the first read.
+fn open_chunk<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    number: u64,
+) -> Result<Trailer, F::Error> {
+    const TRAILER_BYTES: u64 = chunk::TRAILER_BYTES as u64;
+    let name = FileName::Chunk(number);
+    let damaged = |what: &str| files.damaged(name, what);
+    let length = files.length(name)?;
+    let head = files.read(name, 0..BLOCK_BYTES as u64)?;
+    chunk::read_header(&head, identity, number).map_err(damaged)?;
+    let tail = files.read(name, length.saturating_sub(TRAILER_BYTES)..length)?;
+    let trailer = chunk::read_trailer(&tail).map_err(damaged)?;
+    if length < trailer.offset.saturating_add(trailer.bytes) {
+        return Err(damaged("the directory lies beyond the end of the file"));
+    }
+    Ok(trailer)
+}

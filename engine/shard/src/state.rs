@@ -1,0 +1,19 @@
+//! The replicated state: sessions, and what each command does to them. `machine` is the entry.
+
+mod append;
+pub(crate) mod capture;
+pub(crate) mod context;
+pub(crate) mod divisions;
+pub(crate) mod encoding;
+pub(crate) mod ending;
+pub mod extras;
+pub(crate) mod forks;
+mod import;
+pub(crate) mod index;
+pub(crate) mod machine;
+pub mod session;
+pub(crate) mod session_budget;
+pub(crate) mod sessions;
+mod snapshot_frames;
+mod timetable;
+pub(crate) mod unarchived;

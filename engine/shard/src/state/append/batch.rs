@@ -1,0 +1,142 @@
+//! Atomic appends of several events: all or none.
+
+use std::collections::BTreeMap;
+
+use model::api::Appended;
+use model::command::ArchivedAppendBatch;
+use model::error::{Code, Refusal};
+
+use crate::state::machine::{Applied, Machine, attempt, event_json, later};
+use crate::state::session::{
+    Attempt, AttemptDedupe, Decision, DedupeEntry, ProducerScope, Session, event_cost,
+};
+
+impl Machine {
+    /// Appends a batch, recognizes a retry, or refuses the whole batch.
+    pub(crate) fn append_batch(
+        &mut self,
+        batch: &ArchivedAppendBatch,
+        scope: ProducerScope,
+    ) -> Applied {
+        let id = batch.session.as_str();
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        let session = self.sessions.get(slot);
+        if session.is_importing() {
+            return Code::SessionImporting.into();
+        }
+        if let Some(expected) = batch.expected_seq.as_ref().map(|seq| seq.to_native())
+            && expected != session.last_seq.0
+        {
+            return Applied::Refused(Box::new(Refusal::expected_seq(expected, session.last_seq.0)));
+        }
+        let attempts: Vec<Attempt<'_>> = batch
+            .events
+            .iter()
+            .map(|event| attempt((None, scope), &event.dedupe, event.fingerprint))
+            .collect();
+        if let Some(receipts) = repeated(session, &attempts, batch.fingerprint) {
+            return Applied::AppendedBatch(slot, receipts);
+        }
+        let decisions = match decide(session, &attempts) {
+            Ok(decisions) => decisions,
+            Err(refusal) => return Applied::Refused(Box::new(refusal)),
+        };
+        let first = session.last_seq.next();
+        let mut hot_bytes = 0;
+        let at = later(session.last_at, batch.at.to_native());
+        let time = at.to_string();
+        let session = self.change(id, slot);
+        for ((event, attempt), decision) in batch.events.iter().zip(&attempts).zip(&decisions) {
+            if let Decision::Append(seq) = decision {
+                let json = event_json(seq.0, &event.fragment, &time);
+                hot_bytes += event_cost(&json);
+                session.push(attempt, at, json);
+            }
+        }
+        let all_new = decisions.iter().all(|decision| matches!(decision, Decision::Append(_)));
+        let is_named = match attempts.last().map(|attempt| attempt.dedupe) {
+            Some(AttemptDedupe::Producer(producer, counter)) => {
+                if all_new {
+                    let entry = DedupeEntry { counter, seq: first, fingerprint: batch.fingerprint };
+                    session.note_batch(scope.run, producer, entry);
+                }
+                true
+            }
+            _ => false,
+        };
+        let receipt = |decision: &Decision| match decision {
+            Decision::Append(seq) => session.appended(*seq, false),
+            Decision::Deduped(seq) => session.appended(*seq, true),
+        };
+        let receipts = decisions.iter().map(receipt).collect();
+        let group = session.group;
+        if all_new && !is_named {
+            self.note_appended(group, batch.fingerprint, first);
+        }
+        self.hot_bytes += hot_bytes;
+        self.note_events(id, slot);
+        Applied::AppendedBatch(slot, receipts)
+    }
+}
+
+/// The receipts of a batch, if it is a retry of the latest batch of its last event's producer.
+fn repeated(
+    session: &Session,
+    attempts: &[Attempt<'_>],
+    fingerprint: [u8; 16],
+) -> Option<Vec<Appended>> {
+    let &Attempt { dedupe: AttemptDedupe::Producer(producer, counter), run, .. } =
+        attempts.last()?
+    else {
+        return None;
+    };
+    if run.is_none() && attempts.last()?.epoch != session.epoch_of(producer) {
+        return None;
+    }
+    let known = session.batches_of(run)?.get(producer)?;
+    let latest = session.producers_of(run)?.get(producer)?;
+    let is_it = known.counter == counter
+        && known.fingerprint == fingerprint
+        && latest.counter == counter
+        && latest.seq.0 + 1 == known.seq.0 + attempts.len() as u64;
+    let seqs = known.seq.0..known.seq.0 + attempts.len() as u64;
+    is_it.then(|| seqs.map(|seq| session.appended(model::ids::Seq(seq), true)).collect())
+}
+
+/// Decides about each event as if those before it were appended.
+fn decide(session: &Session, attempts: &[Attempt<'_>]) -> Result<Vec<Decision>, Refusal> {
+    let mut next = session.last_seq.next();
+    let mut counters: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut keys: BTreeMap<&str, ()> = BTreeMap::new();
+    let mut decisions = Vec::with_capacity(attempts.len());
+    for attempt in attempts {
+        let decision = match attempt.dedupe {
+            AttemptDedupe::Producer(id, counter) => match counters.insert(id, counter) {
+                None => session.decide(attempt)?,
+                Some(before) if counter == before.saturating_add(1) => {
+                    // The one before may be there already, and the session or the run may have ended since.
+                    session.takes_events(attempt.run)?;
+                    Decision::Append(next)
+                }
+                Some(before) => {
+                    return Err(Refusal::producer_seq(id, before.saturating_add(1), counter));
+                }
+            },
+            AttemptDedupe::Key(key) if keys.insert(key, ()).is_some() => {
+                return Err(Code::IdempotencyConflict.into());
+            }
+            AttemptDedupe::Key(_) | AttemptDedupe::Nothing => session.decide(attempt)?,
+        };
+        decisions.push(match decision {
+            Decision::Append(_) => {
+                let seq = next;
+                next = next.next();
+                Decision::Append(seq)
+            }
+            deduped @ Decision::Deduped(_) => deduped,
+        });
+    }
+    Ok(decisions)
+}

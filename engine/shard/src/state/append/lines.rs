@@ -1,0 +1,129 @@
+//! Appends lines of a stream. A client that sends its stream again after a broken connection begins with the first line: the
+//! session skips what it has. It remembers the last line of each producer, with a digest of all lines up to it.
+
+use model::error::{Code, Refusal};
+use model::ids::Seq;
+use model::run::{ArchivedLine, ArchivedLines, LinesReply, RunId};
+
+use crate::state::machine::{Applied, Machine, event_json, later};
+use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session, event_cost};
+
+/// What a session has of a stream.
+#[derive(Debug, Clone, Copy, Default)]
+struct Known {
+    count: u64,
+    first: Seq,
+    last: Seq,
+    fingerprint: [u8; 16],
+}
+
+impl Known {
+    fn of(session: &Session, producer: Option<&str>, run: Option<RunId>) -> Known {
+        let find = |producer| {
+            let last = session.producers_of(run)?.get(producer)?;
+            let first = session.batches_of(run).and_then(|batches| batches.get(producer));
+            let first = first.filter(|first| first.counter == last.counter);
+            let DedupeEntry { counter: count, seq: last, fingerprint } = last;
+            Some(Known { count, first: first.map_or(last, |first| first.seq), last, fingerprint })
+        };
+        producer.and_then(find).unwrap_or_default()
+    }
+}
+
+impl Machine {
+    /// Appends the lines that are not there yet. `closes` is set if they are to be the last ones of the session.
+    pub(crate) fn append_lines(
+        &mut self,
+        lines: &ArchivedLines,
+        run: Option<RunId>,
+        closes: bool,
+    ) -> Applied {
+        let (id, producer) = (lines.session.as_str(), lines.producer.as_deref());
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        let session = self.sessions.get(slot);
+        if session.is_importing() {
+            return Code::SessionImporting.into();
+        }
+        let mut known = Known::of(session, producer, run);
+        let new = match new_lines(lines, &known) {
+            Ok(new) => new,
+            Err(refusal) => return Applied::Refused(Box::new(refusal)),
+        };
+        let is_over = run.is_some_and(|run| session.active_run().is_none_or(|it| it.id != run));
+        if session.closed && !new.is_empty() {
+            return Code::SessionClosed.into();
+        }
+        // The end of a stream that has closed the session may be sent again.
+        let is_repeated =
+            closes && session.closed && run.is_some_and(|run| session.run(run).is_some());
+        if is_over && (!new.is_empty() || (lines.lines.is_empty() && !is_repeated)) {
+            return Code::RunEnded.into();
+        }
+        let at = later(session.last_at, lines.at.to_native());
+        let (time, mut hot_bytes) = (at.to_string(), 0);
+        let begins = session.last_seq.next();
+        let is_new = !new.is_empty();
+        if is_new {
+            if producer.is_some() && known.count == 0 {
+                // Where the session has forgotten the lines before, their number still counts.
+                known.count = lines.first.to_native() - 1;
+            }
+            let session = self.change(id, slot);
+            for line in new {
+                let seq = session.last_seq.next();
+                let json = event_json(seq.0, &line.fragment, &time);
+                hot_bytes += event_cost(&json);
+                known.count += 1;
+                let dedupe = match producer {
+                    Some(producer) => AttemptDedupe::Producer(producer, known.count),
+                    None => AttemptDedupe::Nothing,
+                };
+                let fingerprint = line.fingerprint;
+                let attempt = Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint, run };
+                session.push(&attempt, at, json);
+                (known.last, known.fingerprint) = (seq, fingerprint);
+            }
+            if known.first == Seq(0) {
+                known.first = begins;
+            }
+            let Known { count: counter, first: seq, fingerprint, .. } = known;
+            match producer {
+                Some(producer) => {
+                    session.note_batch(run, producer, DedupeEntry { counter, seq, fingerprint });
+                }
+                None => {
+                    let group = session.group;
+                    self.note_appended(group, lines.number, begins);
+                }
+            }
+            self.hot_bytes += hot_bytes;
+            self.note_events(id, slot);
+        }
+        let active = self.sessions.get(slot).active_run();
+        let stops = active.is_some_and(|active| Some(active.id) == run && active.stops);
+        let Known { count, first, last, .. } = known;
+        Applied::Lines { slot, is_new, reply: LinesReply { count, first, last, stops } }
+    }
+}
+
+/// The lines behind those that are known.
+fn new_lines<'a>(lines: &'a ArchivedLines, known: &Known) -> Result<&'a [ArchivedLine], Refusal> {
+    let first = lines.first.to_native();
+    let Some(producer) = lines.producer.as_deref() else { return Ok(&lines.lines) };
+    // A session that has forgotten the producer takes the stream where it is.
+    if 0 < known.count && known.count + 1 < first {
+        return Err(Refusal::producer_seq(producer, known.count + 1, first));
+    }
+    let skipped = (known.count + 1).saturating_sub(first);
+    let Some(last) = skipped.checked_sub(1) else { return Ok(&lines.lines) };
+    let Some(last) = usize::try_from(last).ok().and_then(|last| lines.lines.get(last)) else {
+        return Ok(&[]);
+    };
+    if last.fingerprint != known.fingerprint {
+        return Err(Code::ProducerReplayConflict.into());
+    }
+    let skipped = usize::try_from(skipped).expect("the line before it is there");
+    Ok(&lines.lines[skipped..])
+}

@@ -1,0 +1,182 @@
+//! Applies changes to contexts and conversations. Like all of the state machine it depends only on replicated state,
+//! and every change has an outcome.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use model::context::{Action, Appended, Change, Compact, ContextReply, Kind, Message, Put};
+use model::error::Code;
+use model::ids::{GroupId, Micros, Seq, SessionId};
+
+use crate::state::context::{Compaction, Context, Left, Outlook, Pushed, record};
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Attempt, AttemptDedupe, Session, event_cost};
+use crate::state::sessions::Slot;
+
+impl Machine {
+    pub(crate) fn apply_change(&mut self, group: GroupId, change: &Change) -> Applied {
+        let Change { kind, session, at, action } = change;
+        if let Action::Put(put) = action {
+            return self.put_context(group, change, put);
+        }
+        let Some(slot) = self.find(session.as_str(), Some(*kind)) else {
+            return not_found(*kind).into();
+        };
+        if self.sessions.get(slot).is_importing() {
+            return Code::SessionImporting.into();
+        }
+        match action {
+            Action::Put(_) => unreachable!("it is done"),
+            Action::SetMetadata(metadata) => {
+                let changed = self.change(session.as_str(), slot);
+                changed.set_metadata(metadata);
+                changed.updated_at = later(changed.updated_at, *at);
+                self.note_row(session.as_str(), slot);
+                self.record_of(session, slot)
+            }
+            Action::Tombstone => {
+                let changed = self.change(session.as_str(), slot);
+                context_of(changed).tombstoned = true;
+                changed.updated_at = later(changed.updated_at, *at);
+                self.note_row(session.as_str(), slot);
+                self.record_of(session, slot)
+            }
+            Action::Append(message) => self.append_message(slot, change, message),
+            Action::Compact(compact) => self.compact_window(slot, change, compact),
+        }
+    }
+
+    fn put_context(&mut self, group: GroupId, change: &Change, put: &Put) -> Applied {
+        let Change { kind, session: id, at, .. } = change;
+        if put.config.is_some() != (*kind == Kind::Context) {
+            return Code::InvalidContextConfig.into();
+        }
+        let Some(slot) = self.sessions.find(id.as_str()) else {
+            let mut session = Session::new(group, Micros(*at));
+            let context = Context::new(*kind, put);
+            session.set_context(context);
+            session.set_metadata(&put.metadata);
+            session.captured = self.capture.number();
+            let slot = self.insert_new(id.clone(), session);
+            self.note_row_to_archive(id.as_str(), slot);
+            return self.record_of(id, slot);
+        };
+        if self.find(id.as_str(), Some(*kind)).is_none() {
+            return Code::IdInUse.into();
+        }
+        if self.sessions.get(slot).is_importing() {
+            return Code::SessionImporting.into();
+        }
+        let session = self.change(id.as_str(), slot);
+        session.set_metadata(&put.metadata);
+        session.updated_at = later(session.updated_at, *at);
+        let context = context_of(session);
+        let before = context.bytes();
+        context.put(put);
+        let after = context.bytes();
+        self.context_bytes = self.context_bytes - before + after;
+        self.note_row(id.as_str(), slot);
+        self.record_of(id, slot)
+    }
+
+    fn append_message(&mut self, slot: Slot, change: &Change, message: &Message) -> Applied {
+        let session = self.sessions.get(slot);
+        let context = session.context().expect("it was found by its kind");
+        if let Err(refusal) = context.decide_append(message.expected_version) {
+            return Applied::Refused(Box::new(refusal));
+        }
+        let at = later(session.last_at, change.at);
+        let session = self.change(change.session.as_str(), slot);
+        let seq = session.last_seq.next();
+        let context = context_of(session);
+        let before = context.bytes();
+        let pushed = context.push(seq.0, message);
+        let after = context.bytes();
+        let json = message_json(seq, message, pushed, at);
+        let hot_bytes = event_cost(&json);
+        session.updated_at = session.updated_at.max(at);
+        let attempt = Attempt {
+            expected_seq: None,
+            dedupe: AttemptDedupe::Nothing,
+            epoch: 0,
+            fingerprint: [0; 16],
+            run: None,
+        };
+        session.push(&attempt, at, json);
+        self.hot_bytes += hot_bytes;
+        self.note_events(change.session.as_str(), slot);
+        self.context_bytes = self.context_bytes - before + after;
+        Applied::Context(
+            slot,
+            Box::new(ContextReply::Appended(Appended { seq, version: pushed.version })),
+        )
+    }
+
+    fn compact_window(&mut self, slot: Slot, change: &Change, compact: &Compact) -> Applied {
+        let session = self.sessions.get(slot);
+        let context = session.context().expect("it was found by its kind");
+        if context.kind != Kind::Context {
+            return Code::InvalidReplacement.into();
+        }
+        if let Err(refusal) = context.decide_version(compact.expected_version) {
+            return Applied::Refused(Box::new(refusal));
+        }
+        let session = self.change(change.session.as_str(), slot);
+        session.updated_at = later(session.updated_at, change.at);
+        let at = session.updated_at;
+        let context = context_of(session);
+        let before = context.bytes();
+        context.compact(compact, at);
+        let (after, version) = (context.bytes(), context.version);
+        self.context_bytes = self.context_bytes - before + after;
+        self.note_row(change.session.as_str(), slot);
+        Applied::Context(slot, Box::new(ContextReply::Compacted(version)))
+    }
+
+    fn record_of(&self, id: &SessionId, slot: Slot) -> Applied {
+        let session = self.sessions.get(slot);
+        let context = session.context().expect("it is one");
+        Applied::Context(
+            slot,
+            Box::new(ContextReply::Record(record(id.as_str(), session, context))),
+        )
+    }
+}
+
+/// The error code for a context or conversation that does not exist.
+pub(crate) fn not_found(kind: Kind) -> Code {
+    match kind {
+        Kind::Context => Code::ContextNotFound,
+        Kind::Conversation => Code::ConversationNotFound,
+    }
+}
+
+fn context_of(session: &mut Session) -> &mut Context {
+    session.context_mut().expect("it was found by its kind")
+}
+
+/// The message as an event: the JSON from the HTTP layer, the version, and the new state of the window.
+fn message_json(seq: Seq, message: &Message, pushed: Pushed, at: Micros) -> Bytes {
+    const AROUND: usize = 256;
+    let Message { payload, metadata, .. } = message;
+    let mut json = String::with_capacity(payload.len() + metadata.len() + AROUND);
+    let Pushed { version, window } = pushed;
+    let mut written =
+        write!(json, r#"{{"seq":{seq},"type":"message","payload":{{{payload},"version":{version}"#);
+    if let Some(window) = window {
+        let Outlook { tokens, needs_compaction, compaction } = window;
+        let state =
+            format_args!(r#","window_tokens":{tokens},"needs_compaction":{needs_compaction}"#);
+        written = written.and(json.write_fmt(state));
+        if let Some(Compaction { left: Left { first, last }, oldest }) = compaction {
+            let range = format_args!(
+                r#","compacted_from":{first},"compacted_to":{last},"window_from":{oldest}"#
+            );
+            written = written.and(json.write_fmt(range));
+        }
+    }
+    written =
+        written.and(write!(json, r#"}},"metadata":{metadata},"refs":{{}},"inserted_at":"{at}"}}"#));
+    assert!(written.is_ok(), "a string takes every write");
+    Bytes::from(json)
+}

@@ -1,0 +1,174 @@
+//! Which groups exist on this shard, and which sessions each of them has. See [`model::doubling`].
+//!
+//! A group that is not a founding one begins here in one of two ways: its parent applies the entry that divides it, or
+//! its snapshot is installed. In the second case the parent may still be before that entry. The parent then has a
+//! *gap*: the child's sessions are newer than its own, and it skips its entries for them.
+
+use std::collections::BTreeMap;
+
+use model::doubling::HashRange;
+use model::ids::{GroupId, Placement};
+use raft::{Index, Term};
+
+use crate::state::machine::Machine;
+use crate::state::sessions::Slot;
+
+/// The entries that divided a group and its ancestors, one for each doubling.
+pub type Lineage = Vec<(Term, Index)>;
+
+#[derive(Debug)]
+pub(crate) struct Divisions {
+    pub(crate) placement: Placement,
+    /// The groups that have divided here, and all that exist here and are no founding groups.
+    lineages: BTreeMap<GroupId, Lineage>,
+    /// The length of the longest lineage.
+    most: u8,
+}
+
+impl Default for Divisions {
+    fn default() -> Divisions {
+        Divisions::new(Placement::new(1, 1))
+    }
+}
+
+/// The number of doublings that a lineage stands for.
+pub(crate) fn doublings(lineage: &[(Term, Index)]) -> u8 {
+    u8::try_from(lineage.len()).unwrap_or(u8::MAX)
+}
+
+impl Divisions {
+    pub(crate) fn new(placement: Placement) -> Divisions {
+        Divisions { placement, lineages: BTreeMap::new(), most: 0 }
+    }
+
+    /// The most doublings that any group here has behind it.
+    pub(crate) fn most(&self) -> u8 {
+        self.most
+    }
+
+    pub(crate) fn exists(&self, group: GroupId) -> bool {
+        group.0 < self.placement.groups() || self.lineages.contains_key(&group)
+    }
+
+    pub(crate) fn lineage(&self, group: GroupId) -> &[(Term, Index)] {
+        self.lineages.get(&group).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
+        self.lineages.iter().map(|(group, lineage)| (*group, lineage))
+    }
+
+    /// The sessions of a group that exists, a gap included.
+    pub(crate) fn range(&self, group: GroupId) -> HashRange {
+        HashRange { group, doublings: doublings(self.lineage(group)) }
+    }
+
+    /// Whether a group can have this lineage.
+    pub(crate) fn is_possible(&self, group: GroupId, lineage: &[(Term, Index)]) -> bool {
+        self.placement.can_have_range(HashRange { group, doublings: doublings(lineage) })
+    }
+
+    /// The youngest group that exists here and has, or once had, a hash slot.
+    pub(crate) fn nearest(&self, hash_slot: u32) -> GroupId {
+        let groups = (0..=self.most).rev().map(|it| self.placement.group_of_slot(hash_slot, it));
+        groups.into_iter().find(|group| self.exists(*group)).expect("founding groups exist")
+    }
+
+    /// The group that has a hash slot, as far as this shard knows. It may not exist here: a snapshot of its parent
+    /// has shown the division.
+    pub(crate) fn home_of_slot(&self, hash_slot: u32) -> GroupId {
+        self.placement.group_of_slot(hash_slot, self.range(self.nearest(hash_slot)).doublings)
+    }
+
+    /// The same for a session.
+    pub(crate) fn home(&self, session: &str) -> GroupId {
+        if self.most == 0 {
+            return self.placement.founding_group(session);
+        }
+        self.home_of_slot(self.placement.hash_slot(session))
+    }
+
+    /// Whether another group exists here that has a part of a range.
+    pub(crate) fn has_gap(&self, range: HashRange) -> bool {
+        range.doublings < self.most
+            && self.placement.parts(range, self.most).skip(1).any(|part| self.exists(part))
+    }
+
+    /// Whether a group has all sessions of its range.
+    pub(crate) fn is_whole(&self, group: GroupId) -> bool {
+        self.most == 0 || (self.exists(group) && !self.has_gap(self.range(group)))
+    }
+
+    /// Records a group's lineage, by which it exists.
+    pub(crate) fn set(&mut self, group: GroupId, lineage: Lineage) {
+        if !lineage.is_empty() {
+            self.most = self.most.max(doublings(&lineage));
+            self.lineages.insert(group, lineage);
+        }
+    }
+}
+
+/// What a division did on this replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Divided {
+    /// The child begins, with its half of the sessions.
+    Made(GroupId),
+    /// Nothing moved: a snapshot has brought the child before, or the entry repeats an earlier one.
+    Nothing,
+}
+
+impl Machine {
+    /// Applies the entry that divides a group.
+    pub(crate) fn divide(&mut self, group: GroupId, doubling: u8, entry: (Term, Index)) -> Divided {
+        let mut lineage = self.divisions.lineage(group).to_vec();
+        lineage.push(entry);
+        if doublings(&lineage) != doubling || !self.divisions.is_possible(group, &lineage) {
+            return Divided::Nothing;
+        }
+        self.divisions.set(group, lineage.clone());
+        let child = self.divisions.placement.child(group, doubling);
+        if self.divisions.exists(child) {
+            return Divided::Nothing;
+        }
+        self.recent.share(group, child);
+        self.take_range(child, lineage);
+        Divided::Made(child)
+    }
+
+    /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it takes its sessions
+    /// and deletions from the ancestor that had them here.
+    pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage) {
+        let placement = self.divisions.placement;
+        let ancestor = (!self.divisions.exists(group)).then(|| self.divisions.nearest(group.0));
+        let before = self.divisions.range(group).doublings.max(placement.made_by(group));
+        self.divisions.set(group, lineage);
+        if let Some(ancestor) = ancestor {
+            self.take_from(ancestor, group);
+        }
+        // The snapshot lacks the sessions that went to the children of these doublings.
+        let had_state = !self.of_group(group).is_empty() || self.deletions.has_group(group);
+        for doublings in (before + 1..=self.divisions.range(group).doublings).filter(|_| had_state)
+        {
+            self.leftovers.add(HashRange { group: placement.child(group, doublings), doublings });
+        }
+    }
+
+    fn take_from(&mut self, ancestor: GroupId, group: GroupId) {
+        let placement = self.divisions.placement;
+        assert!(self.frames.values().all(|it| it.group() != ancestor), "no snapshot lists them");
+        let range = HashRange { group, doublings: placement.made_by(group) };
+        let moves = |id: &str| placement.contains(range, placement.hash_slot(id));
+        let slots = self.by_group.remove(&ancestor).unwrap_or_default();
+        let (moved, kept): (Vec<Slot>, Vec<Slot>) =
+            slots.into_iter().partition(|slot| moves(self.sessions.id(*slot).as_str()));
+        // A running flush need not capture them: a checkpoint's lineages say where its sessions belong.
+        for slot in &moved {
+            self.sessions.get_mut(*slot).group = group;
+            if let Some(archiving) = &mut self.archiving {
+                archiving.move_session(*slot, ancestor, group);
+            }
+        }
+        self.by_group.extend([(ancestor, kept), (group, moved)]);
+        self.deletions.move_some(ancestor, group, moves);
+    }
+}

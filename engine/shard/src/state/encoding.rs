@@ -1,0 +1,265 @@
+//! The frames of sessions and deletions, as checkpoints and snapshots hold them.
+
+use model::command::Principal;
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::limits::SESSION_FRAME_BYTES_MAX;
+use raft::{Index, Term};
+
+use crate::base::codec::{FRAME_HEAD_BYTES, Put, Take, put_frame};
+use crate::state::divisions::{Lineage, doublings};
+use crate::state::ending::deletions::{self, Record};
+use crate::state::extras::{put_sections, take_sections};
+use crate::state::session::{DedupeEntry, DedupeTable, Extent, Session};
+
+/// A frame that is no session's begins with an empty id and one of these numbers.
+const NUMBERS_LIVES: u16 = 1;
+const DELETION: u16 = 2;
+const LINEAGE: u16 = 3;
+const UNERASED: u16 = 4;
+
+/// The content of a session's frame.
+pub(crate) type Loaded = (SessionId, Session);
+
+/// What the frames of a snapshot hold.
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    pub(crate) sessions: Vec<Loaded>,
+    pub(crate) deletions: Vec<(deletions::Key, Record)>,
+    /// Whether the group numbers the lives of ids.
+    pub(crate) numbers_lives: bool,
+    pub(crate) lineage: Option<Lineage>,
+}
+
+pub(crate) enum Frame {
+    Session(Box<Loaded>),
+    Deletion(deletions::Key, Record),
+    NumbersLives,
+    Lineage(Lineage),
+    Unerased(SessionId),
+}
+
+/// Appends the frame of a session whose events are in these extents.
+pub(crate) fn put_session(out: &mut Vec<u8>, id: &str, session: &Session, extents: &[Extent]) {
+    put_frame(out, |out| {
+        out.put_bytes(id.as_bytes());
+        out.put_u32(session.group.0);
+        out.put_u16(u16::from(session.title.is_some()));
+        out.put_bytes(session.title.as_deref().unwrap_or("").as_bytes());
+        out.put_bytes(session.metadata.as_bytes());
+        out.put_u16(u16::from(session.creator.is_some()));
+        if let Some(creator) = &session.creator {
+            put_principal(out, creator);
+        }
+        out.put_u64(session.created_at.0);
+        out.put_u64(session.updated_at.0);
+        out.put_u64(session.last_at.0);
+        out.put_u64(session.version);
+        out.put_u16(u16::from(session.hidden));
+        out.put_u64(session.last_seq.0);
+        out.put_u64(session.archived_seq.0);
+        put_dedupe_table(out, &session.producers);
+        put_dedupe_table(out, &session.keys);
+        out.put_u32(u32::try_from(extents.len()).expect("a session's blocks fit a vector"));
+        for extent in extents {
+            out.put_u64(extent.first.0);
+            out.put_u64(extent.chunk);
+            out.put_u64(extent.offset);
+            out.put_u32(extent.bytes);
+        }
+        put_sections(out, session);
+    });
+}
+
+/// Appends a frame that says that a snapshot's group numbers the lives of ids.
+pub(crate) fn put_numbers_lives(out: &mut Vec<u8>) {
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(NUMBERS_LIVES);
+    });
+}
+
+/// Appends the frame with the lineage of a snapshot's group.
+pub(crate) fn put_lineage_frame(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(LINEAGE);
+        put_lineage(out, lineage);
+    });
+}
+
+/// Appends the frame of a deletion.
+pub(crate) fn put_deletion(out: &mut Vec<u8>, key: &deletions::Key, record: &Record) {
+    let (group, session, life) = key;
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(DELETION);
+        out.put_u32(group.0);
+        out.put_bytes(session.as_str().as_bytes());
+        out.put_u64(*life);
+        out.put_u64(record.index.0);
+        out.put_u16(u16::from(record.creator.is_some()));
+        if let Some(creator) = &record.creator {
+            put_principal(out, creator);
+        }
+        out.put_u64(record.created_at.0);
+        out.put_u64(record.deleted_at.0);
+        put_optional(out, record.erased_at.map(|at| at.0));
+        put_optional(out, record.archive.map(|archive| archive.0));
+    });
+}
+
+/// Appends the frame of a deleted session that this node has yet to erase.
+pub(crate) fn put_unerased(out: &mut Vec<u8>, session: &SessionId) {
+    put_frame(out, |out| {
+        out.put_bytes(&[]);
+        out.put_u16(UNERASED);
+        out.put_bytes(session.as_str().as_bytes());
+    });
+}
+
+pub(crate) fn put_lineage(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+    out.put_u16(doublings(lineage).into());
+    for (term, index) in lineage {
+        out.put_u64(term.0);
+        out.put_u64(index.0);
+    }
+}
+
+pub(crate) fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
+    out.put_u16(u16::from(value.is_some()));
+    out.put_u64(value.unwrap_or(0));
+}
+
+fn put_principal(out: &mut Vec<u8>, principal: &Principal) {
+    out.put_bytes(principal.tenant_id.as_bytes());
+    out.put_bytes(principal.id.as_bytes());
+    out.put_bytes(principal.kind.as_bytes());
+}
+
+pub(crate) fn put_dedupe_table(out: &mut Vec<u8>, remembered: &DedupeTable) {
+    let names = remembered.iter();
+    out.put_u32(u32::try_from(names.len()).expect("the table is bounded"));
+    for (name, memory) in names {
+        out.put_bytes(name.as_bytes());
+        out.put_u64(memory.counter);
+        out.put_u64(memory.seq.0);
+        out.put(&memory.fingerprint);
+    }
+}
+
+/// Decodes the sessions whose frames are complete, from the frames of another node's snapshot. Returns the bytes that
+/// those took; `None` if a frame is invalid.
+pub(crate) fn take_contents(bytes: &[u8], contents: &mut Contents) -> Option<usize> {
+    let mut rest = Take(bytes);
+    loop {
+        let taken = bytes.len() - rest.0.len();
+        let Some(length) = rest.frame_length() else { return Some(taken) };
+        if SESSION_FRAME_BYTES_MAX < length {
+            return None;
+        }
+        if rest.0.len() < FRAME_HEAD_BYTES + length {
+            return Some(taken);
+        }
+        match take_frame(&mut Take(rest.frame()?))? {
+            Frame::Session(loaded) => contents.sessions.push(*loaded),
+            Frame::Deletion(key, record) => contents.deletions.push((key, record)),
+            Frame::NumbersLives => contents.numbers_lives = true,
+            Frame::Lineage(lineage) => contents.lineage = Some(lineage),
+            Frame::Unerased(_) => return None,
+        }
+    }
+}
+
+pub(crate) fn take_frame(take: &mut Take<'_>) -> Option<Frame> {
+    if take.0.starts_with(&[0; size_of::<u32>()]) {
+        take.str()?;
+        return match take.u16()? {
+            NUMBERS_LIVES => Some(Frame::NumbersLives),
+            DELETION => take_deletion(take),
+            LINEAGE => take_lineage(take).map(Frame::Lineage),
+            UNERASED => SessionId::new(take.str()?).map(Frame::Unerased),
+            _ => None,
+        };
+    }
+    Some(Frame::Session(Box::new(take_session(take)?)))
+}
+
+fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
+    let id = SessionId::new(take.str()?)?;
+    let mut session = Session::new(GroupId(take.u32()?), Micros(0));
+    let titled = take_flag(take)?;
+    let title = take.str()?;
+    session.title = titled.then(|| title.into());
+    session.metadata = take.str()?.into();
+    if take_flag(take)? {
+        session.creator = Some(Box::new(take_principal(take)?));
+    }
+    session.created_at = Micros(take.u64()?);
+    session.updated_at = Micros(take.u64()?);
+    session.last_at = Micros(take.u64()?);
+    session.version = take.u64()?;
+    session.hidden = take_flag(take)?;
+    session.last_seq = Seq(take.u64()?);
+    session.archived_seq = Seq(take.u64()?);
+    take_dedupe_table(take, &mut session.producers)?;
+    take_dedupe_table(take, &mut session.keys)?;
+    for _ in 0..take.u32()? {
+        session.extents.push(Extent {
+            first: Seq(take.u64()?),
+            chunk: take.u64()?,
+            offset: take.u64()?,
+            bytes: take.u32()?,
+        });
+    }
+    take_sections(take, &mut session)?;
+    Some((id, session))
+}
+
+fn take_deletion(take: &mut Take<'_>) -> Option<Frame> {
+    let key = (GroupId(take.u32()?), SessionId::new(take.str()?)?, take.u64()?);
+    let record = Record {
+        index: Index(take.u64()?),
+        creator: if take_flag(take)? { Some(Box::new(take_principal(take)?)) } else { None },
+        created_at: Micros(take.u64()?),
+        deleted_at: Micros(take.u64()?),
+        erased_at: take_optional(take)?.map(Micros),
+        archive: take_optional(take)?.map(ArchiveId),
+    };
+    Some(Frame::Deletion(key, record))
+}
+
+pub(crate) fn take_lineage(take: &mut Take<'_>) -> Option<Lineage> {
+    (0..take.u16()?).map(|_| Some((Term(take.u64()?), Index(take.u64()?)))).collect()
+}
+
+pub(crate) fn take_optional(take: &mut Take<'_>) -> Option<Option<u64>> {
+    let present = take_flag(take)?;
+    let value = take.u64()?;
+    Some(present.then_some(value))
+}
+
+fn take_flag(take: &mut Take<'_>) -> Option<bool> {
+    match take.u16()? {
+        0 => Some(false),
+        1 => Some(true),
+        _ => None,
+    }
+}
+
+fn take_principal(take: &mut Take<'_>) -> Option<Principal> {
+    Some(Principal {
+        tenant_id: take.str()?.into(),
+        id: take.str()?.into(),
+        kind: take.str()?.into(),
+    })
+}
+
+pub(crate) fn take_dedupe_table(take: &mut Take<'_>, remembered: &mut DedupeTable) -> Option<()> {
+    for _ in 0..take.u32()? {
+        let name = take.str()?;
+        let counter = take.u64()?;
+        let seq = Seq(take.u64()?);
+        remembered.set(name, DedupeEntry { counter, seq, fingerprint: take.digest()? });
+    }
+    Some(())
+}

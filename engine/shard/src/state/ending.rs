@@ -1,0 +1,259 @@
+//! Closes and deletes sessions. A deleted session leaves the index at once, and its id can be used again. It keeps its
+//! slot until no flush and no snapshot needs its former state.
+
+pub(crate) mod deletions;
+pub(crate) mod expiry;
+pub(crate) mod leftovers;
+pub(crate) mod unerased;
+
+use std::collections::BTreeMap;
+
+use model::command::Principal;
+use model::ending::{
+    ArchivedClose, ArchivedDelete, ArchivedMarkErased, ArchivedMarkLives, Deletion,
+};
+use model::error::Code;
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::run::RunId;
+use raft::Index;
+
+use crate::state::context::Context;
+use crate::state::ending::deletions::{Key, Record};
+use crate::state::forks::Role;
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Extent, Session, event_cost};
+use crate::state::session_budget::fixed_bytes;
+use crate::state::sessions::Slot;
+
+/// Sessions whose slots are freed in one turn.
+const FREED_PER_TURN: usize = 256;
+
+impl Machine {
+    pub(crate) fn close(&mut self, close: &ArchivedClose) -> Applied {
+        let id = close.session.as_str();
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        if self.sessions.get(slot).is_importing() {
+            return Code::SessionImporting.into();
+        }
+        self.close_slot(id, slot, None, close.at.to_native());
+        Applied::Session(slot)
+    }
+
+    /// Closes a session. `run` is the run whose events are its last ones.
+    pub(crate) fn close_slot(&mut self, id: &str, slot: Slot, run: Option<RunId>, at: u64) {
+        if self.sessions.get(slot).closed {
+            return;
+        }
+        self.end_run_of_closed(id, slot, run, at);
+        let session = self.change(id, slot);
+        session.closed = true;
+        session.updated_at = later(session.updated_at, at);
+        self.note_row_to_archive(id, slot);
+    }
+
+    /// Deletes a session. A repetition gets the answer of the first time.
+    pub(crate) fn delete(
+        &mut self,
+        group: GroupId,
+        index: Index,
+        command: &ArchivedDelete,
+    ) -> Applied {
+        let session = SessionId::new(command.session.as_str()).expect("a command names a session");
+        let life = command.life.to_native();
+        let key = (group, session, life);
+        let found = self.sessions.find(key.1.as_str());
+        let Some(slot) = found.filter(|slot| self.sessions.get(*slot).life == life) else {
+            return match self.deletions.get(&key) {
+                Some(record) => Applied::Deleted(None, Box::new(deletion(&key, record))),
+                None => Code::SessionNotFound.into(),
+            };
+        };
+        let session = self.sessions.get(slot);
+        let at = later(session.updated_at.max(session.last_at), command.at.to_native());
+        self.delete_slot((group, index), slot, at)
+    }
+
+    /// Deletes the session in a slot, or begins to if it shares events.
+    pub(crate) fn delete_slot(
+        &mut self,
+        at: (GroupId, Index),
+        slot: Slot,
+        deleted_at: Micros,
+    ) -> Applied {
+        if !self.leaves_in_steps(slot) {
+            return self.delete_at_once(at, slot, deleted_at);
+        }
+        let is_new = self.sessions.get(slot).role() == Role::Shown;
+        if is_new {
+            self.mark_deleted(slot, deleted_at);
+        }
+        match self.ended(self.sessions.id(slot), None) {
+            Some(deletion) => Applied::Deleted(is_new.then_some(slot), Box::new(deletion)),
+            // A keeper leaves by itself.
+            None => Code::SessionNotFound.into(),
+        }
+    }
+
+    /// Deletes a session that is the base of no fork.
+    pub(crate) fn delete_at_once(
+        &mut self,
+        (group, index): (GroupId, Index),
+        slot: Slot,
+        deleted_at: Micros,
+    ) -> Applied {
+        assert!(self.forks_of(slot).is_none(), "no fork reads from a deleted session");
+        let session = self.sessions.get(slot);
+        let key = (group, self.sessions.id(slot).clone(), session.life);
+        let record = Record {
+            index,
+            creator: session.creator.clone(),
+            created_at: session.created_at,
+            deleted_at,
+            erased_at: None,
+            archive: archive_of(session),
+        };
+        self.remove(key.1.as_str());
+        let deletion = deletion(&key, &record);
+        self.deletions.add(key, record);
+        Applied::Deleted(Some(slot), Box::new(deletion))
+    }
+
+    /// Takes a session out of the index. Its tails must be closed before the end of the turn.
+    pub(crate) fn remove(&mut self, id: &str) -> Slot {
+        let slot = self.sessions.find(id).expect("the caller has found it");
+        // A running flush or snapshot still shows it.
+        self.change(id, slot);
+        if let Some(archiving) = &mut self.archiving {
+            archiving.forget(slot, self.sessions.get(slot));
+        }
+        self.times.remove(slot);
+        self.expiries.remove(slot);
+        self.unindex_sharing(slot);
+        self.sessions.unlink(id)
+    }
+
+    /// Frees the memory of some deleted sessions, unless a snapshot needs their slots. No flush may be running. Returns
+    /// their slots.
+    pub(crate) fn free_deleted(&mut self) -> Vec<Slot> {
+        let is_free = |slot: &Slot| {
+            let group = self.sessions.get(*slot).group;
+            !self.frames.values().any(|frames| frames.group() == group)
+        };
+        let free: Vec<Slot> = self.sessions.gone().filter(is_free).take(FREED_PER_TURN).collect();
+        for slot in &free {
+            let group = self.sessions.get(*slot).group;
+            if let Some(slots) = self.by_group.get_mut(&group) {
+                let born = self.sessions.get(*slot).born;
+                let place = slots.binary_search_by_key(&born, |slot| self.sessions.get(*slot).born);
+                slots.remove(place.expect("a group has the slots of its sessions"));
+            }
+            let (id, session) = self.sessions.free(*slot);
+            self.hot_bytes -= session.hot.iter().map(event_cost).sum::<u64>();
+            self.context_bytes -= session.context().map_or(0, Context::bytes);
+            self.session_bytes -= fixed_bytes(id.as_str());
+            self.session_bytes -= session.counted_bytes;
+        }
+        free
+    }
+
+    /// The sessions of a group, with the lives of their ids.
+    pub(crate) fn lives_of(&self, group: GroupId) -> BTreeMap<SessionId, u64> {
+        let sessions = &self.sessions;
+        let slots = self.of_group(group).iter().filter(|slot| !sessions.is_gone(**slot));
+        slots.map(|slot| (sessions.id(*slot).clone(), sessions.get(*slot).life)).collect()
+    }
+
+    /// The receipt of the newest deletion of an id, or of the session that was created then.
+    pub(crate) fn deletion(
+        &self,
+        group: GroupId,
+        session: &SessionId,
+        created_at: Option<Micros>,
+    ) -> Option<(&Key, &Record)> {
+        let mut of_it = self.deletions.of(group, session);
+        of_it.rfind(|(_, record)| created_at.is_none_or(|at| at == record.created_at))
+    }
+
+    pub(crate) fn mark_erased(&mut self, group: GroupId, command: &ArchivedMarkErased) -> Applied {
+        for erased in command.sessions.iter() {
+            let session = SessionId::new(erased.session.as_str()).expect("it is not empty");
+            let key = (group, session, erased.life.to_native());
+            if let Some(record) = self.deletions.get(&key).filter(|it| it.erased_at.is_none()) {
+                self.unerased.add_deleted(group, record.index, &key.1);
+            }
+            self.deletions.erased(&key, Micros(command.at.to_native()));
+        }
+        Applied::Noted
+    }
+
+    /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If not, it belongs to a
+    /// group that was divided from the snapshot's.
+    pub(crate) fn remove_missing(&mut self, id: &SessionId) -> (Slot, bool) {
+        let slot = self.remove(id.as_str());
+        let is_deleted = self.divisions.home(id.as_str()) == self.sessions.get(slot).group;
+        if is_deleted {
+            self.unerased.add(id.clone());
+        }
+        (slot, is_deleted)
+    }
+
+    /// Replaces the deletions of a group by those of a snapshot. `skips_entries` is set if the snapshot may take the place
+    /// of entries that this node has in its log and never applied.
+    pub(crate) fn replace_deletions(
+        &mut self,
+        group: GroupId,
+        deletions: Vec<(Key, Record)>,
+        skips_entries: bool,
+    ) {
+        // Those entries may hold any session that is erased elsewhere. A pass for one of them renews the whole log.
+        let erased =
+            deletions.iter().find(|(_, record)| skips_entries && record.erased_at.is_some());
+        if let Some((key, _)) = erased {
+            self.unerased.add(key.1.clone());
+        }
+        for (index, key) in self.deletions.pending_of(group, Index(0)) {
+            self.unerased.add_deleted(group, index, &key.1);
+        }
+        self.deletions.forget_group(group);
+        for (key, record) in deletions {
+            self.deletions.add(key, record);
+        }
+    }
+
+    pub(crate) fn mark_lives(&mut self, group: GroupId, command: &ArchivedMarkLives) -> Applied {
+        let archive = command.archive.to_native();
+        let mut last = None;
+        for mark in command.marks.iter() {
+            let id = mark.session.as_str();
+            let Some(slot) = self.sessions.find(id) else { continue };
+            let session = self.sessions.get(slot);
+            if (session.group, session.life) == (group, mark.life.to_native()) {
+                self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
+                last = Some(slot);
+            }
+        }
+        last.map_or_else(|| Code::SessionNotFound.into(), Applied::Session)
+    }
+}
+
+/// A deletion's receipt. What it waits for is known to the leader alone.
+pub(crate) fn deletion((_, session, _): &Key, record: &Record) -> Deletion {
+    Deletion {
+        session: session.clone(),
+        creator: record.creator.as_deref().cloned().unwrap_or_else(Principal::service),
+        created_at: record.created_at,
+        deleted_at: record.deleted_at,
+        erased_at: record.erased_at,
+        waiting_for: Vec::new(),
+    }
+}
+
+/// The archive that has some of a session, as far as this replica knows.
+pub(crate) fn archive_of(session: &Session) -> Option<ArchiveId> {
+    let marked = session.extras.as_ref().and_then(|extras| extras.archive).map(ArchiveId);
+    // A snapshot names archive 0 for events that were deleted before they could be fetched.
+    let mut archives = session.extents.iter().filter_map(Extent::archive);
+    marked.or_else(|| archives.find(|archive| archive.0 != 0))
+}

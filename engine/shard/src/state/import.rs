@@ -1,0 +1,181 @@
+//! Imports sessions with their history, records how far sessions are archived, and moves sessions to another tenant.
+
+mod restore;
+
+use bytes::Bytes;
+use model::command::{ArchivedMarkArchived, ArchivedMoveTenant};
+use model::error::Code;
+use model::history::{Import, ImportWith, ImportedDedupe};
+use model::ids::{GroupId, Micros, Seq, SessionId};
+
+use crate::state::append::durable_streams::StreamState;
+use crate::state::context::Context;
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{DedupeEntry, DedupeTable, Session, event_cost};
+use crate::state::sessions::Slot;
+
+impl Machine {
+    /// Creates a session with its first events, or appends the next ones. The HTTP layer has checked the command's
+    /// content.
+    pub(crate) fn import(&mut self, group: GroupId, part: &Import) -> Applied {
+        let id = part.session.as_str();
+        let slot = match (self.sessions.find(id), &part.made) {
+            (None, Some(made)) if part.first == 1 => {
+                let mut session = Session::new(group, Micros(made.created_at));
+                session.extras_mut().importing = true;
+                session.captured = self.capture.number();
+                self.insert_new(part.session.clone(), session)
+            }
+            (None, _) => return Code::SessionNotFound.into(),
+            (Some(slot), made) => {
+                let session = self.sessions.get(slot);
+                let is_it = made.as_ref().is_none_or(|made| {
+                    (part.kind, Micros(made.created_at)) == (session.kind(), session.created_at)
+                });
+                if !session.is_importing() || !is_it {
+                    return Code::SessionExists.into();
+                }
+                slot
+            }
+        };
+        if part.first != self.sessions.get(slot).last_seq.next().0 {
+            return Code::SessionImporting.into();
+        }
+        let session = self.change(id, slot);
+        let held_before = session.context().map_or(0, Context::bytes);
+        if let Some(made) = &part.made {
+            session.title.clone_from(&made.title);
+            session.set_metadata(&made.metadata);
+            session.set_creator(made.creator.clone());
+            session.updated_at = Micros(made.updated_at);
+            session.version = made.version;
+            session.hidden = made.hidden;
+            if let (Some(kind), Some(context)) = (part.kind, &made.context) {
+                session.set_context(Context::imported(kind, context));
+            }
+        }
+        let mut hot_bytes = 0;
+        for event in &part.events {
+            let json = Bytes::copy_from_slice(event.as_bytes());
+            hot_bytes += event_cost(&json);
+            session.last_seq = session.last_seq.next();
+            session.hot.push_back(json);
+        }
+        session.last_at = session.last_at.max(Micros(part.last_at));
+        fill(&mut session.producers, &part.producers);
+        fill(&mut session.keys, &part.keys);
+        if !part.batches.is_empty() {
+            fill(&mut session.extras_mut().batches, &part.batches);
+        }
+        if let (Some(window), Some(context)) = (&part.window, session.context_mut()) {
+            context.window.import(window);
+        }
+        session.extras_mut().importing = !part.is_last;
+        let held = session.context().map_or(0, Context::bytes);
+        self.hot_bytes += hot_bytes;
+        self.context_bytes = self.context_bytes - held_before + held;
+        self.note_events(id, slot);
+        match &part.made {
+            Some(_) => self.note_row(id, slot),
+            None => self.note_row_to_archive(id, slot),
+        }
+        Applied::Session(slot)
+    }
+
+    /// Imports a part of a session that has fields which few sessions need.
+    pub(crate) fn import_with(&mut self, group: GroupId, with: &ImportWith) -> Applied {
+        // A fork may be deleted while it is copied, and another client's fork may have its id by now.
+        let found = self.sessions.find(with.part.session.as_str());
+        let origin = found
+            .map(|slot| self.sessions.get(slot))
+            .map(|it| (it.forked_from(), it.stream_settings()));
+        let wanted = (with.extras.forked_from.as_ref(), with.extras.stream.as_ref());
+        if origin.is_some_and(|origin| origin != (None, None) && origin != wanted) {
+            return Code::SessionExists.into();
+        }
+        let outcome = self.import(group, &with.part);
+        if let Applied::Session(slot) = &outcome {
+            let (id, slot) = (with.part.session.as_str(), *slot);
+            let session = self.change(id, slot);
+            session.closed = with.extras.closed;
+            session.extras_mut().forked_from.clone_from(&with.extras.forked_from);
+            if !with.extras.epochs.is_empty() {
+                fill(&mut session.extras_mut().epochs, &with.extras.epochs);
+            }
+            if let Some(settings) = &with.extras.stream {
+                let settings = Some(settings.clone());
+                let stream = StreamState { settings, ..StreamState::default() };
+                session.extras_mut().stream = Some(Box::new(stream));
+            }
+            self.set_expiry(id, slot, with.extras.expiry, with.at);
+            self.note_row(id, slot);
+        }
+        outcome
+    }
+
+    /// Whether a session exists with its complete history.
+    pub(crate) fn is_complete(&self, session: &SessionId) -> bool {
+        let slot = self.sessions.find(session.as_str());
+        slot.is_some_and(|slot| {
+            let session = self.sessions.get(slot);
+            !session.is_importing() && !session.has_ended()
+        })
+    }
+
+    /// Advances how far sessions are archived. Within one archive this never goes back; another archive begins anew.
+    pub(crate) fn mark_archived(
+        &mut self,
+        group: GroupId,
+        command: &ArchivedMarkArchived,
+    ) -> Applied {
+        let archive = command.archive.to_native();
+        let mut last = None;
+        for mark in command.marks.iter() {
+            let id = mark.session.as_str();
+            let Some(slot) = self.sessions.find(id) else { continue };
+            let session = self.sessions.get(slot);
+            // These marks are older than the second life of any id.
+            if (session.group, session.life) == (group, 0) {
+                self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
+                last = Some(slot);
+            }
+        }
+        last.map_or_else(|| Code::SessionNotFound.into(), Applied::Session)
+    }
+
+    /// Advances how far a session is archived.
+    pub(crate) fn mark_slot(&mut self, id: &str, slot: Slot, archive: u64, seq: Seq) {
+        let session = self.sessions.get(slot);
+        let seq = seq.min(session.last_seq);
+        let known = session.extras.as_ref().and_then(|extras| extras.archive);
+        if known != Some(archive) || session.archived_seq < seq {
+            let session = self.change(id, slot);
+            session.archived_seq = seq;
+            session.extras_mut().archive = Some(archive);
+        }
+        self.note_marked(slot);
+    }
+
+    pub(crate) fn move_tenant(&mut self, command: &ArchivedMoveTenant) -> Applied {
+        let id = command.session.as_str();
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        let mut creator = self.sessions.get(slot).creator();
+        if *creator.tenant_id != *command.tenant_id {
+            creator.tenant_id = (*command.tenant_id).into();
+            let session = self.change(id, slot);
+            session.set_creator(creator);
+            session.updated_at = later(session.updated_at, command.at.to_native());
+            self.note_row(id, slot);
+        }
+        Applied::Session(slot)
+    }
+}
+
+fn fill(table: &mut DedupeTable, known: &[ImportedDedupe]) {
+    for ImportedDedupe { name, counter, seq, fingerprint } in known {
+        let (counter, seq, fingerprint) = (*counter, Seq(*seq), *fingerprint);
+        table.set(name, DedupeEntry { counter, seq, fingerprint });
+    }
+}

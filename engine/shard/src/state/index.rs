@@ -1,0 +1,167 @@
+//! An index of sessions for lists: pairs of a key and a session, ordered by key, then by the session's id. They are
+//! stored in runs of a few hundred pairs, so a change moves few of them. The index is built from the sessions and is
+//! never written to disk.
+
+pub(crate) mod list_keys;
+
+use std::iter::Peekable;
+
+use model::ids::SessionId;
+
+use crate::base::slab::{Slab, Slot};
+use crate::state::index::list_keys::{Key, Keys};
+
+/// Pairs in a full run. A full run is split.
+const RUN: usize = 512;
+/// Pairs in a run when the index is built.
+const RUN_BUILT: usize = 384;
+
+type Pair = (Key, Slot);
+
+/// What the index needs of a session.
+#[derive(Debug)]
+pub(crate) struct Name {
+    pub(crate) id: SessionId,
+    pub(crate) keys: Keys,
+}
+
+/// The pairs of all sessions. No run is empty.
+#[derive(Debug, Default)]
+pub(crate) struct KeyIndex {
+    runs: Vec<Vec<Pair>>,
+}
+
+/// A position between two pairs: a run, and the number of pairs before the position in it.
+#[derive(Debug, Clone, Copy)]
+struct PairPosition {
+    run: usize,
+    at: usize,
+}
+
+impl KeyIndex {
+    /// Adds the pairs of many sessions. The sessions come in the order of their ids, after all that are in the index,
+    /// so no ids need to be compared.
+    pub(crate) fn extend(&mut self, mut pairs: Vec<Pair>) {
+        // Pairs with the same key keep their order.
+        pairs.sort_by_key(|(key, _)| *key);
+        let mut rest = &pairs[..];
+        let before = std::mem::take(&mut self.runs);
+        let mut runs = Vec::with_capacity(before.len() + pairs.len() / RUN_BUILT + 1);
+        let mut before = before.into_iter().peekable();
+        while let Some(run) = before.next() {
+            let next = before.peek().map(|next| next[0].0);
+            let count =
+                next.map_or(rest.len(), |next| rest.partition_point(|(key, _)| *key < next));
+            let (here, behind) = rest.split_at(count);
+            rest = behind;
+            if here.is_empty() {
+                runs.push(run);
+                continue;
+            }
+            let merged = merge(&run, here);
+            if merged.len() < RUN {
+                runs.push(merged);
+            } else {
+                runs.extend(merged.chunks(RUN_BUILT).map(<[Pair]>::to_vec));
+            }
+        }
+        runs.extend(rest.chunks(RUN_BUILT).map(<[Pair]>::to_vec));
+        self.runs = runs;
+    }
+
+    /// Adds a new pair.
+    pub(crate) fn insert(&mut self, (key, slot): Pair, names: &Slab<Name>) {
+        let place = self.behind(key, names.get(slot).id.as_str(), names);
+        if self.runs.is_empty() {
+            self.runs.push(Vec::new());
+        }
+        let run = &mut self.runs[place.run];
+        run.insert(place.at, (key, slot));
+        if run.len() == RUN {
+            let rest = run.split_off(RUN / 2);
+            self.runs.insert(place.run + 1, rest);
+        }
+    }
+
+    /// Removes an existing pair.
+    pub(crate) fn remove(&mut self, (key, slot): Pair, names: &Slab<Name>) {
+        let PairPosition { run, at } = self.behind(key, names.get(slot).id.as_str(), names);
+        let removed = self.runs[run].remove(at - 1);
+        assert!(removed == (key, slot), "the index has every key of every session");
+        if self.runs[run].is_empty() {
+            self.runs.remove(run);
+        } else if let Some([run_left, next]) = self.runs.get_mut(run..run + 2)
+            && run_left.len() + next.len() <= RUN / 2
+        {
+            run_left.append(next);
+            self.runs.remove(run + 1);
+        }
+    }
+
+    /// About how many sessions have a key.
+    pub(crate) fn count(&self, key: Key) -> usize {
+        let rank = |place: PairPosition| place.run * RUN_BUILT + place.at;
+        let first = rank(self.place(|(other, _)| *other < key));
+        rank(self.place(|(other, _)| *other <= key)).saturating_sub(first)
+    }
+
+    /// Sessions with one of some keys, in byte order of their ids, those after `cursor` or all.
+    pub(crate) fn with_any<'a>(
+        &'a self,
+        keys: &[Key],
+        cursor: Option<&str>,
+        names: &'a Slab<Name>,
+    ) -> impl Iterator<Item = Slot> + use<'a> {
+        let with = |key: &Key| self.with(*key, cursor.unwrap_or_default(), names).peekable();
+        let mut heads: Vec<Peekable<_>> = keys.iter().map(with).collect();
+        std::iter::from_fn(move || {
+            let next = heads.iter_mut().filter_map(|head| head.peek().copied());
+            let next = next.min_by_key(|slot| &names.get(*slot).id)?;
+            // Two texts of one session can match two of the keys.
+            for head in &mut heads {
+                head.next_if_eq(&next);
+            }
+            Some(next)
+        })
+    }
+
+    fn with<'a>(
+        &'a self,
+        key: Key,
+        cursor: &str,
+        names: &Slab<Name>,
+    ) -> impl Iterator<Item = Slot> + use<'a> {
+        let PairPosition { run, at } = self.behind(key, cursor, names);
+        let rest = self.runs.get(run).map_or(&[][..], |run| &run[at..]);
+        let later = self.runs.iter().skip(run + 1).flatten();
+        let pairs = rest.iter().chain(later);
+        pairs.take_while(move |(other, _)| *other == key).map(|(_, slot)| *slot)
+    }
+
+    /// The position after a key's sessions up to an id.
+    fn behind(&self, key: Key, id: &str, names: &Slab<Name>) -> PairPosition {
+        self.place(|(other, slot)| {
+            *other < key || (*other == key && names.get(*slot).id.as_str() <= id)
+        })
+    }
+
+    fn place(&self, is_before: impl Fn(&Pair) -> bool) -> PairPosition {
+        let run = self.runs.partition_point(|run| is_before(&run[0])).saturating_sub(1);
+        let at = self.runs.get(run).map_or(0, |run| run.partition_point(is_before));
+        PairPosition { run, at }
+    }
+}
+
+/// Merges two sorted runs. Among pairs with the same key, those of `run` come first.
+fn merge(run: &[Pair], others: &[Pair]) -> Vec<Pair> {
+    let mut merged = Vec::with_capacity(run.len() + others.len());
+    let mut rest = run;
+    for pair in others {
+        let (before, behind) = rest.split_at(rest.partition_point(|(key, _)| *key <= pair.0));
+        merged.extend_from_slice(before);
+        merged.push(*pair);
+        rest = behind;
+    }
+    merged.extend_from_slice(rest);
+    merged
+}

@@ -1,0 +1,232 @@
+//! What lists find sessions by. A session has a key for its tenant, its creator and each text of its metadata. Keys also
+//! tell whether lists show the session, so a list of shown sessions never meets hidden ones. Different texts can
+//! have the same key: a list still looks at each session it finds.
+
+use model::api::{List, Visibility};
+use model::command::Principal;
+use model::json;
+use model::limits::LIST_TEXTS_PER_SESSION;
+
+use crate::state::forks::Role;
+use crate::state::session::Session;
+
+/// A hash of one property of a session.
+pub(crate) type Key = u32;
+
+/// Bytes of memory for a key: four here, eight in the index, and the index's spare room.
+const KEY_BYTES: usize = 16;
+
+/// The visibility of a session, for a list that visits all names without a filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shown {
+    /// Lists show it unless they ask only for hidden sessions.
+    Active,
+    /// Lists show it if they ask for it.
+    Hidden,
+    /// Only a search for the sessions that keep a deleted one's events shows it.
+    Expired,
+    /// It belongs to one of the older APIs, which have no lists, is deleted, or is a keeper.
+    Never,
+}
+
+impl Shown {
+    pub(crate) fn of(session: &Session) -> Shown {
+        match (session.kind(), session.hidden) {
+            _ if session.role() != Role::Shown => Shown::Never,
+            (Some(_), _) => Shown::Never,
+            _ if session.is_expired() => Shown::Expired,
+            (None, true) => Shown::Hidden,
+            (None, false) => Shown::Active,
+        }
+    }
+}
+
+/// The keys of one session, ascending.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Keys {
+    indexed: Box<[Key]>,
+    /// Keys of its texts, if there are too many for the index.
+    others: Box<[Key]>,
+}
+
+impl Keys {
+    pub(crate) fn of(session: &Session) -> Keys {
+        let shown = Shown::of(session);
+        if shown == Shown::Never {
+            return Keys::default();
+        }
+        let mut texts = Vec::new();
+        json::each_text(session.metadata(), |name, value| {
+            texts.push(key(shown, Property::Text(name, value)));
+        });
+        let has_many = LIST_TEXTS_PER_SESSION < texts.len();
+        let (mut indexed, others) = if has_many {
+            (vec![key(shown, Property::ManyTexts)], texts)
+        } else {
+            (texts, Vec::new())
+        };
+        // On a server without tokens most sessions belong to this tenant, and a key that all sessions have selects
+        // nothing.
+        let creator = session.creator.as_deref();
+        let tenant =
+            creator.map(|creator| &*creator.tenant_id).filter(|tenant| !is_default(tenant));
+        indexed.extend(tenant.map(|tenant| key(shown, Property::Tenant(tenant))));
+        indexed.extend(creator.map(|creator| key(shown, Property::Creator(&creator.id))));
+        let origin = session.forked_from();
+        indexed.extend(origin.map(|origin| key(shown, Property::ForkOf(origin.session.as_str()))));
+        let fork = session.stream_settings().and_then(|stream| stream.fork.as_ref());
+        let ancestors = fork.into_iter().flat_map(|fork| &fork.ancestors);
+        indexed.extend(
+            ancestors.map(|ancestor| key(shown, Property::DescendantOf(ancestor.as_str()))),
+        );
+        if shown == Shown::Hidden {
+            indexed.push(key(shown, Property::Any));
+        }
+        let [indexed, others] = [indexed, others].map(|mut keys| {
+            keys.sort_unstable();
+            keys.dedup();
+            keys.into()
+        });
+        Keys { indexed, others }
+    }
+
+    /// Bytes of memory that they use here and in the index.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.indexed.len() * KEY_BYTES + size_of_val(&*self.others)
+    }
+
+    pub(crate) fn indexed(&self) -> impl ExactSizeIterator<Item = Key> {
+        self.indexed.iter().copied()
+    }
+
+    /// Whether a key is one of those in the index.
+    pub(crate) fn is_indexed(&self, key: Key) -> bool {
+        self.indexed.binary_search(&key).is_ok()
+    }
+
+    fn has(&self, key: Key) -> bool {
+        self.is_indexed(key) || self.others.binary_search(&key).is_ok()
+    }
+}
+
+fn is_default(tenant: &str) -> bool {
+    *tenant == *Principal::service().tenant_id
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Property<'a> {
+    /// Every session has it.
+    Any,
+    /// The session has more texts than the index holds for one session.
+    ManyTexts,
+    Tenant(&'a str),
+    /// The id of the principal that made the session.
+    Creator(&'a str),
+    /// The session of which it is a fork.
+    ForkOf(&'a str),
+    /// A stream from which it was made, directly or not.
+    DescendantOf(&'a str),
+    /// A top-level member of the metadata, and the string it holds.
+    Text(&'a str, &'a str),
+}
+
+/// FNV-1a over a property. The bits are mixed once more, since similar texts differ in few of them.
+fn key(shown: Shown, property: Property<'_>) -> Key {
+    let (kind, name, value) = match property {
+        Property::Any => (0, "", ""),
+        Property::ManyTexts => (1, "", ""),
+        Property::Tenant(tenant) => (2, "", tenant),
+        Property::Text(name, value) => (3, name, value),
+        Property::Creator(id) => (4, "", id),
+        Property::ForkOf(session) => (5, "", session),
+        Property::DescendantOf(session) => (6, "", session),
+    };
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    // This byte separates the two: it occurs in no UTF-8 text.
+    let bytes = [shown as u8, kind].into_iter().chain(name.bytes()).chain([0xff]);
+    for byte in bytes.chain(value.bytes()) {
+        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    }
+    hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    Key::try_from(hash >> 32).expect("half of the bits are left")
+}
+
+/// The filter of a list, as keys.
+#[derive(Debug)]
+pub(crate) struct ListFilter {
+    visibility: Visibility,
+    /// Conditions that every session of the list meets.
+    all: Vec<Wanted>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Wanted {
+    /// A session that meets it has one of these keys.
+    keys: Vec<Key>,
+    /// The index has such a session under one of these keys.
+    found_by: Vec<Key>,
+}
+
+impl Wanted {
+    /// The keys under which the index has all sessions that may meet it.
+    pub(crate) fn found_by(&self) -> &[Key] {
+        &self.found_by
+    }
+}
+
+impl ListFilter {
+    /// The filter of a list, for one tenant or for all.
+    pub(crate) fn by(list: &List) -> ListFilter {
+        let keys = |property: Property<'_>| -> Vec<Key> {
+            shown_by(list.visibility).iter().map(|shown| key(*shown, property)).collect()
+        };
+        let text = |(name, value): &(Box<str>, Box<str>)| {
+            let keys_of_text = keys(Property::Text(name, value));
+            let found_by = [&keys_of_text[..], &keys(Property::ManyTexts)].concat();
+            Wanted { keys: keys_of_text, found_by }
+        };
+        let other = |property| Wanted { keys: keys(property), found_by: keys(property) };
+        let mut all: Vec<Wanted> = list.metadata.iter().map(text).collect();
+        let tenant = list.tenant.as_deref().filter(|tenant| !is_default(tenant));
+        all.extend(tenant.map(|tenant| other(Property::Tenant(tenant))));
+        let origin = list.forked_from.as_ref();
+        all.extend(origin.map(|session| other(Property::ForkOf(session.as_str()))));
+        let ancestor = list.descendants_of.as_ref();
+        all.extend(ancestor.map(|session| other(Property::DescendantOf(session.as_str()))));
+        all.extend(list.creators.as_ref().and_then(|creators| {
+            let ids = || creators.others.iter().chain([&creators.id]);
+            // What a server without tokens makes has no key for that.
+            let has_default = ids().any(|id| **id == *Principal::service().id);
+            let made_by = || ids().flat_map(|id| keys(Property::Creator(id))).collect();
+            (!has_default).then(|| Wanted { keys: made_by(), found_by: made_by() })
+        }));
+        if all.is_empty() && list.visibility == Visibility::Hidden {
+            all.push(other(Property::Any));
+        }
+        ListFilter { visibility: list.visibility, all }
+    }
+
+    /// The conditions that have keys. Empty if the list has none.
+    pub(crate) fn wanted(&self) -> &[Wanted] {
+        &self.all
+    }
+
+    /// Whether a session with these keys may match the list.
+    pub(crate) fn admits(&self, keys: &Keys) -> bool {
+        self.all.iter().all(|wanted| wanted.keys.iter().any(|key| keys.has(*key)))
+    }
+
+    /// Whether the list includes sessions of this visibility.
+    pub(crate) fn shows(&self, shown: Shown) -> bool {
+        shown_by(self.visibility).contains(&shown)
+    }
+}
+
+fn shown_by(visibility: Visibility) -> &'static [Shown] {
+    match visibility {
+        Visibility::Active => &[Shown::Active],
+        Visibility::Hidden => &[Shown::Hidden],
+        Visibility::All => &[Shown::Active, Shown::Hidden],
+        Visibility::WithExpired => &[Shown::Active, Shown::Hidden, Shown::Expired],
+    }
+}

@@ -1,0 +1,485 @@
+//! The state machine: applies the commands of all groups of a shard in log order. Its decisions depend only on
+//! replicated state, so every replica comes to the same outcome.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::api::Appended;
+use model::command::{
+    ArchivedAppend, ArchivedCommand, ArchivedCreate, ArchivedDedupe, ArchivedPatch,
+    ArchivedPrincipal, ArchivedTitleChange, Principal,
+};
+use model::context::{Change, ContextReply, Kind, NumberedChange};
+use model::ending::Deletion;
+use model::error::{Code, Refusal};
+use model::expiry::Expire;
+use model::history::{Import, ImportWith, Restore};
+use model::ids::{GroupId, Micros, Placement, SessionId};
+use model::json;
+use model::limits::BODY_BYTES_MAX;
+use model::run::{ChangeRun, LinesReply, RunReply};
+use model::stream::StreamReply;
+use raft::{Index, Term};
+
+use crate::state::append::outcome::RecentAppends;
+use crate::state::capture::Capture;
+use crate::state::context::Context;
+use crate::state::divisions::{Divided, Divisions};
+use crate::state::ending::deletions::Deletions;
+use crate::state::ending::leftovers::Leftovers;
+use crate::state::ending::unerased::Unerased;
+use crate::state::forks::Forks;
+use crate::state::forks::keepers::id_is_not_free;
+use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session, event_cost};
+use crate::state::session_budget::fixed_bytes;
+use crate::state::sessions::{Sessions, Slot};
+use crate::state::snapshot_frames::Frames;
+use crate::state::timetable::Timetable;
+use crate::state::unarchived::Archiving;
+
+/// All sessions of a shard and what they hold in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Machine {
+    pub(crate) sessions: Sessions,
+    /// The sessions of each group, in the order of their creation.
+    pub(crate) by_group: BTreeMap<GroupId, Vec<Slot>>,
+    pub(crate) divisions: Divisions,
+    /// Whether other nodes may ask what became of an append.
+    pub(crate) is_shared: bool,
+    /// Bytes of events in memory.
+    pub(crate) hot_bytes: u64,
+    /// Bytes that contexts and conversations hold beside their events.
+    pub(crate) context_bytes: u64,
+    /// Bytes that sessions hold beside their events; see `session_budget`.
+    pub(crate) session_bytes: u64,
+    /// Sessions that a running flush must capture before they change.
+    pub(crate) capture: Capture,
+    /// Events that an archive lacks. Set once an archiver has asked.
+    pub(crate) archiving: Option<Archiving>,
+    /// Snapshots that must encode sessions before they change, by their numbers.
+    pub(crate) frames: BTreeMap<u64, Frames>,
+    pub(crate) deletions: Deletions,
+    pub(crate) leftovers: Leftovers,
+    pub(crate) unerased: Unerased,
+    pub(crate) forks: Forks,
+    /// Appends and changes whose replies may have been lost.
+    pub(crate) recent: RecentAppends,
+    /// The life of an id that begins with the present command.
+    life: u64,
+    /// The present time in monotonic microseconds. No outcome of a command depends on it.
+    pub(crate) clock: u64,
+    /// When sessions must be looked at whose runs may be silent, or that have expired: in monotonic microseconds.
+    pub(crate) times: Timetable,
+    /// When sessions expire, in wall-clock microseconds.
+    pub(crate) expiries: Timetable,
+}
+
+/// The place of a command in the log of its group.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Place {
+    pub(crate) group: GroupId,
+    pub(crate) term: Term,
+    pub(crate) index: Index,
+    /// Whether the group numbers the lives of ids: those that begin with this entry have its index.
+    pub(crate) numbers_lives: bool,
+}
+
+/// The outcome of a command.
+#[derive(Debug)]
+pub(crate) enum Applied {
+    /// The session in the slot was created or changed, or was already in the requested state.
+    Session(Slot),
+    /// The event is in the session: appended now, or found as a duplicate.
+    Appended(Slot, Appended),
+    /// The same for the events of a batch.
+    AppendedBatch(Slot, Vec<Appended>),
+    /// The outcome for a context or a conversation.
+    Context(Slot, Box<ContextReply>),
+    /// The session is deleted: now, from this slot, or before.
+    Deleted(Option<Slot>, Box<Deletion>),
+    /// The outcome of a request about a run. `is_seen` is set if it appended events.
+    Run {
+        slot: Slot,
+        is_seen: bool,
+        reply: Box<RunReply>,
+    },
+    /// Lines of a stream are in the session. `is_new` is set if any was appended.
+    Lines {
+        slot: Slot,
+        is_new: bool,
+        reply: LinesReply,
+    },
+    /// The outcome of an append to a stream. `is_new` is set if it changed the stream.
+    Stream {
+        slot: Slot,
+        is_new: bool,
+        reply: StreamReply,
+    },
+    /// The session has expired.
+    Expired(Slot),
+    /// Something was recorded that no client waits for.
+    Noted,
+    /// The group has divided.
+    Divided(Divided),
+    /// The command is not carried out: an earlier entry gave its session to another group.
+    Moved,
+    Refused(Box<Refusal>),
+}
+
+impl From<Code> for Applied {
+    fn from(code: Code) -> Applied {
+        Applied::Refused(Box::new(code.into()))
+    }
+}
+
+impl Machine {
+    /// A machine without sessions.
+    pub(crate) fn new(placement: Placement, is_shared: bool) -> Machine {
+        Machine { divisions: Divisions::new(placement), is_shared, ..Machine::default() }
+    }
+
+    /// Applies the command of an entry.
+    pub(crate) fn apply(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
+        self.life = if at.numbers_lives { at.index.0 } else { 0 };
+        if let Some(outcome) = self.skip_foreign(at.group, command) {
+            return outcome;
+        }
+        let outcome = self.carry_out(at, command);
+        match &outcome {
+            Applied::Session(slot)
+            | Applied::Appended(slot, _)
+            | Applied::AppendedBatch(slot, _)
+            | Applied::Run { slot, .. }
+            | Applied::Lines { slot, .. }
+            | Applied::Stream { slot, .. }
+            | Applied::Expired(slot)
+            | Applied::Context(slot, _) => self.recount(*slot),
+            Applied::Deleted(..) | Applied::Noted | Applied::Refused(_) => {}
+            Applied::Divided(_) | Applied::Moved => {}
+        }
+        outcome
+    }
+
+    /// The outcome of a command whose session belongs to another group.
+    fn skip_foreign(&self, group: GroupId, command: &ArchivedCommand) -> Option<Applied> {
+        use ArchivedCommand as C;
+        let divisions = &self.divisions;
+        // Marks name several sessions, and skip foreign ones one by one.
+        if divisions.most() == 0
+            || matches!(
+                command,
+                C::MarkArchived(_) | C::MarkLives(_) | C::MarkErased(_) | C::Divide(_)
+            )
+        {
+            return None;
+        }
+        let hash_slot = divisions.placement.hash_slot(command.session());
+        if !divisions.placement.contains(divisions.range(group), hash_slot) {
+            return Some(Applied::Moved);
+        }
+        // The session lies in a gap. Other replicas have carried the command out, and a snapshot has brought the result.
+        (divisions.nearest(hash_slot) != group).then(|| UNKNOWN.into())
+    }
+
+    fn carry_out(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
+        let group = at.group;
+        if let Some(id) = command.new_session()
+            && !self.free_id((group, at.index), id)
+        {
+            return Applied::Refused(Box::new(id_is_not_free()));
+        }
+        match command {
+            ArchivedCommand::Create(create) => self.create(group, create),
+            ArchivedCommand::Append(append) => self.append(append, ProducerScope::default()),
+            ArchivedCommand::Patch(patch) => self.patch(patch),
+            ArchivedCommand::Context(change) => {
+                let change = rkyv::deserialize::<Change, rkyv::rancor::Error>(&**change);
+                self.apply_change(group, &change.expect("what is there can be copied"))
+            }
+            ArchivedCommand::NumberedContext(numbered) => {
+                let copied = rkyv::deserialize::<NumberedChange, rkyv::rancor::Error>(&**numbered);
+                let NumberedChange { number, change } =
+                    copied.expect("what is there can be copied");
+                let outcome = self.apply_change(group, &change);
+                if let Applied::Context(_, answer) = &outcome {
+                    self.note_changed(group, number, answer);
+                }
+                outcome
+            }
+            ArchivedCommand::SetHidden(set) => {
+                let id = set.session.as_str();
+                let Some(slot) = self.find(id, None) else {
+                    return Code::SessionNotFound.into();
+                };
+                if self.sessions.get(slot).hidden != set.hidden {
+                    let session = self.change(id, slot);
+                    session.hidden = set.hidden;
+                    session.updated_at = later(session.updated_at, set.at.to_native());
+                    self.note_row(id, slot);
+                }
+                Applied::Session(slot)
+            }
+            ArchivedCommand::AppendBatch(batch) => {
+                self.append_batch(batch, ProducerScope::default())
+            }
+            ArchivedCommand::MarkArchived(marks) => self.mark_archived(group, marks),
+            ArchivedCommand::Import(part) => {
+                let part = rkyv::deserialize::<Import, rkyv::rancor::Error>(&**part);
+                self.import(group, &part.expect("what is there can be copied"))
+            }
+            ArchivedCommand::MoveTenant(to) => self.move_tenant(to),
+            ArchivedCommand::Close(close) => self.close(close),
+            ArchivedCommand::AppendWith(append) => self.append_with(append),
+            ArchivedCommand::Delete(delete) => self.delete(group, at.index, delete),
+            ArchivedCommand::MarkErased(erased) => self.mark_erased(group, erased),
+            ArchivedCommand::MarkLives(marks) => self.mark_lives(group, marks),
+            ArchivedCommand::ChangeRun(change) => {
+                let change = rkyv::deserialize::<ChangeRun, rkyv::rancor::Error>(&**change);
+                self.change_run(&change.expect("what is there can be copied"))
+            }
+            ArchivedCommand::CreateExpiring(new) => {
+                self.create_expiring(group, &new.create, &new.expiry)
+            }
+            ArchivedCommand::PatchExpiry(change) => {
+                self.patch_expiry(&change.patch, change.expiry.as_ref())
+            }
+            ArchivedCommand::Restore(restore) => {
+                let restore = rkyv::deserialize::<Restore, rkyv::rancor::Error>(&**restore);
+                self.restore(group, restore.expect("what is there can be copied"))
+            }
+            ArchivedCommand::ImportWith(with) => {
+                let with = rkyv::deserialize::<ImportWith, rkyv::rancor::Error>(&**with);
+                self.import_with(group, &with.expect("what is there can be copied"))
+            }
+            ArchivedCommand::Fork(fork) => self.fork(group, fork),
+            ArchivedCommand::KeepShared(step) => self.keep_shared((group, at.index), step),
+            ArchivedCommand::Divide(divide) => {
+                Applied::Divided(self.divide(group, divide.doubling, (at.term, at.index)))
+            }
+            ArchivedCommand::Expire(expire) => {
+                let expire = rkyv::deserialize::<Expire, rkyv::rancor::Error>(&**expire);
+                self.expire((group, at.index), &expire.expect("what is there can be copied"))
+            }
+        }
+    }
+
+    /// Finds a session of the given API: the sessions' own or one of the two older ones. None of them shows the
+    /// sessions of the others, or those that have ended.
+    pub(crate) fn find(&self, id: &str, kind: Option<Kind>) -> Option<Slot> {
+        let is_shown = |slot: &Slot| {
+            let session = self.sessions.get(*slot);
+            session.kind() == kind && !session.has_ended()
+        };
+        self.sessions.find(id).filter(is_shown)
+    }
+
+    /// Returns a session to change it. A running flush captures its state first.
+    pub(crate) fn change(&mut self, id: &str, slot: Slot) -> &mut Session {
+        let session = self.sessions.get_mut(slot);
+        self.capture.take(id, slot, session);
+        for frames in self.frames.values_mut() {
+            frames.take(id, slot, session);
+        }
+        session
+    }
+
+    /// Begins to encode the present state of a group's sessions for a snapshot.
+    pub(crate) fn begin_frames(&mut self, number: u64, at: Place) -> &mut Frames {
+        let frames = Frames::begin(
+            at,
+            self.divisions.lineage(at.group),
+            self.of_group(at.group),
+            &self.sessions,
+        );
+        let before = self.frames.insert(number, frames);
+        assert!(before.is_none(), "a snapshot is begun once");
+        self.frames.get_mut(&number).expect("it was just begun")
+    }
+
+    /// The next of these frames; empty after the last. `None` if the state of that moment is lost.
+    pub(crate) fn next_frames(&mut self, number: u64) -> Option<Vec<u8>> {
+        let frames = self.frames.get_mut(&number)?;
+        let group = self.by_group.get(&frames.group()).map_or(&[][..], Vec::as_slice);
+        frames.next(group, &self.sessions, &self.deletions)
+    }
+
+    /// Ends the encoding: no more frames are needed.
+    pub(crate) fn end_frames(&mut self, number: u64) {
+        self.frames.remove(&number);
+    }
+
+    pub(crate) fn create(&mut self, group: GroupId, create: &ArchivedCreate) -> Applied {
+        let id = create.session.as_str();
+        if let Some(slot) = self.sessions.find(id) {
+            let is_session = self.sessions.get(slot).kind().is_none();
+            return if is_session { Code::SessionExists } else { Code::IdInUse }.into();
+        }
+        let mut session = Session::new(group, Micros(create.at.to_native()));
+        session.title = create.title.as_ref().map(|title| (**title).into());
+        session.set_metadata(&create.metadata);
+        session.set_creator(principal(&create.creator));
+        session.captured = self.capture.number();
+        let slot = self.insert_new(SessionId::new(id).expect("an empty id is refused"), session);
+        self.note_row_to_archive(id, slot);
+        Applied::Session(slot)
+    }
+
+    /// Adds a session that a command makes: a new life of its id.
+    pub(crate) fn insert_new(&mut self, id: SessionId, session: Session) -> Slot {
+        self.insert(id, Session { life: self.life, ..session })
+    }
+
+    pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
+        let group = session.group;
+        self.context_bytes += session.context().map_or(0, Context::bytes);
+        self.session_bytes += fixed_bytes(id.as_str());
+        let slot = self.sessions.insert(id, session);
+        self.index_sharing(slot);
+        self.recount(slot);
+        self.note_times(slot);
+        self.by_group.entry(group).or_default().push(slot);
+        slot
+    }
+
+    pub(crate) fn of_group(&self, group: GroupId) -> &[Slot] {
+        self.by_group.get(&group).map_or(&[], Vec::as_slice)
+    }
+
+    /// Installs a session from another replica's snapshot, in place of an earlier state of the same session. Its tails
+    /// continue.
+    pub(crate) fn install(&mut self, id: SessionId, mut session: Session) -> Slot {
+        assert!(self.capture.number() == 0, "no flush looks at sessions that are replaced");
+        let sent = self.frames.values().any(|frames| frames.group() == session.group);
+        assert!(!sent, "no snapshot is made of sessions that are replaced");
+        assert!(session.hot.is_empty(), "what is taken over is on disk");
+        let found = self.sessions.find(id.as_str());
+        let Some(slot) = found.filter(|slot| self.sessions.get(*slot).life == session.life) else {
+            assert!(found.is_none(), "another life of the id was removed");
+            let slot = self.insert(id.clone(), session);
+            self.note_events(id.as_str(), slot);
+            return slot;
+        };
+        self.unindex_sharing(slot);
+        let known = self.sessions.get_mut(slot);
+        assert!(known.last_seq <= session.last_seq, "a snapshot is ahead of what it replaces");
+        assert!(known.group == session.group, "a group takes its range before its sessions");
+        session.tails = std::mem::take(&mut known.tails);
+        (session.counted_bytes, session.born) = (known.counted_bytes, known.born);
+        self.hot_bytes -= known.hot.iter().map(event_cost).sum::<u64>();
+        self.context_bytes -= known.context().map_or(0, Context::bytes);
+        self.context_bytes += session.context().map_or(0, Context::bytes);
+        *known = session;
+        self.index_sharing(slot);
+        self.sessions.mark(id.as_str());
+        self.note_events(id.as_str(), slot);
+        self.recount(slot);
+        self.note_times(slot);
+        slot
+    }
+
+    pub(crate) fn append(&mut self, append: &ArchivedAppend, scope: ProducerScope) -> Applied {
+        let id = append.session.as_str();
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        let expected_seq = append.expected_seq.as_ref().map(|seq| seq.to_native());
+        let attempt = attempt((expected_seq, scope), &append.dedupe, append.fingerprint);
+        let session = self.sessions.get(slot);
+        if session.is_importing() {
+            return Code::SessionImporting.into();
+        }
+        match session.decide(&attempt) {
+            Err(refusal) => Applied::Refused(Box::new(refusal)),
+            Ok(Decision::Deduped(seq)) => Applied::Appended(slot, session.appended(seq, true)),
+            Ok(Decision::Append(seq)) => {
+                let at = later(session.last_at, append.at.to_native());
+                let json = event_json(seq.0, &append.fragment, &at.to_string());
+                self.hot_bytes += event_cost(&json);
+                let session = self.change(id, slot);
+                session.push(&attempt, at, json);
+                let (appended, group) = (session.appended(seq, false), session.group);
+                self.note_events(id, slot);
+                if matches!(append.dedupe, ArchivedDedupe::Nothing) {
+                    self.note_appended(group, append.fingerprint, seq);
+                }
+                Applied::Appended(slot, appended)
+            }
+        }
+    }
+
+    pub(crate) fn patch(&mut self, patch: &ArchivedPatch) -> Applied {
+        let id = patch.session.as_str();
+        let Some(slot) = self.find(id, None) else {
+            return Code::SessionNotFound.into();
+        };
+        let version = self.sessions.get(slot).version;
+        if let Some(expected) = patch.expected_version.as_ref()
+            && expected.to_native() != version
+        {
+            let refusal = Refusal::expected_version(expected.to_native(), version);
+            return Applied::Refused(Box::new(refusal));
+        }
+        let merged = patch
+            .metadata
+            .as_ref()
+            .map(|metadata| json::merge(self.sessions.get(slot).metadata(), metadata));
+        // Without a bound, merging could let metadata grow with every patch.
+        if merged.as_ref().is_some_and(|merged| BODY_BYTES_MAX < merged.len()) {
+            return Code::InvalidMetadata.into();
+        }
+        let session = self.change(id, slot);
+        match &patch.title {
+            ArchivedTitleChange::Keep => {}
+            ArchivedTitleChange::Clear => session.title = None,
+            ArchivedTitleChange::Set(title) => session.title = Some((**title).into()),
+        }
+        if let Some(merged) = merged {
+            session.set_metadata(&merged);
+        }
+        session.version += 1;
+        session.updated_at = later(session.updated_at, patch.at.to_native());
+        self.note_row(id, slot);
+        Applied::Session(slot)
+    }
+}
+
+/// The command's append, as the session checks it.
+pub(crate) fn attempt(
+    (expected_seq, scope): (Option<u64>, ProducerScope),
+    dedupe: &ArchivedDedupe,
+    fingerprint: [u8; 16],
+) -> Attempt<'_> {
+    let dedupe = match dedupe {
+        ArchivedDedupe::Producer(producer) => {
+            AttemptDedupe::Producer(&producer.id, producer.seq.to_native())
+        }
+        ArchivedDedupe::Key(key) => AttemptDedupe::Key(key),
+        ArchivedDedupe::Nothing => AttemptDedupe::Nothing,
+    };
+    let ProducerScope { run, epoch } = scope;
+    Attempt { expected_seq, dedupe, epoch, fingerprint, run }
+}
+
+/// The later of two times. A new leader's clock may be behind that of the previous leader, but the times that clients
+/// see never go back.
+pub(crate) fn later(known: Micros, at: u64) -> Micros {
+    known.max(Micros(at))
+}
+
+pub(crate) fn principal(archived: &ArchivedPrincipal) -> Principal {
+    Principal {
+        tenant_id: (*archived.tenant_id).into(),
+        id: (*archived.id).into(),
+        kind: (*archived.kind).into(),
+    }
+}
+
+/// The event's JSON for clients: built once and shared by all readers. `at` is the text of its time.
+pub(crate) fn event_json(seq: u64, fragment: &str, at: &str) -> Bytes {
+    let mut number = itoa::Buffer::new();
+    let pieces = ["{\"seq\":", number.format(seq), ",", fragment, ",\"inserted_at\":\"", at, "\"}"];
+    Bytes::from(pieces.concat())
+}
+
+/// The answer to a request whose entry may or may not be committed later.
+pub(crate) const UNKNOWN: Code = Code::RaftTimeout;

@@ -1,0 +1,246 @@
+//! All sessions of a shard: an index by id, an index for the filters of lists, and slots that never move.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, ControlFlow};
+
+use model::ids::SessionId;
+
+use crate::base::slab::Slab;
+pub(crate) use crate::base::slab::Slot;
+use crate::state::index::list_keys::{Key, Keys, ListFilter, Shown, Wanted};
+use crate::state::index::{KeyIndex, Name};
+use crate::state::session::Session;
+
+#[derive(Debug, Clone, Copy)]
+struct Entry {
+    slot: Slot,
+    shown: Shown,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Sessions {
+    index: BTreeMap<SessionId, Entry>,
+    slab: Slab<Session>,
+    names: Slab<Name>,
+    keys: KeyIndex,
+    indexed: Indexed,
+    /// Deleted sessions that still have their slots, since a running flush or snapshot may need their former state.
+    gone: BTreeSet<Slot>,
+    /// Sessions that were ever inserted.
+    born: u64,
+}
+
+/// Which sessions are in the index for lists.
+#[derive(Debug, Default)]
+enum Indexed {
+    #[default]
+    All,
+    /// Those up to an id, or none yet. The others are added in the order of their ids. To find a position for every key
+    /// of each new session would take many times as long.
+    UpTo(Option<SessionId>),
+}
+
+impl Indexed {
+    fn has(&self, id: &str) -> bool {
+        match self {
+            Indexed::All => true,
+            Indexed::UpTo(last) => last.as_ref().is_some_and(|last| id <= last.as_str()),
+        }
+    }
+}
+
+/// A session that may match a list.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Candidate<'a> {
+    pub(crate) id: &'a SessionId,
+    pub(crate) slot: Slot,
+    /// Whether it must be checked. If not, it surely does not match.
+    pub(crate) may_be: bool,
+}
+
+impl Sessions {
+    pub(crate) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub(crate) fn find(&self, id: &str) -> Option<Slot> {
+        self.index.get(id).map(|entry| entry.slot)
+    }
+
+    /// Prepares for many new sessions: they are added to the index by [`Sessions::index_some`].
+    pub(crate) fn index_later(&mut self) {
+        assert!(self.index.is_empty(), "only the first sessions wait");
+        self.indexed = Indexed::UpTo(None);
+    }
+
+    /// Whether the index for lists is complete. Until then lists visit all sessions.
+    pub(crate) fn are_indexed(&self) -> bool {
+        matches!(self.indexed, Indexed::All)
+    }
+
+    /// Adds the next sessions to the index, about `most`. Each of their keys counts as one.
+    pub(crate) fn index_some(&mut self, most: usize) {
+        let Indexed::UpTo(last) = &self.indexed else { return };
+        let (mut pairs, mut passed, mut next) = (Vec::new(), 0, None);
+        for (id, slot) in self.after(last.as_ref().map(SessionId::as_str)) {
+            pairs.extend(self.names.get(slot).keys.indexed().map(|key| (key, slot)));
+            passed += 1;
+            if most <= passed + pairs.len() {
+                next = Some(id.clone());
+                break;
+            }
+        }
+        self.keys.extend(pairs);
+        self.indexed = next.map_or(Indexed::All, |last| Indexed::UpTo(Some(last)));
+    }
+
+    /// Adds a session with a new id.
+    pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) -> Slot {
+        self.born += 1;
+        session.born = self.born;
+        let (shown, keys) = (Shown::of(&session), Keys::of(&session));
+        let slot = self.slab.push(session);
+        let named = self.names.push(Name { id: id.clone(), keys });
+        assert!(named == slot, "both know the same sessions");
+        if self.indexed.has(id.as_str()) {
+            for key in self.names.get(slot).keys.indexed() {
+                self.keys.insert((key, slot), &self.names);
+            }
+        }
+        let before = self.index.insert(id, Entry { slot, shown });
+        assert!(before.is_none(), "the id is new");
+        slot
+    }
+
+    /// Removes a session by its id. It keeps its slot until [`Sessions::free`].
+    pub(crate) fn unlink(&mut self, id: &str) -> Slot {
+        let Entry { slot, .. } = self.index.remove(id).expect("the session is there");
+        if self.indexed.has(id) {
+            let keys: Vec<Key> = self.names.get(slot).keys.indexed().collect();
+            keys.into_iter().for_each(|key| self.keys.remove((key, slot), &self.names));
+        }
+        self.gone.insert(slot);
+        slot
+    }
+
+    /// Whether the session in a slot is deleted.
+    pub(crate) fn is_gone(&self, slot: Slot) -> bool {
+        self.gone.contains(&slot)
+    }
+
+    /// The slots of deleted sessions.
+    pub(crate) fn gone(&self) -> impl Iterator<Item = Slot> {
+        self.gone.iter().copied()
+    }
+
+    /// Frees the slot of a deleted session.
+    pub(crate) fn free(&mut self, slot: Slot) -> (SessionId, Session) {
+        assert!(self.gone.remove(&slot), "a session is deleted before its slot is freed");
+        (self.names.remove(slot).id, self.slab.remove(slot))
+    }
+
+    /// Whether this session still has its slot, and was not deleted.
+    pub(crate) fn is_there(&self, id: &SessionId, slot: Slot, born: u64) -> bool {
+        self.find(id.as_str()) == Some(slot) && self.get(slot).born == born
+    }
+
+    /// Updates the index for a session. Must be called when a field that lists filter by has changed.
+    pub(crate) fn mark(&mut self, id: &str) {
+        let entry = self.index.get_mut(id).expect("the session is there");
+        let (slot, session) = (entry.slot, self.slab.get(entry.slot));
+        entry.shown = Shown::of(session);
+        let keys = Keys::of(session);
+        if self.names.get(slot).keys == keys {
+            return;
+        }
+        let before = std::mem::take(&mut self.names.get_mut(slot).keys);
+        if self.indexed.has(id) {
+            for key in before.indexed().filter(|key| !keys.is_indexed(*key)) {
+                self.keys.remove((key, slot), &self.names);
+            }
+            for key in keys.indexed().filter(|key| !before.is_indexed(*key)) {
+                self.keys.insert((key, slot), &self.names);
+            }
+        }
+        self.names.get_mut(slot).keys = keys;
+    }
+
+    pub(crate) fn get(&self, slot: Slot) -> &Session {
+        self.slab.get(slot)
+    }
+
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Session {
+        self.slab.get_mut(slot)
+    }
+
+    /// The session in a slot, if there is one.
+    pub(crate) fn get_mut_if(&mut self, slot: Slot) -> Option<&mut Session> {
+        self.slab.get_mut_if(slot)
+    }
+
+    pub(crate) fn id(&self, slot: Slot) -> &SessionId {
+        &self.names.get(slot).id
+    }
+
+    /// Bytes that the index for lists uses for a session.
+    pub(crate) fn key_bytes(&self, slot: Slot) -> usize {
+        self.names.get(slot).keys.held_bytes()
+    }
+
+    /// Visits sessions in byte order of their ids, after `cursor` or from the first, until the visitor breaks.
+    pub(crate) fn visit(
+        &mut self,
+        cursor: Option<&str>,
+        mut visitor: impl FnMut(&SessionId, Slot, &mut Session) -> ControlFlow<()>,
+    ) {
+        let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        for (id, entry) in self.index.range::<str, _>((start, Bound::Unbounded)) {
+            if visitor(id, entry.slot, self.slab.get_mut(entry.slot)).is_break() {
+                return;
+            }
+        }
+    }
+
+    /// Sessions in byte order of their ids, after `cursor` or from the first.
+    pub(crate) fn after(&self, cursor: Option<&str>) -> impl Iterator<Item = (&SessionId, Slot)> {
+        self.entries_after(cursor).map(|(id, entry)| (id, entry.slot))
+    }
+
+    fn entries_after<'a>(
+        &'a self,
+        cursor: Option<&str>,
+    ) -> impl Iterator<Item = (&'a SessionId, &'a Entry)> + use<'a> {
+        let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        self.index.range::<str, _>((start, Bound::Unbounded))
+    }
+
+    /// The sessions that a list must check, in byte order of their ids, after `cursor` or from the first. These are the
+    /// sessions that meet the list's rarest condition, or all if no condition has a key.
+    pub(crate) fn candidates<'a>(
+        &'a self,
+        query: &'a ListFilter,
+        cursor: Option<&str>,
+    ) -> Box<dyn Iterator<Item = Candidate<'a>> + 'a> {
+        let count = |wanted: &&Wanted| {
+            wanted.found_by().iter().map(|key| self.keys.count(*key)).sum::<usize>()
+        };
+        let Some(rarest) = query.wanted().iter().min_by_key(count) else {
+            let candidate = move |(id, entry): (&'a SessionId, &'a Entry)| {
+                let may_be = query.shows(entry.shown);
+                Candidate { id, slot: entry.slot, may_be }
+            };
+            return Box::new(self.entries_after(cursor).map(candidate));
+        };
+        let candidate = |slot| {
+            let name = self.names.get(slot);
+            Candidate { id: &name.id, slot, may_be: query.admits(&name.keys) }
+        };
+        if !self.are_indexed() {
+            return Box::new(
+                self.entries_after(cursor).map(move |(_, entry)| candidate(entry.slot)),
+            );
+        }
+        let found = self.keys.with_any(rarest.found_by(), cursor, &self.names);
+        Box::new(found.map(candidate))
+    }
+}

@@ -1,0 +1,470 @@
+//! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked, so a server without
+//! one has no cost.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, ControlFlow};
+
+use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::intent::INTENT_SESSION;
+use model::limits::ARCHIVE_OBJECT_EVENTS;
+
+use crate::state::context::Context;
+use crate::state::forks::Role;
+use crate::state::machine::Machine;
+use crate::state::session::Session;
+use crate::state::sessions::{Sessions, Slot};
+
+/// The state for one archive. While the archive is unavailable, a million sessions may wait for it, so no request
+/// visits all of them.
+#[derive(Debug)]
+pub(crate) struct Archiving {
+    archive: ArchiveId,
+    /// What it lacks. A request visits only the groups that this node leads.
+    backlogs: BTreeMap<GroupId, Backlog>,
+    /// Rows that changed again before they were marked as archived, the oldest mark first.
+    marked: VecDeque<Mark>,
+    /// The number of requests from the archiver.
+    looks: u64,
+    /// The last session of the previous page, for sessions with events and for the others: each continues where it
+    /// stopped.
+    last: [Option<(GroupId, Slot)>; 2],
+    /// `None` once all sessions were visited.
+    first_look: Option<FirstLook>,
+}
+
+/// The first scan visits all sessions twice, some each turn: first to find since when the archive may lack
+/// changes, then to find what it may lack.
+#[derive(Debug, Default)]
+struct FirstLook {
+    /// The time of the newest change.
+    newest: Micros,
+    /// The time of the oldest event that is the last of its session and is not archived.
+    oldest_waiting: Option<Micros>,
+    are_times_known: bool,
+    cursor: Option<SessionId>,
+}
+
+/// What an archive lacks of a group's sessions.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The number of events that it lacks, for each session that has any.
+    events: BTreeMap<Slot, u64>,
+    /// Sessions whose row may have changed since it was archived. A row is all of a session but its events.
+    rows: BTreeMap<Slot, RowProgress>,
+    /// The sessions that are in either map.
+    sessions_count: u64,
+    events_count: u64,
+}
+
+/// The mark of a row in the state [`RowProgress::Marked`].
+#[derive(Debug, Clone, Copy)]
+struct Mark {
+    group: GroupId,
+    slot: Slot,
+    /// The number of the archiver's last request.
+    look: u64,
+    /// In monotonic microseconds.
+    at: u64,
+}
+
+/// The progress of a changed row. The group's leader writes it to the archive, and then has a mark replicated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RowProgress {
+    Changed,
+    /// The archiver was given its present state.
+    Given,
+    /// It was marked, but perhaps for an earlier state. The number is that of the archiver's last request. A leader has
+    /// the row written again at the next request.
+    Marked(u64),
+}
+
+/// Sessions that the first scan visits in one turn.
+const SESSIONS_PER_TURN: usize = 512;
+/// Requests for which a member that does not lead remembers a row that was marked.
+const LOOKS_AFTER_MARK: u64 = 3;
+/// The least time for which it remembers the row: an archiver with a backlog requests page after page.
+const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
+/// Rows without new events get this share of a page, as a divisor.
+const SHARE_OF_ROWS: usize = 4;
+/// Bytes of titles, metadata and contexts in one page; the last one may exceed it.
+const BYTES_PER_LOOK: u64 = 4 * 1024 * 1024;
+/// Sessions that one request skips, since their ids are still being erased or they are on the page already.
+const PASSED_PER_LOOK: usize = 16 * 1024;
+/// Microseconds for which a changed row may have waited for the archive when the node stopped, without an event that
+/// shows it.
+const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
+
+impl Machine {
+    pub(crate) fn note_events(&mut self, id: &str, slot: Slot) {
+        if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
+            archiving.count_events(slot, self.sessions.get(slot));
+        }
+    }
+
+    pub(crate) fn note_row(&mut self, id: &str, slot: Slot) {
+        self.sessions.mark(id);
+        self.note_row_to_archive(id, slot);
+    }
+
+    /// Records a change of a session's row that does not affect how lists find it, or a new session.
+    pub(crate) fn note_row_to_archive(&mut self, id: &str, slot: Slot) {
+        if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
+            archiving.note_row(slot, self.sessions.get(slot));
+        }
+    }
+
+    /// Records a row that a snapshot has brought. The snapshot does not say whether the sender had archived its last
+    /// change, however old that is.
+    pub(crate) fn note_installed_row(&mut self, slot: Slot) {
+        let (id, session) = (self.sessions.id(slot).as_str(), self.sessions.get(slot));
+        if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION)
+            && (!session.is_owed_to_archive() || archiving.may_lack_row(session, Micros(0)))
+        {
+            archiving.note_row(slot, session);
+        }
+    }
+
+    /// Records that a session was marked as archived, whether or not that advanced its `archived_seq`.
+    pub(crate) fn note_marked(&mut self, slot: Slot) {
+        let session = self.sessions.get(slot);
+        let Some(archiving) = &mut self.archiving else { return };
+        archiving.count_events(slot, session);
+        let backlog = archiving.backlog(session.group);
+        match backlog.rows.get(&slot).copied() {
+            Some(RowProgress::Given) => backlog.set_row(slot, None),
+            Some(RowProgress::Changed) => archiving.remember_mark(slot, session.group, self.clock),
+            Some(RowProgress::Marked(_)) | None => {}
+        }
+    }
+
+    /// Continues the first scan for this archive. Returns whether the scan is complete.
+    pub(crate) fn knows_unarchived(&mut self, archive: ArchiveId) -> bool {
+        if self.archiving.as_ref().is_none_or(|known| known.archive != archive) {
+            self.archiving = Some(Archiving::new(archive));
+        }
+        let Machine { archiving: Some(archiving), sessions, .. } = self else {
+            unreachable!("it was just made")
+        };
+        let Some(mut look) = archiving.first_look.take() else { return true };
+        let (cursor, mut left) = (look.cursor.take(), SESSIONS_PER_TURN);
+        sessions.visit(cursor.as_ref().map(SessionId::as_str), |id, slot, session| {
+            if id.as_str() != INTENT_SESSION {
+                look.visit(archiving, slot, session);
+            }
+            left -= 1;
+            if left == 0 {
+                look.cursor = Some(id.clone());
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        });
+        let is_through = look.cursor.is_none();
+        if is_through && look.are_times_known {
+            return true;
+        }
+        look.are_times_known |= is_through;
+        archiving.first_look = Some(look);
+        false
+    }
+
+    /// The next sessions that are not completely archived, of the groups that `led` selects. The first scan must be
+    /// complete.
+    pub(crate) fn unarchived(
+        &mut self,
+        ask: Unarchived,
+        led: impl Fn(GroupId) -> bool,
+    ) -> UnarchivedPage {
+        let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
+            unreachable!("it is known of all")
+        };
+        assert!(archiving.archive == ask.archive && archiving.first_look.is_none());
+        // A request with a limit of 0 only asks for the counts.
+        if 0 < ask.limit {
+            archiving.looks += 1;
+            archiving.forget_written(&led, *clock);
+        }
+        let Archiving { archive, backlogs, last, .. } = archiving;
+        let groups: Vec<GroupId> = backlogs.keys().copied().filter(|group| led(*group)).collect();
+        let (mut page, mut rows_count) = (UnarchivedPage::default(), 0);
+        for backlog in groups.iter().map(|group| &backlogs[group]) {
+            page.sessions += backlog.sessions_count;
+            page.events += backlog.events_count;
+            rows_count += backlog.rows.len();
+        }
+        let (limit, mut bytes) = (ask.limit as usize, 0);
+        let mut is_next = |group: GroupId, slot: Slot| {
+            // The archive must be empty of an earlier session before it gets one of the same id.
+            let is_free = !deletions.is_pending(group, sessions.id(slot));
+            if is_free {
+                let session = sessions.get(slot);
+                let context =
+                    session.context().filter(|_| backlogs[&group].rows.contains_key(&slot));
+                let title = session.title.as_ref().map_or(0, |title| title.len());
+                let text = (title + session.metadata().len()) as u64;
+                bytes += text + context.map_or(0, Context::bytes);
+            }
+            (is_free, bytes < BYTES_PER_LOOK)
+        };
+        let for_events = limit - (limit / SHARE_OF_ROWS).min(rows_count);
+        let with_events = after(&groups, last[0], |group| &backlogs[&group].events);
+        let mut next = next_turns(with_events, &mut last[0], for_events, &mut is_next);
+        let others = limit - next.len();
+        let with_rows = after(&groups, last[1], |group| &backlogs[&group].rows);
+        let without_events = |group: GroupId, slot: Slot| {
+            let has_events = backlogs[&group].events.contains_key(&slot);
+            if has_events { (false, true) } else { is_next(group, slot) }
+        };
+        next.extend(next_turns(with_rows, &mut last[1], others, without_events));
+        let archive = *archive;
+        page.rows.reserve_exact(next.len());
+        for slot in next {
+            let session = sessions.get(slot);
+            let backlog = archiving.backlog(session.group);
+            let row_changed = backlog.rows.contains_key(&slot);
+            let row = UnarchivedRow {
+                row: session.row(sessions.id(slot).as_str()),
+                life: session.life,
+                kind: session.context().map(|context| context.kind),
+                archived_seq: session.archived_in(archive),
+                elsewhere: left_to_others(sessions, slot, archive),
+                row_changed,
+                context: session
+                    .context()
+                    .filter(|_| row_changed)
+                    .map(|context| Box::new(context.state())),
+            };
+            // If another archive holds its events, and so its mark, no mark will confirm this row.
+            let is_last = row.elsewhere == session.last_seq && backlog.events.contains_key(&slot);
+            if row_changed {
+                backlog.set_row(slot, Some(RowProgress::Given).filter(|_| !is_last));
+            }
+            page.rows.push(row);
+        }
+        page
+    }
+}
+
+impl Session {
+    /// Whether two states of a session have the same row. Messages change a context's row without a trace in these
+    /// fields.
+    pub(crate) fn has_row_of(&self, other: &Session) -> bool {
+        let fields = |it: &Session| (it.life, it.updated_at, it.version, it.hidden, it.closed);
+        fields(self) == fields(other)
+            && self.is_owed_to_archive() == other.is_owed_to_archive()
+            && self.context().is_none()
+    }
+
+    /// No request can read a session that has ended, or a fork that is still being copied.
+    fn is_owed_to_archive(&self) -> bool {
+        !self.has_ended() && !self.is_unfinished_copy()
+    }
+
+    fn is_as_created(&self) -> bool {
+        self.updated_at == self.created_at && self.version == 1 && !self.hidden && !self.closed
+    }
+}
+
+impl FirstLook {
+    fn visit(&mut self, archiving: &mut Archiving, slot: Slot, session: &Session) {
+        if !self.are_times_known {
+            self.newest = self.newest.max(session.updated_at).max(session.last_at);
+            if 0 < archiving.lacking_events(session) {
+                let oldest = self.oldest_waiting.get_or_insert(session.last_at);
+                *oldest = session.last_at.min(*oldest);
+            }
+            return;
+        }
+        // Rows have waited as long as events, for example while the archive was unavailable.
+        let since = self.oldest_waiting.unwrap_or(self.newest).0.saturating_sub(UNWRITTEN_MICROS);
+        if archiving.may_lack_row(session, Micros(since)) {
+            archiving.note_row(slot, session);
+        } else {
+            archiving.count_events(slot, session);
+        }
+    }
+}
+
+impl Archiving {
+    /// The state before the first scan.
+    fn new(archive: ArchiveId) -> Archiving {
+        Archiving {
+            archive,
+            backlogs: BTreeMap::new(),
+            marked: VecDeque::new(),
+            looks: 0,
+            last: [None; 2],
+            first_look: Some(FirstLook::default()),
+        }
+    }
+
+    pub(crate) fn archive(&self) -> ArchiveId {
+        self.archive
+    }
+
+    /// Counts a session for another group.
+    pub(crate) fn move_session(&mut self, slot: Slot, from: GroupId, to: GroupId) {
+        let from = self.backlog(from);
+        let (events, row) = (from.events.get(&slot).copied(), from.rows.get(&slot).copied());
+        from.remove(slot);
+        let to = self.backlog(to);
+        to.set_events(slot, events.unwrap_or(0));
+        // Its mark names the former group, so it would never be removed.
+        let is_marked = matches!(row, Some(RowProgress::Marked(_)));
+        to.set_row(slot, if is_marked { Some(RowProgress::Changed) } else { row });
+    }
+
+    /// Forgets a session that has ended.
+    pub(crate) fn forget(&mut self, slot: Slot, session: &Session) {
+        self.backlog(session.group).remove(slot);
+    }
+
+    fn backlog(&mut self, group: GroupId) -> &mut Backlog {
+        self.backlogs.entry(group).or_default()
+    }
+
+    /// Whether a session's row was never written, or has changed since a time. Earlier versions did not archive the
+    /// state of contexts.
+    fn may_lack_row(&self, session: &Session, since: Micros) -> bool {
+        let has_changed = since <= session.updated_at && !session.is_as_created();
+        has_changed || session.context().is_some() || !session.is_marked_in(self.archive)
+    }
+
+    /// Records a changed row. The change may be an expiry, or one that is taken back, so the events are counted again.
+    fn note_row(&mut self, slot: Slot, session: &Session) {
+        // The waiting change may be the one that set the expiry. Without it a restore would bring the
+        // session back for ever. It can be written only if the archive needs no event.
+        let is_waiting = self.backlog(session.group).rows.contains_key(&slot)
+            && session.is_expired()
+            && session.is_marked_in(self.archive)
+            && session.archived_in(self.archive) == session.last_seq;
+        let progress = (session.is_owed_to_archive() || is_waiting).then_some(RowProgress::Changed);
+        self.backlog(session.group).set_row(slot, progress);
+        self.count_events(slot, session);
+    }
+
+    fn count_events(&mut self, slot: Slot, session: &Session) {
+        let lacking = self.lacking_events(session);
+        self.backlog(session.group).set_events(slot, lacking);
+    }
+
+    fn lacking_events(&self, session: &Session) -> u64 {
+        if !session.is_owed_to_archive() {
+            return 0;
+        }
+        session.last_seq.0 - session.archived_in(self.archive).0
+    }
+
+    fn remember_mark(&mut self, slot: Slot, group: GroupId, at: u64) {
+        let look = self.looks;
+        self.backlog(group).set_row(slot, Some(RowProgress::Marked(look)));
+        self.marked.push_back(Mark { group, slot, look, at });
+    }
+
+    /// Removes rows that the leaders of their groups have surely written.
+    fn forget_written(&mut self, led: impl Fn(GroupId) -> bool, now: u64) {
+        while let Some(Mark { group, slot, look, at }) = self.marked.front().copied()
+            && look + LOOKS_AFTER_MARK < self.looks
+            && at + MICROS_AFTER_MARK <= now
+        {
+            self.marked.pop_front();
+            // The row may have changed since, or been given to the archiver.
+            if self.backlog(group).rows.get(&slot) != Some(&RowProgress::Marked(look)) {
+                continue;
+            }
+            if led(group) {
+                self.remember_mark(slot, group, now);
+            } else {
+                self.backlog(group).set_row(slot, None);
+            }
+        }
+    }
+}
+
+impl Backlog {
+    /// Sets the number of a session's events that are not archived.
+    fn set_events(&mut self, slot: Slot, lacking: u64) {
+        let before = match lacking {
+            0 => self.events.remove(&slot),
+            lacking => self.events.insert(slot, lacking),
+        };
+        self.events_count = self.events_count - before.unwrap_or(0) + lacking;
+        if !self.rows.contains_key(&slot) {
+            self.recount(before.is_some(), 0 < lacking);
+        }
+    }
+
+    /// Sets the progress of a session's row; `None` if the archive has its present state.
+    fn set_row(&mut self, slot: Slot, progress: Option<RowProgress>) {
+        let before = match progress {
+            None => self.rows.remove(&slot),
+            Some(progress) => self.rows.insert(slot, progress),
+        };
+        if !self.events.contains_key(&slot) {
+            self.recount(before.is_some(), progress.is_some());
+        }
+    }
+
+    fn remove(&mut self, slot: Slot) {
+        self.set_row(slot, None);
+        self.set_events(slot, 0);
+    }
+
+    fn recount(&mut self, was_waiting: bool, is_waiting: bool) {
+        self.sessions_count = self.sessions_count - u64::from(was_waiting) + u64::from(is_waiting);
+    }
+}
+
+/// Each waiting session of some groups once, beginning after `last`. The groups are sorted.
+fn after<'a, T: 'a>(
+    groups: &[GroupId],
+    last: Option<(GroupId, Slot)>,
+    waiting: impl Fn(GroupId) -> &'a BTreeMap<Slot, T>,
+) -> impl Iterator<Item = (GroupId, Slot)> {
+    use Bound::{Excluded, Included, Unbounded};
+    let begin = last.map_or(0, |(last, _)| groups.partition_point(|group| *group < last));
+    let cut = last.filter(|(last, _)| groups.get(begin) == Some(last));
+    let others = groups[begin + usize::from(cut.is_some())..].iter().chain(&groups[..begin]);
+    let ranges = (cut.map(|(group, slot)| (group, (Excluded(slot), Unbounded))).into_iter())
+        .chain(others.map(|group| (*group, (Unbounded, Unbounded))))
+        .chain(cut.map(|(group, slot)| (group, (Unbounded, Included(slot)))));
+    ranges.flat_map(move |(group, range)| waiting(group).range(range).map(move |it| (group, *it.0)))
+}
+
+/// The next waiting sessions, at most so many. `is_next` returns whether one is taken, and whether there is room for
+/// more.
+fn next_turns(
+    waiting: impl Iterator<Item = (GroupId, Slot)>,
+    last: &mut Option<(GroupId, Slot)>,
+    most: usize,
+    mut is_next: impl FnMut(GroupId, Slot) -> (bool, bool),
+) -> Vec<Slot> {
+    let mut next = Vec::new();
+    for (group, slot) in waiting.take(PASSED_PER_LOOK) {
+        if next.len() == most {
+            break;
+        }
+        let (is_taken, has_room) = is_next(group, slot);
+        *last = Some((group, slot));
+        next.extend(Some(slot).filter(|_| is_taken));
+        if !has_room {
+            break;
+        }
+    }
+    next
+}
+
+/// The last event that is left to another archive. That archive has complete objects, of which this node may have only
+/// the last part. An object without its beginning could overwrite a complete one.
+pub(crate) fn left_to_others(sessions: &Sessions, slot: Slot, archive: ArchiveId) -> Seq {
+    let session = sessions.get(slot);
+    let (mut last, mut shown) = (0, session.last_seq);
+    for source in sessions.chain(slot).map(|slot| sessions.get(slot)) {
+        last = last.max(source.only_elsewhere(archive).min(shown).0);
+        shown = source.shared_seq();
+    }
+    let end = last.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS;
+    // A keeper is archived only so that its own events can leave the disks.
+    let shared = if session.role() == Role::Keeper { session.shared_seq().0 } else { 0 };
+    Seq(end.max(shared / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)).min(session.last_seq)
+}

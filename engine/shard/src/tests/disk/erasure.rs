@@ -1,0 +1,119 @@
+//! Erasure in chunks that are damaged.
+
+use std::ops::Range;
+
+use model::api::{EventsPage, Reply};
+use model::ask::Query;
+use model::ids::Seq;
+
+use crate::effect::FileName;
+use crate::files::chunk::{self, TRAILER_BYTES};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{World, append, id};
+
+const SESSIONS: [&str; 4] = ["a", "b", "c", "d"];
+const EVENTS: usize = 60;
+
+/// A shard whose oldest chunk has events of each session.
+fn with_chunks() -> (World, FileName) {
+    let mut world = World::new(1, 64 * 1024);
+    for name in SESSIONS {
+        world.create(name);
+    }
+    for _ in 0..EVENTS {
+        for name in SESSIONS {
+            world.append(append(name, None, &format!("<{name}>{:500}", ""))).unwrap();
+        }
+    }
+    let oldest = *world.disk.files.keys().next().unwrap();
+    assert!(SESSIONS.iter().all(|name| files_with(&world, name).contains(&oldest)));
+    (world, oldest)
+}
+
+fn files_with(world: &World, name: &str) -> Vec<FileName> {
+    let segments = world.disk.segments.iter().map(|(it, bytes)| (FileName::Segment(*it), bytes));
+    let files = world.disk.files.iter().map(|(file, bytes)| (*file, bytes)).chain(segments);
+    let text = format!("<{name}>");
+    let has_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(&text);
+    files.filter(|(_, bytes)| has_text(bytes)).map(|(file, _)| file).collect()
+}
+
+/// Where the directory of a chunk is, and the block of each session.
+fn places(world: &World, file: FileName) -> (Range<usize>, Vec<usize>) {
+    let bytes = &world.disk.files[&file];
+    let place = |offset: u64| usize::try_from(offset).unwrap();
+    let trailer = chunk::read_trailer(&bytes[bytes.len() - TRAILER_BYTES..]).unwrap();
+    let directory = place(trailer.offset)..place(trailer.offset + trailer.bytes);
+    let entries = chunk::read_directory(&bytes[directory.clone()], trailer, 0).unwrap();
+    (directory, entries.iter().map(|entry| place(entry.extent.offset)).collect())
+}
+
+fn flip(world: &mut World, file: FileName, place: usize) {
+    world.disk.files.get_mut(&file).unwrap()[place] ^= 1;
+}
+
+/// Lets several passes run. Returns whether the receipt says that a session is erased.
+fn is_erased_in_time(world: &mut World, name: &str) -> bool {
+    for _ in 0..6 {
+        world.pass(world.options.erase_pause_micros);
+    }
+    let Reply::Deletion(receipt) = world.answer(Query::Deletion(id(name), None)) else {
+        panic!("{name} has a receipt")
+    };
+    receipt.erased_at.is_some()
+}
+
+fn count_events(world: &mut World, name: &str) -> usize {
+    let page = EventsPage { session: id(name), cursor: Seq(0), limit: 1_000 };
+    let Reply::Events { events, .. } = world.answer(Query::Events(page)) else { panic!("{name}") };
+    events.len()
+}
+
+#[test]
+fn a_damaged_directory_or_trailer_does_not_stop_erasure() {
+    let (world, file) = with_chunks();
+    let ((directory, _), length) = (places(&world, file), world.disk.files[&file].len());
+    for place in [directory.start, directory.start + 12, directory.end - 1, length - 30] {
+        let (mut world, file) = with_chunks();
+        flip(&mut world, file, place);
+        // The later erasures find the zeros of the earlier ones.
+        for name in ["b", "d", "a"] {
+            world.answer(delete(name));
+            assert!(is_erased_in_time(&mut world, name), "{name}, byte {place}");
+            assert_eq!(files_with(&world, name), []);
+            assert_eq!(count_events(&mut world, "c"), EVENTS);
+        }
+        assert_eq!(world.shard.erasure_obstacle(), None);
+    }
+}
+
+#[test]
+fn a_block_of_an_unknown_session_delays_only_the_receipt() {
+    let (mut world, file) = with_chunks();
+    let (directory, blocks) = places(&world, file);
+    let damage = [directory.start + 12, blocks[0] + 100];
+    damage.into_iter().for_each(|place| flip(&mut world, file, place));
+    world.answer(delete("a"));
+    world.answer(delete("b"));
+    assert!(!is_erased_in_time(&mut world, "a"), "its damaged block still has its text");
+    assert_eq!((files_with(&world, "a"), files_with(&world, "b")), (vec![file], Vec::new()));
+    assert!(world.shard.erasure_obstacle().is_some_and(|text| text.contains("damaged")));
+
+    flip(&mut world, file, damage[0]);
+    assert!(is_erased_in_time(&mut world, "a") && is_erased_in_time(&mut world, "b"));
+    assert_eq!((files_with(&world, "a"), world.shard.erasure_obstacle()), (Vec::new(), None));
+    assert_eq!(count_events(&mut world, "c"), EVENTS);
+}
+
+#[test]
+fn shared_events_that_cannot_be_read_are_named_as_an_obstacle() {
+    let (mut world, _) = with_chunks();
+    world.fork("a", "fork", 50);
+    world.disk.unreadable = true;
+    world.answer(delete("a"));
+    assert!(!is_erased_in_time(&mut world, "a"));
+    assert!(world.shard.erasure_obstacle().is_some_and(|text| text.contains("forks")));
+    world.disk.unreadable = false;
+    assert!(is_erased_in_time(&mut world, "a"));
+    assert_eq!(world.shard.erasure_obstacle(), None);
+}

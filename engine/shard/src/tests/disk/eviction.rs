@@ -1,0 +1,353 @@
+//! Archived events leave the disk, and readers notice nothing.
+
+use model::api::{Event, EventsPage, Reply, TailEnd, TailMessage, Unarchived};
+use model::ask::Query;
+use model::command::{ArchivedMark, Command, MarkArchived};
+use model::error::Code;
+use model::ids::{ArchiveId, Seq};
+use model::intent::INTENT_SESSION;
+use raft::NodeId;
+
+use crate::effect::{EvictionOrder, FileName, Input, TailId};
+use crate::shard::Shard;
+use crate::tests::cluster::{Net, founders, node, options};
+use crate::tests::world::{FakeArchive, FakeDisk, World, append, create, id};
+
+const ARCHIVE: u64 = 7;
+
+/// A world with `count` events of "s" and a few of another session, most of them on disk.
+fn filled(count: u64) -> World {
+    let mut world = World::new(2, 60_000);
+    world.create("s");
+    world.create("short");
+    for number in 1..=count {
+        world.append(append("s", Some(("p", number)), &format!("{number:0200}"))).unwrap();
+        if number <= 40 {
+            world.append(append("short", None, &format!("{number:0200}"))).unwrap();
+        }
+    }
+    assert!(1 < world.shard.facts().checkpoints);
+    world
+}
+
+fn all(world: &mut World, name: &str) -> Vec<Event> {
+    let tail = world.tail(name, 0);
+    world.drain(tail)
+}
+
+fn mark(name: &str, seq: u64) -> Command {
+    let marks = vec![ArchivedMark { session: id(name), seq }];
+    Command::MarkArchived(Box::new(MarkArchived { archive: ARCHIVE, marks }))
+}
+
+/// Copies all events to an archive and marks them.
+fn archive(world: &mut World) {
+    let mut archive = FakeArchive { id: ARCHIVE, ..FakeArchive::default() };
+    for name in ["s", "short"] {
+        let events = all(world, name);
+        let last = events.last().unwrap().seq.0;
+        archive.events.insert(id(name), events.into_iter().map(|it| (it.seq, it)).collect());
+        assert!(matches!(world.answer(mark(name, last)), Reply::Session(_)));
+    }
+    world.disk.archive = Some(archive);
+}
+
+fn evict(world: &mut World) {
+    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+    world.shard.step(Input::Evict(order), world.now);
+    world.run();
+    world.pass(1_000_000);
+}
+
+fn chunk_bytes(disk: &FakeDisk) -> usize {
+    let chunks = disk.files.iter().filter(|(name, _)| matches!(name, FileName::Chunk(_)));
+    chunks.map(|(_, bytes)| bytes.len()).sum()
+}
+
+/// The last event that only the archive has.
+fn evicted(shard: &Shard, name: &str) -> u64 {
+    let session = shard.machine.sessions.get(shard.machine.sessions.find(name).unwrap());
+    let last = session.extents.iter().rposition(|extent| extent.archive().is_some());
+    last.map_or(0, |place| session.end_of(place).0 - 1)
+}
+
+#[test]
+fn archived_events_leave_the_disk_and_replay_without_a_seam() {
+    let mut world = filled(900);
+    let (whole, short) = (all(&mut world, "s"), all(&mut world, "short"));
+    archive(&mut world);
+    let before = chunk_bytes(&world.disk);
+    evict(&mut world);
+    assert_eq!(evicted(&world.shard, "s"), 768, "of complete objects, all");
+    assert_eq!(evicted(&world.shard, "short"), 0, "its object is not complete");
+    assert!(chunk_bytes(&world.disk) < before / 2, "{} of {before}", chunk_bytes(&world.disk));
+    assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short);
+    assert!(0 < world.shard.facts().archive_reads);
+    for cursor in [0, 255, 256, 700, 767, 768, 899] {
+        let page = EventsPage { session: id("s"), cursor: Seq(cursor), limit: 100 };
+        let Reply::Events { events, .. } = world.answer(Query::Events(page)) else { panic!() };
+        let first = usize::try_from(cursor).unwrap();
+        assert!(events == whole[first..whole.len().min(first + 100)], "from {cursor}");
+    }
+    // A restart finds the places, and a retry of what has left is recognized.
+    let mut world = world.restart();
+    assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short);
+    let retry = world.append(append("s", Some(("p", 900)), &format!("{:0200}", 900))).unwrap();
+    assert!(retry.deduped);
+}
+
+#[test]
+fn a_live_tail_is_sent_what_was_evicted_before_it_took_it() {
+    let mut world = World::new(2, 60_000);
+    world.create("s");
+    world.create("short");
+    let tail = world.tail("s", 0);
+    for number in 1..=900 {
+        world.append(append("s", None, &format!("{number:0200}"))).unwrap();
+    }
+    world.append(append("short", None, "one")).unwrap();
+    archive(&mut world);
+    evict(&mut world);
+    assert_eq!(evicted(&world.shard, "s"), 768);
+    let seqs = world.drain(tail).into_iter().map(|event| event.seq.0);
+    assert!(seqs.eq(1..=900), "each once, in order");
+}
+
+#[test]
+fn newest_events_stay_as_many_as_are_wanted() {
+    for (kept, most) in [(1, 768), (132, 768), (133, 767), (500, 400), (5_000, 0)] {
+        let mut world = filled(900);
+        world.shard.options.kept_events = kept;
+        let whole = all(&mut world, "s");
+        archive(&mut world);
+        evict(&mut world);
+        // A chunk of which little could leave stays as it is.
+        let evicted = evicted(&world.shard, "s");
+        assert!(evicted <= most && most < evicted + 64, "{kept} are kept: {evicted}");
+        assert!(all(&mut world, "s") == whole);
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_an_eviction_loses_nothing() {
+    let mut steps = 0;
+    loop {
+        let mut world = filled(600);
+        let (whole, short) = (all(&mut world, "s"), all(&mut world, "short"));
+        archive(&mut world);
+        let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+        world.shard.step(Input::Evict(order), world.now);
+        let is_done = world.run_some(steps);
+        let mut world = world.restart();
+        assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short, "{steps}");
+        // What the crash left is no burden: another eviction comes to the same end.
+        evict(&mut world);
+        assert_eq!(evicted(&world.shard, "s"), 512, "after {steps} steps");
+        assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short, "{steps}");
+        if is_done {
+            break;
+        }
+        steps += 1;
+    }
+    assert!(10 < steps, "{steps}");
+}
+
+#[test]
+fn what_the_archive_has_otherwise_stays() {
+    let mut world = filled(600);
+    let whole = all(&mut world, "s");
+    archive(&mut world);
+    let known = world.disk.archive.as_mut().unwrap().events.get_mut(&id("s")).unwrap();
+    known.remove(&Seq(100));
+    evict(&mut world);
+    assert!(0 < world.shard.facts().evictions_refused);
+    world.disk.archive_is_away = true;
+    let page = EventsPage { session: id("s"), cursor: Seq(90), limit: 20 };
+    let Reply::Events { events, .. } = world.answer(Query::Events(page)) else { panic!() };
+    assert!(events == whole[90..110], "they are still here");
+}
+
+#[test]
+fn nothing_leaves_for_an_archive_that_is_away_or_another_one() {
+    for is_away in [true, false] {
+        let mut world = filled(600);
+        archive(&mut world);
+        world.disk.archive_is_away = is_away;
+        if !is_away {
+            world.disk.archive.as_mut().unwrap().id = ARCHIVE + 1;
+        }
+        let before = chunk_bytes(&world.disk);
+        evict(&mut world);
+        assert_eq!((evicted(&world.shard, "s"), chunk_bytes(&world.disk)), (0, before));
+        // A mark speaks of one archive: another one that is found has nothing.
+        let order = EvictionOrder { archive: ArchiveId(ARCHIVE + 1), bytes: 1 << 40 };
+        world.shard.step(Input::Evict(order), world.now);
+        world.run();
+        assert_eq!(evicted(&world.shard, "s"), 0);
+    }
+}
+
+#[test]
+fn an_archive_that_cannot_be_read_is_said_and_the_rest_goes_on() {
+    let mut world = filled(900);
+    archive(&mut world);
+    evict(&mut world);
+    world.disk.archive_is_away = true;
+    let page =
+        |cursor| Query::Events(EventsPage { session: id("s"), cursor: Seq(cursor), limit: 1_000 });
+    match world.answer(page(100)) {
+        Reply::Refused(refusal) => assert_eq!(refusal.code, Code::ArchiveReadUnavailable),
+        other => panic!("{other:?}"),
+    }
+    let tail = world.tail("s", 100);
+    let closed = TailMessage::Closed(TailEnd::Unreadable);
+    assert_eq!(world.clients.tails[&tail], [TailMessage::Opened, closed]);
+    let Reply::Events { events, .. } = world.answer(page(768)) else { panic!("it is here") };
+    assert_eq!(events.len(), 132);
+    assert_eq!(world.append(append("s", None, "on")).unwrap().seq, Seq(901));
+}
+
+#[test]
+fn a_block_that_rots_is_read_from_the_archive() {
+    let mut world = filled(600);
+    let whole = all(&mut world, "s");
+    archive(&mut world);
+    world.disk.unreadable = true;
+    assert!(all(&mut world, "s") == whole);
+}
+
+/// A cluster whose session "s" lies in an archive, which all its nodes have.
+fn archived_cluster(events: usize) -> (Net, FakeArchive) {
+    let mut net = Net::new(1, 64 * 1024);
+    net.pass(1_500);
+    net.call(&create("s"));
+    for number in 0..events {
+        net.append("s", &format!("{number:0300}"));
+    }
+    net.pass(500);
+    let texts = net.events(founders()[0], "s");
+    let event = |(seq, json): (u64, String)| (Seq(seq), Event { seq: Seq(seq), json: json.into() });
+    let mut archive = FakeArchive { id: ARCHIVE, ..FakeArchive::default() };
+    archive.events.insert(id("s"), (1..).zip(texts).map(event).collect());
+    assert!(matches!(net.call(&mark("s", events as u64)), Reply::Session(_)));
+    net.pass(100);
+    for machine in net.nodes.values_mut() {
+        machine.disk.archive = Some(archive.clone());
+    }
+    (net, archive)
+}
+
+fn evict_at(net: &mut Net, at: NodeId) {
+    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+    net.give(at, Input::Evict(order));
+    net.pass(500);
+    assert!(0 < evicted(net.nodes[&at].shard.as_ref().unwrap(), "s"));
+}
+
+/// A new life of a node that loses its disk.
+fn replace(net: &mut Net, lost: NodeId, disk: FakeDisk) -> NodeId {
+    net.kill(lost);
+    net.nodes.remove(&lost);
+    let name = (1..=3).find(|name| node(*name, 1) == lost).unwrap();
+    let new = node(name, 2);
+    net.add(options(new, 1, 64 * 1024), disk);
+    new
+}
+
+#[test]
+fn a_new_replica_joins_while_the_archive_is_away() {
+    let (mut net, archive) = archived_cluster(700);
+    let whole = net.events(founders()[0], "s");
+    let leader = net.leaders()[&0];
+    // The others have different ranges.
+    for own in founders() {
+        evict_at(&mut net, own);
+        if own != leader {
+            for number in 0..50 {
+                net.append("s", &format!("{number:0300}"));
+            }
+        }
+    }
+    for machine in net.nodes.values_mut() {
+        machine.disk.archive_is_away = true;
+    }
+    let lost = founders().into_iter().find(|own| *own != leader).unwrap();
+    let new = replace(&mut net, lost, FakeDisk::default());
+    net.pass_until_counted(10_000, new);
+    assert!(256 <= evicted(net.nodes[&new].shard.as_ref().unwrap(), "s"));
+    // Its checkpoint has the form that the first release refuses.
+    for number in 0..250 {
+        net.append("s", &format!("{number:0300}"));
+    }
+    let files = &net.nodes[&new].disk.files;
+    let checkpoint = files.iter().find(|(name, _)| matches!(name, FileName::Checkpoint(_)));
+    assert_eq!(checkpoint.expect("it was flushed").1[16..18], [3, 0]);
+    // The archive comes back, and all is there; also after a restart.
+    for machine in net.nodes.values_mut() {
+        machine.disk.archive = Some(archive.clone());
+        machine.disk.archive_is_away = false;
+    }
+    assert!(net.events(new, "s")[..whole.len()] == whole);
+    assert_eq!(net.events(new, "s").len(), 1_050);
+    net.kill(new);
+    net.restart(new);
+    net.pass(1_000);
+    assert_eq!(net.events(new, "s").len(), 1_050);
+}
+
+#[test]
+fn a_replica_that_lacks_what_others_evicted_takes_it_from_the_archive() {
+    let (mut net, archive) = archived_cluster(700);
+    let behind = founders().into_iter().find(|own| *own != net.leaders()[&0]).unwrap();
+    net.kill(behind);
+    for number in 0..600 {
+        net.append("s", &format!("{number:0300}"));
+    }
+    let texts = net.events(net.leaders()[&0], "s");
+    let event = |(seq, json): (u64, String)| (Seq(seq), Event { seq: Seq(seq), json: json.into() });
+    let mut grown = archive;
+    grown.events.insert(id("s"), (1..).zip(texts.clone()).map(event).collect());
+    assert!(matches!(net.call(&mark("s", 1_300)), Reply::Session(_)));
+    for machine in net.nodes.values_mut() {
+        machine.disk.archive = Some(grown.clone());
+    }
+    for own in net.alive().collect::<Vec<_>>() {
+        evict_at(&mut net, own);
+    }
+    net.restart(behind);
+    net.pass(3_000);
+    assert!(0 < net.nodes[&behind].shard.as_ref().unwrap().facts().snapshots_installed);
+    assert!(net.events(behind, "s") == texts);
+}
+
+#[test]
+fn a_tail_that_waits_for_the_archive_delays_no_other() {
+    let mut world = filled(900);
+    archive(&mut world);
+    evict(&mut world);
+    let tails: Vec<TailId> = (0..100).map(|_| world.tail("s", 0)).collect();
+    assert!(tails.into_iter().all(|tail| world.drain(tail).len() == 900));
+}
+
+#[test]
+fn the_operators_hidden_session_is_neither_archived_nor_evicted() {
+    let mut world = World::new(1, 60_000);
+    let ask = || Query::Unarchived(Unarchived { archive: ArchiveId(ARCHIVE), limit: 10 });
+    let lacking = |world: &mut World| match world.answer(ask()) {
+        Reply::Unarchived(page) => page.rows.into_iter().map(|it| it.row.id).collect::<Vec<_>>(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(lacking(&mut world), []);
+    for name in [INTENT_SESSION, "s"] {
+        world.create(name);
+        for number in 0..300 {
+            world.append(append(name, None, &format!("{number:0300}"))).unwrap();
+        }
+    }
+    assert_eq!(lacking(&mut world), [id("s")]);
+    // Asked anew, it looks at all sessions.
+    let mut world = world.restart();
+    assert_eq!(lacking(&mut world), [id("s")]);
+    evict(&mut world);
+    assert_eq!(evicted(&world.shard, INTENT_SESSION), 0);
+}

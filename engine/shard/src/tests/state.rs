@@ -1,0 +1,15 @@
+//! What commands do to sessions.
+
+mod append_outcome;
+mod command_formats;
+mod contexts;
+mod durable_streams;
+pub(crate) mod ending;
+mod expiry;
+mod forks;
+mod restore;
+mod runs;
+mod session_budget;
+mod sessions;
+mod snapshot_frames;
+mod unarchived;

@@ -1,0 +1,101 @@
+//! Sessions that hold as much memory as they may.
+
+use model::api::Reply;
+use model::command::{Command, Create, Patch, TitleChange};
+use model::error::Code;
+use raft::NodeId;
+
+use crate::tests::cluster::Net;
+use crate::tests::world::{World, append, create, id};
+
+/// A patch that sets one member of a session's metadata.
+fn note(session: &str, text: &str) -> Command {
+    let metadata = Some(format!(r#"{{"note":"{text}"}}"#).into());
+    let session = id(session);
+    Command::Patch(Patch {
+        session,
+        title: TitleChange::Keep,
+        metadata,
+        expected_version: None,
+        at: 0,
+    })
+}
+
+fn large(name: &str, bytes: usize) -> Command {
+    let Command::Create(create) = create(name) else { unreachable!("it makes a session") };
+    Command::Create(Create {
+        metadata: format!(r#"{{"a":"{}"}}"#, "x".repeat(bytes)).into(),
+        ..create
+    })
+}
+
+fn refusal(reply: &Reply) -> Option<Code> {
+    match reply {
+        Reply::Refused(refusal) => Some(refusal.code),
+        Reply::Session(_) => None,
+        other => panic!("neither made nor refused: {other:?}"),
+    }
+}
+
+const FULL: Option<Code> = Some(Code::SessionStoreBackpressure);
+
+/// Leaves sessions room for so many bytes more.
+fn leave(world: &mut World, bytes: u64) {
+    world.shard.options.session_bytes_max = world.shard.gauges().session_bytes + bytes;
+}
+
+#[test]
+fn only_what_grows_is_refused() {
+    let mut world = World::new(4, 1 << 30);
+    assert_eq!(refusal(&world.create("s")), None);
+    leave(&mut world, 500);
+    assert_eq!(refusal(&world.answer(note("s", &"x".repeat(600)))), FULL);
+    assert_eq!(refusal(&world.answer(note("s", &"x".repeat(400)))), None);
+    assert_eq!(refusal(&world.answer(note("s", &"y".repeat(400)))), None, "as long as before");
+    assert_eq!(refusal(&world.create("t")), FULL);
+    assert_eq!(refusal(&world.create("s")), Some(Code::SessionExists));
+    for producer in ["p", "q", "r", "s", "t", "u", "v", "w", "x"] {
+        world.append(append("s", Some((producer, 1)), "x")).expect("appends go on");
+    }
+    assert!(world.shard.sessions_exceed_budget(), "producers count");
+    assert_eq!(refusal(&world.answer(note("s", "x"))), None, "what shrinks is taken");
+}
+
+#[test]
+fn requests_under_way_count() {
+    let mut world = World::new(4, 1 << 30);
+    leave(&mut world, 100_000);
+    let tickets: Vec<_> = (0..50).map(|n| world.ask(large(&format!("s{n}"), 10_000))).collect();
+    world.run();
+    let made = tickets.iter().filter(|ticket| refusal(&world.clients.replies[ticket]).is_none());
+    assert_eq!(made.count(), 9);
+    assert!(!world.shard.sessions_exceed_budget());
+}
+
+#[test]
+fn a_directory_beyond_the_budget_opens() {
+    let mut world = World::new(4, 1 << 30);
+    assert_eq!(refusal(&world.answer(large("s", 10_000))), None);
+    let held = world.shard.gauges().session_bytes;
+    let mut world = world.restart();
+    assert_eq!(world.shard.gauges().session_bytes, held, "a restart counts the same");
+    world.shard.options.session_bytes_max = 5_000;
+    assert!(world.shard.sessions_exceed_budget());
+    world.append(append("s", None, "x")).expect("appends go on");
+    assert_eq!(refusal(&world.create("t")), FULL);
+}
+
+#[test]
+fn the_leader_decides_for_replicas_with_less_memory() {
+    let mut net = Net::new(1, 1 << 30);
+    net.pass(2_000);
+    let leader = net.leaders()[&0];
+    let others: Vec<NodeId> = net.alive().filter(|node| *node != leader).collect();
+    for node in &others {
+        net.nodes.get_mut(node).unwrap().shard.as_mut().unwrap().options.session_bytes_max = 0;
+    }
+    assert_eq!(refusal(&net.call(&large("s", 1_000))), None);
+    net.pass(1_000);
+    let held = |node: NodeId| net.gauges(node).session_bytes;
+    assert!(others.iter().all(|node| held(*node) == held(leader)), "all have the same sessions");
+}
