@@ -1,5 +1,7 @@
-//! A chat with the AI SDK's own React hook: answers are resumed, followed in two tabs, and stopped.
+//! Runs `docs/examples/ai-sdk-chat`, where answers are resumed, followed in two tabs and stopped,
+//! and `docs/examples/ag-ui.mjs`.
 
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::thread;
@@ -9,29 +11,10 @@ use serde_json::{Value, json};
 use services::node_packages;
 
 use crate::browser::Browser;
-use crate::chat_app::{ChatApp, Sources, counted};
+use crate::chat_app::{ChatApp, counted, example};
 use crate::cluster::until;
 use crate::http::Request;
 use crate::server::Server;
-use crate::session::Api;
-
-const SOURCES: Sources = Sources {
-    packages: &[
-        "ai@7.1.5",
-        "@ai-sdk/react@4.0.192",
-        "react@19.3.1",
-        "react-dom@19.3.1",
-        "zod@4.6.7",
-        "esbuild@0.28.2",
-    ],
-    server: include_str!("ai_chat/app.mjs"),
-    page: include_str!("ai_chat/page.jsx"),
-};
-
-fn ask(app: &ChatApp, path: &str) -> String {
-    let address = app.url.trim_start_matches("http://").trim_end_matches('/');
-    Api::new(address.parse().unwrap()).get(path).text()
-}
 
 fn texts(page: &mut Browser) -> Vec<String> {
     let texts = page.value("texts");
@@ -47,7 +30,9 @@ fn send(page: &mut Browser) {
 fn a_chat_resumes_is_followed_and_stopped() {
     const WORDS: u32 = 25;
     let mut server = Server::start_with(&[]);
-    let app = ChatApp::start(&server, &SOURCES, WORDS);
+    let app = ChatApp::start(&server, "ai-sdk-chat", Some(include_str!("ai_chat/model.mjs")));
+    let folder = server.directory().to_owned();
+    let go_on = || fs::write(folder.join("go-on"), "").expect("it can be written");
     let mut page = Browser::open(&app.url);
     let api = server.api();
     send(&mut page);
@@ -55,7 +40,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     // The page is reloaded in the middle, and another one is opened.
     page.reload();
     let mut second = Browser::open(&app.url);
-    ask(&app, "/go-on");
+    go_on();
     for page in [&mut page, &mut second] {
         page.await_true("window.chat?.status === 'ready' && texts.length === 2");
         page.await_true(&format!("texts[1] === '{}'", counted(WORDS)));
@@ -68,7 +53,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     page.await_true("window.chat?.status === 'streaming' && 2 < (texts[3] ?? '').length");
     server.kill();
     page.await_true("chat.status === 'error'");
-    ask(&app, "/go-on");
+    go_on();
     server.run();
     page.value("void chat.resumeStream()");
     page.await_true("chat.status === 'ready'");
@@ -79,7 +64,9 @@ fn a_chat_resumes_is_followed_and_stopped() {
     send(&mut page);
     page.await_true("2 < (texts[5] ?? '').length");
     page.value("void stop()");
-    until("the model's call is ended", || ask(&app, "/aborted") == "1");
+    until("the model's call is aborted, and no other", || {
+        fs::read_to_string(folder.join("aborted")).is_ok_and(|lines| lines == "aborted\n")
+    });
     until("the run is over", || api.get("/v1/sessions/chat/runs/current").status == 204);
     thread::sleep(Duration::from_millis(300));
     let last = api.events("chat").pop().expect("there are events");
@@ -105,9 +92,9 @@ fn other_kits_read_an_answer_while_it_is_written() {
 
     let folder = server.directory();
     std::os::unix::fs::symlink(&modules, folder.join("node_modules")).unwrap();
-    std::fs::write(folder.join("read.mjs"), include_str!("ai_chat/read.mjs")).unwrap();
+    fs::copy(example("ag-ui.mjs"), folder.join("ag-ui.mjs")).unwrap();
     let mut clients = Command::new("node")
-        .args(["read.mjs", &format!("http://{}{path}/runs/current/stream", server.address())])
+        .args(["ag-ui.mjs", &format!("http://{}{path}/runs/current/stream", server.address())])
         .current_dir(folder)
         .stdout(Stdio::piped())
         .spawn()

@@ -1,10 +1,11 @@
-//! An app with a chat, for tests: its server and its page, whose sources belong to the test.
+//! Starts the chat apps of `docs/examples`.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use serde_json::Value;
 use services::node_packages;
 
 use crate::server::Server;
@@ -22,54 +23,43 @@ impl Drop for ChatApp {
     }
 }
 
-/// What an app is made of.
-pub(crate) struct Sources {
-    /// The packages that both sources import.
-    pub(crate) packages: &'static [&'static str],
-    /// Runs in Node.
-    pub(crate) server: &'static str,
-    /// Runs in the browser.
-    pub(crate) page: &'static str,
-}
-
 impl ChatApp {
-    /// Starts it with a model that answers with so many words, ten a second.
-    pub(crate) fn start(log: &Server, sources: &Sources, words: u32) -> ChatApp {
-        let modules = node_packages(sources.packages);
+    /// Starts a copy of the example `name`. `model` replaces the example's `model.mjs`.
+    pub(crate) fn start(log: &Server, name: &str, model: Option<&str>) -> ChatApp {
+        let (source, folder) = (example(name), log.directory());
+        let manifest = fs::read(source.join("package.json")).expect("the example has one");
+        let manifest: Value = serde_json::from_slice(&manifest).expect("it is JSON");
+        let packages = manifest["dependencies"].as_object().expect("it has dependencies").iter();
+        let packages: Vec<String> = packages
+            .map(|(name, version)| format!("{name}@{}", version.as_str().expect("a version")))
+            .collect();
+        let modules = node_packages(&packages.iter().map(String::as_str).collect::<Vec<_>>());
         // Node and the bundler look for packages beside the sources.
-        let folder = log.directory();
-        let _ = std::os::unix::fs::symlink(&modules, folder.join("node_modules"));
-        fs::write(folder.join("app.mjs"), sources.server).unwrap();
-        fs::write(folder.join("page.jsx"), sources.page).unwrap();
-        let log = format!("http://{}", log.address());
-        let bundled = Command::new("node")
-            .arg(modules.join("esbuild/bin/esbuild"))
-            .args(["page.jsx", "--bundle", "--format=esm", "--jsx=automatic", "--minify"])
-            .arg(format!("--define:LOG=\"{log}\""))
-            .current_dir(folder)
-            .output()
-            .expect("there is Node");
-        assert!(bundled.status.success(), "{bundled:?}");
-        let script = String::from_utf8(bundled.stdout).unwrap();
-        let page = format!(
-            "<!doctype html><meta charset=utf-8><div id=root></div><script type=module>{script}</script>"
-        );
-        fs::write(folder.join("page.html"), page).unwrap();
-        ChatApp::run(folder, &log, words)
-    }
-
-    fn run(folder: &Path, log: &str, words: u32) -> ChatApp {
+        std::os::unix::fs::symlink(&modules, folder.join("node_modules")).unwrap();
+        for file in ["app.mjs", "page.jsx", "model.mjs"] {
+            fs::copy(source.join(file), folder.join(file)).expect("the example has it");
+        }
+        if let Some(model) = model {
+            fs::write(folder.join("model.mjs"), model).unwrap();
+        }
         let mut process = Command::new("node")
-            .args(["app.mjs", log, "page.html", &words.to_string()])
+            .arg("app.mjs")
+            .env("STARCITE_URL", format!("http://{}", log.address()))
+            .env("PORT", "0")
             .current_dir(folder)
             .stdout(Stdio::piped())
             .spawn()
             .expect("there is Node");
-        let mut port = String::new();
+        let mut url = String::new();
         let output = process.stdout.take().expect("it is piped");
-        BufReader::new(output).read_line(&mut port).expect("it names its port");
-        ChatApp { process, url: format!("http://127.0.0.1:{}/", port.trim()) }
+        BufReader::new(output).read_line(&mut url).expect("it prints its URL");
+        ChatApp { process, url: url.trim().to_owned() }
     }
+}
+
+/// The path of a file or folder in `docs/examples`.
+pub(crate) fn example(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples").join(name)
 }
 
 /// What a whole answer says.

@@ -1,28 +1,14 @@
-//! A chat whose answers are Durable Streams, with the AI SDK's transport for them as it is published.
+//! Runs `docs/examples/durable-streams-chat`, whose answers are Durable Streams.
 
 use crate::browser::Browser;
-use crate::chat_app::{ChatApp, Sources, counted};
+use crate::chat_app::{ChatApp, counted};
 use crate::server::Server;
-
-const SOURCES: Sources = Sources {
-    packages: &[
-        "@durable-streams/aisdk-transport@0.0.7",
-        "ai@6.0.347",
-        "@ai-sdk/react@3.0.328",
-        "react@19.3.1",
-        "react-dom@19.3.1",
-        "zod@4.6.7",
-        "esbuild@0.28.2",
-    ],
-    server: include_str!("durable_chat/app.mjs"),
-    page: include_str!("durable_chat/page.jsx"),
-};
 
 #[test]
 fn a_reloaded_page_and_a_second_one_show_the_whole_answer() {
     const WORDS: u32 = 100;
     let server = Server::start_with(&[]);
-    let app = ChatApp::start(&server, &SOURCES, WORDS);
+    let app = ChatApp::start(&server, "durable-streams-chat", None);
     let mut page = Browser::open(&app.url);
     page.await_true("window.chat?.status === 'ready'");
     page.value("void chat.sendMessage({ text: 'Count!' })");

@@ -129,6 +129,8 @@ mod phoenix;
 #[cfg(test)]
 mod piping;
 #[cfg(test)]
+mod protocol_page;
+#[cfg(test)]
 mod provider_streams;
 #[cfg(test)]
 mod random;

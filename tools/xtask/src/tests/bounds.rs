@@ -47,7 +47,7 @@ fn documents_name_the_bounds_there_are() {
         document.text.split_once(heading).expect("it is there").1
     };
     let sections = [
-        section("docs/reference/protocol.md", "\n## Bounds\n"),
+        section("docs/reference/limits.md", "\n## Server bounds\n"),
         section("docs/internals/architecture.md", "\n## Queues and their bounds\n"),
     ]
     .concat();

@@ -5,7 +5,7 @@ import { createRoot } from 'react-dom/client'
 const id = 'chat'
 const session = `${LOG}/v1/sessions/${id}`
 
-// The messages so far, and the place behind which answers are resumed.
+// The message history. Its `last_seq` is the point after which answers resume.
 const page = await (await fetch(`${session}/events?types=message&view=payload&last=100`)).json()
 
 function Chat() {
@@ -24,6 +24,7 @@ function Chat() {
     chat.stop()
   }
   const text = message => message.parts.map(part => part.text ?? '').join('')
+  // For the browser's console.
   Object.assign(window, { chat, stop, texts: chat.messages.map(text) })
   return (
     <main>

@@ -1,23 +1,24 @@
-// The server of an app with a chat. Each answer is a stream of its own, written and read by the AI SDK's transport for
-// Durable Streams.
+// The backend of a chat app. The AI SDK's Durable Streams transport writes each answer to its own
+// stream.
 import { createServer } from 'node:http'
-import { readFileSync } from 'node:fs'
 import { toDurableStreamResponse } from '@durable-streams/aisdk-transport'
 import { convertToModelMessages, generateId, streamText } from 'ai'
-import { MockLanguageModelV3 as Model, simulateReadableStream } from 'ai/test'
+import { buildSync } from 'esbuild'
+import { model } from './model.mjs'
 
-const [log, pageFile, words] = process.argv.slice(2)
+const log = process.env.STARCITE_URL ?? 'http://127.0.0.1:4000'
 
-// A model that counts, ten words a second.
-const model = new Model({
-  doStream: async () => {
-    const deltas = Array.from({ length: Number(words) }, (_, n) => ({ type: 'text-delta', id: '1', delta: `${n + 1} ` }))
-    const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } }
-    const finish = { type: 'finish', finishReason: { unified: 'stop' }, usage }
-    const chunks = [{ type: 'text-start', id: '1' }, ...deltas, { type: 'text-end', id: '1' }, finish]
-    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
-  },
-})
+const [script] = buildSync({
+  entryPoints: ['page.jsx'],
+  define: { LOG: JSON.stringify(log) },
+  jsx: 'automatic',
+  format: 'esm',
+  bundle: true,
+  minify: true,
+  write: false,
+}).outputFiles
+const page = `<!doctype html><meta charset=utf-8><div id=root></div>
+<script type=module>${script.text}</script>`
 
 const post = (path, body) =>
   fetch(`${log}/v1/sessions${path}`, {
@@ -26,7 +27,7 @@ const post = (path, body) =>
     body: JSON.stringify(body),
   })
 const keep = message => post('/chat/append', { type: 'message', payload: message, idempotency_key: message.id })
-// The path names the question, so the app need not remember which answer is under way.
+// The path names the question, so the app does not have to track the answer in progress.
 const answerTo = message => `${log}/v1/stream/answers/${message.id}`
 
 async function answer({ messages }) {
@@ -52,7 +53,7 @@ async function resume() {
 const server = createServer(async (request, response) => {
   if (request.url === '/') {
     response.setHeader('content-type', 'text/html')
-    return response.end(readFileSync(pageFile))
+    return response.end(page)
   }
   const body = []
   for await (const part of request) body.push(part)
@@ -61,4 +62,6 @@ const server = createServer(async (request, response) => {
   response.end(await reply.text())
 })
 await post('', { id: 'chat' })
-server.listen(0, '127.0.0.1', () => console.log(server.address().port))
+server.listen(process.env.PORT ?? 3000, '127.0.0.1', () => {
+  console.log(`http://127.0.0.1:${server.address().port}/`)
+})

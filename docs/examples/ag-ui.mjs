@@ -1,10 +1,11 @@
-// Reads a run with the clients of TanStack AI and of AG-UI, and prints the text that each got.
+// Reads a run of AG-UI events with the TanStack AI and AG-UI clients, and prints both texts.
+// The argument is the URL of the run's stream.
 import { HttpAgent } from '@ag-ui/client'
 import { fetchServerSentEvents } from '@tanstack/ai-client'
 
 const answer = process.argv[2]
 
-// The run must not end before both clients have asked for it.
+// Reports each connection. A client that connects after the run has ended gets nothing.
 async function announced(url, options) {
   const response = await fetch(url, options)
   console.log('open')
@@ -18,7 +19,7 @@ async function withTanStack() {
   return text
 }
 
-// This client only knows POST, which an app's route answers with the stream.
+// This client always sends a POST, so its `fetch` is replaced by a GET.
 async function withAgUi() {
   const agent = new HttpAgent({ url: answer, fetch: url => announced(url) })
   const { newMessages } = await agent.runAgent()

@@ -9,8 +9,14 @@ const transport = createDurableChatTransport({ api: '/api/chat' })
 function Chat() {
   const chat = useChat({ id: 'chat', messages: events, resume: true, transport })
   const text = message => message.parts.map(part => part.text ?? '').join('')
+  // For the browser's console.
   Object.assign(window, { chat, texts: chat.messages.map(text) })
-  return chat.messages.map(message => <p key={message.id}>{text(message)}</p>)
+  return (
+    <main>
+      {chat.messages.map(message => <p key={message.id}>{message.role}: {text(message)}</p>)}
+      <button onClick={() => chat.sendMessage({ text: 'Count!' })}>Send</button>
+    </main>
+  )
 }
 
 createRoot(document.getElementById('root')).render(<Chat />)

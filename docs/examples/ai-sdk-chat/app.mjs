@@ -1,40 +1,30 @@
-// The server of an app with a chat: asks a model, and keeps all messages and answers in a session.
+// The backend of a chat app. It calls a model, and stores messages and answers in a session.
 import { createServer } from 'node:http'
-import { readFileSync } from 'node:fs'
 import { convertToModelMessages, createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from 'ai'
-import { MockLanguageModelV4 as Model, simulateReadableStream } from 'ai/test'
+import { buildSync } from 'esbuild'
+import { model } from './model.mjs'
 
-const [log, pageFile, words] = process.argv.slice(2)
-let aborted = 0
-// The model waits in the middle of an answer until the test lets it go on: a busy machine loads pages slowly.
-let goOn
+const log = process.env.STARCITE_URL ?? 'http://127.0.0.1:4000'
 
-// A model that counts, ten words a second.
-const model = new Model({
-  doStream: async ({ abortSignal }) => {
-    abortSignal?.addEventListener('abort', () => aborted++)
-    const released = new Promise(resolve => (goOn = resolve))
-    abortSignal?.addEventListener('abort', goOn)
-    const hold = new TransformStream({
-      async transform(chunk, rest) {
-        if (chunk.delta === '10 ') await released
-        rest.enqueue(chunk)
-      },
-    })
-    const deltas = Array.from({ length: Number(words) }, (_, n) => ({ type: 'text-delta', id: '1', delta: `${n + 1} ` }))
-    const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } }
-    const finish = { type: 'finish', finishReason: { unified: 'stop', raw: 'stop' }, usage }
-    const chunks = [{ type: 'text-start', id: '1' }, ...deltas, { type: 'text-end', id: '1' }, finish]
-    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }).pipeThrough(hold) }
-  },
-})
+const [script] = buildSync({
+  entryPoints: ['page.jsx'],
+  define: { LOG: JSON.stringify(log) },
+  jsx: 'automatic',
+  format: 'esm',
+  bundle: true,
+  minify: true,
+  write: false,
+}).outputFiles
+const page = `<!doctype html><meta charset=utf-8><div id=root></div>
+<script type=module>${script.text}</script>`
 
 const json = { 'content-type': 'application/json' }
 const post = (path, body, options) =>
   fetch(`${log}/v1/sessions${path}`, { method: 'POST', headers: json, body: JSON.stringify(body), ...options })
 const keep = (id, message) => post(`/${id}/append`, { type: 'message', payload: message, idempotency_key: message.id })
 
-// Pipes an answer into the run. If the connection breaks, all of it is sent again: the session skips what it has.
+// Streams an answer into the run. After a broken connection, the whole answer is sent again, and
+// the server skips the events that it already has.
 async function pipe(id, run, stream) {
   const [reader, chunks, waiting] = [stream.getReader(), [], new Set()]
   let isOver = false
@@ -89,11 +79,9 @@ async function chat(request) {
 }
 
 const server = createServer(async (request, response) => {
-  if (request.url === '/aborted') return response.end(String(aborted))
-  if (request.url === '/go-on') return response.end(goOn())
   if (request.method === 'GET') {
     response.setHeader('content-type', 'text/html')
-    return response.end(readFileSync(pageFile))
+    return response.end(page)
   }
   const body = []
   for await (const part of request) body.push(part)
@@ -102,4 +90,6 @@ const server = createServer(async (request, response) => {
   for await (const part of answer.body) response.write(part)
   response.end()
 })
-server.listen(0, '127.0.0.1', () => console.log(server.address().port))
+server.listen(process.env.PORT ?? 3000, '127.0.0.1', () => {
+  console.log(`http://127.0.0.1:${server.address().port}/`)
+})
