@@ -4,7 +4,7 @@ const starcite = new Starcite("http://127.0.0.1:4000")
 const find = id => document.getElementById(id)
 let chat, edited
 
-/** Shows the chat that the address names: its last messages, then what comes. */
+/** Shows the chat in the URL: first its recent history, then new events. */
 async function show(signal) {
   const id = decodeURIComponent(location.hash.slice(1))
   chat = id && starcite.session(id)
@@ -21,7 +21,7 @@ async function show(signal) {
     if (isRunEvent(event)) {
       if (type === "run.started") answer = add("answer", "")
       if (type === "run.ended" && payload.status !== "done") answer?.append(` (${payload.status})`)
-      // A run that a fork cuts through has ended, without an event that says so.
+      // A run that a fork cuts through has ended, although it has no `run.ended` event.
       find("stop").hidden = type === "run.ended" || seq <= (forked_from?.seq ?? 0)
     }
     find("messages").lastChild?.scrollIntoView({ block: "end" })
@@ -51,10 +51,10 @@ function edit(text, seq) {
 async function send() {
   const text = find("text").value
   const title = text.slice(0, 60)
-  // An empty field cannot be sent, so a double click sends once.
+  // The form rejects an empty field, so a double click sends only one message.
   find("text").value = find("trouble").textContent = ""
   try {
-    // An edited message begins a fork: a chat with all that was said before it.
+    // Editing a message forks the chat just before that message.
     if (edited) chat = await chat.fork({ seq: edited - 1, title })
     chat ||= await starcite.create({ title, metadata: { app: "chat" } })
     await chat.append("message", { text })
@@ -66,19 +66,19 @@ async function send() {
   location.hash = encodeURIComponent(chat.id)
 }
 
-/** Shows an error. The page itself aborts its streams, which is none. */
+/** Shows any error except AbortError, which the page causes by closing its own streams. */
 async function attempt(work) {
   try {
     await work()
   } catch (error) {
-    // The chat was deleted, and another has its id.
+    // The chat was deleted, and a new chat has reused its id.
     if (error.code === "resume_invalidated") return start()
     if (error.name !== "AbortError") find("trouble").textContent = error.message
     if (["session_deleted", "session_not_found"].includes(error.code)) location.hash = ""
   }
 }
 
-/** Browsers open six connections to a server without TLS at most, so a hidden tab closes its streams. */
+/** Without TLS, browsers allow six connections to a server. A hidden tab releases its streams. */
 const streams = [show]
 let shown = new AbortController()
 function start() {
@@ -101,7 +101,7 @@ addEventListener("hashchange", () => {
 })
 start()
 
-/** Lists the chats, newest first, and again whenever something happens in one. */
+/** Lists the chats, most recently active first, and refreshes the list after each change. */
 async function list(signal) {
   for await (const _ of starcite.changes({ signal })) {
     const rows = []
