@@ -4,11 +4,11 @@
 
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::limits::BLOCK_BYTES;
-use runtime::{Ring, SyncStrategy, direct};
+use runtime::{LogIo, SyncStrategy, direct};
 use shard::aligned::AlignedBuffer;
 
 use crate::hog::Hogs;
@@ -22,11 +22,11 @@ const FILE_BLOCKS: u64 = 16 * 1024;
 /// Writes before the measurement.
 const WARMUP_WRITES: usize = 32;
 
-/// A test file and an io_uring to write it.
+/// A test file and the writer of a log.
 #[derive(Debug)]
 pub(crate) struct Probe {
-    ring: Ring,
-    file: Rc<std::fs::File>,
+    log: LogIo,
+    file: Arc<std::fs::File>,
     buffer: Option<AlignedBuffer>,
     next_block: u64,
     /// The directory of the file.
@@ -37,22 +37,22 @@ impl Probe {
     /// Creates the file in a new directory below `parent`, and fills it with zeros.
     ///
     /// # Errors
-    /// If the file system does not support direct IO, or no io_uring is available.
+    /// If the file cannot be written.
     pub(crate) fn new(parent: &Path) -> Result<Probe, String> {
         let scratch = Scratch::new(parent)?;
-        let open = || -> io::Result<(Ring, std::fs::File)> {
+        let open = || -> io::Result<(LogIo, std::fs::File)> {
             let path = scratch.path().join("probe");
             let file = direct::create(&path)?;
             direct::fill_with_zeros(&file, FILE_BLOCKS * BLOCK_BYTES as u64)?;
             file.sync_all()?;
-            Ok((Ring::new(SyncStrategy::Link)?, direct::open_for_write(&path)?))
+            Ok((LogIo::new(SyncStrategy::Link)?, direct::open_for_write(&path)?))
         };
-        let (ring, file) =
+        let (log, file) =
             open().map_err(|error| format!("{} cannot be probed: {error}", parent.display()))?;
         let mut buffer = AlignedBuffer::with_capacity(BLOCK_BYTES);
         buffer.extend_from_slice(&[0xa5; BLOCK_BYTES]);
-        let (file, buffer) = (Rc::new(file), Some(buffer));
-        let mut probe = Probe { ring, file, buffer, next_block: 0, _scratch: scratch };
+        let (file, buffer) = (Arc::new(file), Some(buffer));
+        let mut probe = Probe { log, file, buffer, next_block: 0, _scratch: scratch };
         for _ in 0..WARMUP_WRITES {
             probe.write()?;
         }
@@ -68,8 +68,8 @@ impl Probe {
         let offset = self.next_block * BLOCK_BYTES as u64;
         self.next_block = (self.next_block + 1) % FILE_BLOCKS;
         let start = Instant::now();
-        let submitted = self.ring.submit(Rc::clone(&self.file), offset, buffer);
-        let done = submitted.and_then(|()| self.ring.wait());
+        let submitted = self.log.submit(Arc::clone(&self.file), offset, buffer);
+        let done = submitted.and_then(|()| self.log.wait());
         let took = start.elapsed();
         self.buffer = Some(done.map_err(|error| error.to_string())?);
         Ok(took)

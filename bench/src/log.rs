@@ -6,6 +6,7 @@ use std::fs::File;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -145,7 +146,7 @@ pub(crate) fn ours(segments: &Segments, shape: Shape) -> Result<Round, String> {
     let paths = segments.paths();
     let cpu = hog::cpus().first().copied();
     rt::run(cpu, move || async move {
-        let files = paths.iter().map(|path| direct::open_for_write(path).map(Rc::new));
+        let files = paths.iter().map(|path| direct::open_for_write(path).map(Arc::new));
         let files = files.collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
         let writer = LogWriter::new(SyncStrategy::Link).map_err(|error| error.to_string())?;
         commit(&writer, &files, shape).await
@@ -171,7 +172,7 @@ struct Log {
 }
 
 /// Seals, writes and acknowledges batches until the last writer has ended.
-async fn commit(writer: &LogWriter, files: &[Rc<File>], shape: Shape) -> Result<Round, String> {
+async fn commit(writer: &LogWriter, files: &[Arc<File>], shape: Shape) -> Result<Round, String> {
     let identity = LogIdentity { log_id: 1, shard: ShardId(0) };
     let nothing = Recovery::new(identity, SEGMENT_BYTES, None).finish();
     let recovered = nothing.map_err(|corruption| corruption.to_string())?;

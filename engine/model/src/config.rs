@@ -86,6 +86,8 @@ pub struct ServeConfig {
     pub idle_timeout_ms: u64,
     /// Milliseconds that a shutdown waits for open requests and tails.
     pub shutdown_timeout_ms: u64,
+    /// Whether the server uses io_uring.
+    pub io: IoSetting,
     /// How the log is made durable.
     pub log_sync: LogSync,
     /// Format of the log lines on standard error.
@@ -110,6 +112,17 @@ pub struct ServeConfig {
     pub webhook_allow: WebhookAllow,
     /// The cluster that the node belongs to.
     pub cluster: ClusterConfig,
+}
+
+/// Whether the server uses io_uring. No choice weakens durability.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IoSetting {
+    /// io_uring if the machine allows it, else plain system calls.
+    Auto,
+    /// io_uring; the start fails if the machine refuses it.
+    Uring,
+    /// Plain system calls; the server never calls io_uring.
+    Plain,
 }
 
 /// How the log is made durable. Neither weakens durability.
@@ -216,6 +229,7 @@ impl ServeConfig {
             shutdown_timeout_ms: reader
                 .bounded(&SHUTDOWN_DRAIN_TIMEOUT_MS, 1, SHUTDOWN_TIMEOUT_MS_MAX)?
                 .unwrap_or(SHUTDOWN_TIMEOUT_MS_DEFAULT),
+            io: reader.io()?,
             log_sync: reader.log_sync()?,
             log_format: reader.log_format()?,
             log_level: reader.log_level()?,
@@ -257,6 +271,14 @@ fn is_service_link(variable: &Variable, value: &str) -> bool {
 /// Two variables that name different directories.
 pub fn data_dir(environment: &Environment) -> Result<PathBuf, Problem> {
     Reader(environment).data_dir()
+}
+
+/// The setting for io_uring alone, for commands that need no other.
+///
+/// # Errors
+/// If the value is invalid.
+pub fn io(environment: &Environment) -> Result<IoSetting, Problem> {
+    Reader(environment).io()
 }
 
 /// Settings that have no effect and need none, one line each.
@@ -360,6 +382,14 @@ impl<'a> Reader<'a> {
             return Err(Problem::new(text));
         }
         Ok(shards)
+    }
+
+    fn io(&self) -> Result<IoSetting, Problem> {
+        Ok(match self.word(&IO, "auto")? {
+            "uring" => IoSetting::Uring,
+            "plain" => IoSetting::Plain,
+            _ => IoSetting::Auto,
+        })
     }
 
     fn log_sync(&self) -> Result<LogSync, Problem> {

@@ -204,7 +204,7 @@ pub enum Fatal {
     Failed = 1,
     /// The command line or the environment has an invalid value.
     Configuration = 64,
-    /// The machine lacks what the server needs: io_uring, locked memory, direct IO.
+    /// The machine lacks what the server needs: open files, a usable disk, or io_uring if required.
     Machine = 69,
     /// The log or a checkpoint is damaged. A restart will not help.
     Corruption = 70,

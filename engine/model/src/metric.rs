@@ -329,6 +329,8 @@ metrics! {
         "Lines of the server's log that were dropped because they could not be written, or not fast enough, without audit lines.";
     Cores "starcite_cores" Gauge, Count, [],
         "Cores the node runs on.";
+    IoInfo "starcite_io_info" Gauge, Count, ["path", "reason", "writes"],
+        "Always 1. `path` is `uring` or `plain`; `reason` is `available`, `setting`, `refused` or `locked_memory`; `writes` is `direct` or `buffered`.";
     BuildInfo "starcite_build_info" Gauge, Count, ["version"],
         "Always 1; the label names the version.";
 }

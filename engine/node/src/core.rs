@@ -22,7 +22,7 @@ use crate::settings::{ListenerTask, Settings};
 use crate::status::meters::CoreMeters;
 use crate::status::stop::Stopper;
 use crate::storage::archive::ArchiveClient;
-use crate::storage::disk::{FileClient, UringDisk};
+use crate::storage::disk::{FileClient, ShardDisk};
 use crate::storage::files::FileThreads;
 use crate::storage::layout::ShardDir;
 
@@ -55,14 +55,14 @@ pub(crate) struct Plan {
 struct WatchedShard {
     tick_clock: Rc<TickClock>,
     inbox: Rc<Inbox>,
-    disk: UringDisk,
+    disk: ShardDisk,
 }
 
 impl Plan {
     /// Runs the core until the node stops.
     ///
     /// # Errors
-    /// The kernel's reason to refuse an io_uring, or the listeners' error.
+    /// The kernel's reason to refuse a log's writer, or the listeners' error.
     pub(crate) async fn run(self) -> Result<(), String> {
         let Plan {
             core, homes, shards, ends, files, listeners, settings, heard, heartbeat, ..
@@ -77,7 +77,7 @@ impl Plan {
                 hub.lost_node(member);
             }
         });
-        let disks: Rc<RefCell<Vec<(ShardId, UringDisk)>>> = Rc::default();
+        let disks: Rc<RefCell<Vec<(ShardId, ShardDisk)>>> = Rc::default();
         let homecoming = Rc::clone(&disks);
         let files = FileClient::start(files, move |done| {
             let disks = homecoming.borrow();
@@ -98,8 +98,8 @@ impl Plan {
         for (id, shard) in shards {
             let (inbox, tick_clock) = (hub.inbox(id), TickClock::new(tick_idle));
             let log = LogWriter::new(settings.sync)
-                .map_err(|error| format!("io_uring is refused: {error}"))?;
-            let disk = UringDisk::new(
+                .map_err(|error| format!("cannot start the writer of a log: {error}"))?;
+            let disk = ShardDisk::new(
                 id,
                 ShardDir::new(&settings.data_dir, id),
                 settings.segment_bytes,

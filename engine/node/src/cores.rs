@@ -1,17 +1,18 @@
 //! Starts one executor for each core and waits until all have ended. Its errors say what the machine refuses.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 use std::{fmt, io};
 
+use model::config::{CORES, LOG_SYNC};
 use model::error::Fatal;
 use model::ids::ShardId;
+use runtime::SyncStrategy;
 use runtime::direct::device_writes_through;
-use runtime::ring::SyncStrategy;
 use runtime::rt::{ExecutorError, ExecutorHandle, ExecutorSettings};
 use runtime::watchdog::{self, Heartbeat};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::sched_getaffinity;
 use shard::shard::Shard;
 
@@ -76,7 +77,7 @@ impl Cores {
     /// opened.
     ///
     /// # Errors
-    /// What the machine refuses: locked memory, io_uring, direct IO, pinning.
+    /// What the machine refuses: cores, threads, or writes to the disk.
     ///
     /// # Panics
     /// If `shards` does not hold every shard of the placement exactly once.
@@ -94,7 +95,6 @@ impl Cores {
         };
         let mut per_core = spread(shards, &homes);
         check_storage(settings)?;
-        raise_locked_memory();
         let status =
             NodeStatus::new(settings.placement, &settings.cluster, settings.intent.clone());
         let stopper = Stopper::new(count, status);
@@ -183,13 +183,18 @@ impl Cores {
 
 /// How many cores to use. The kernel places their threads: if several programs pinned theirs, they would share the
 /// first CPUs while others are idle. To choose the CPUs, set the CPU affinity of the process.
-fn core_count(wanted: Option<usize>) -> Result<usize, CoresError> {
+///
+/// # Errors
+/// If the process may not run on as many CPUs.
+pub fn core_count(wanted: Option<usize>) -> Result<usize, CoresError> {
     let allowed = sched_getaffinity(None)
         .map_err(|error| CoresError::Machine(format!("cannot see the CPUs: {error}")))?;
     let have = usize::try_from(allowed.count()).expect("no machine has that many");
     let wanted = wanted.unwrap_or(have);
     if wanted == 0 || have < wanted {
-        return Err(CoresError::Configuration(format!("{wanted} cores of {have} cannot be used")));
+        let name = CORES.name;
+        let why = format!("{wanted} cores of {have} cannot be used: {name} may be 1 to {have}");
+        return Err(CoresError::Configuration(why));
     }
     Ok(wanted)
 }
@@ -206,34 +211,32 @@ fn spread(shards: Vec<(ShardId, Shard)>, homes: &Homes) -> Vec<Vec<(ShardId, Sha
     per_core
 }
 
+/// Checks that the device under a directory suits a strategy.
+///
+/// # Errors
+/// If the strategy needs a device that writes through, and this one is not known to.
+pub fn check_sync(sync: SyncStrategy, dir: &Path) -> Result<(), CoresError> {
+    if sync == SyncStrategy::Link {
+        return Ok(());
+    }
+    let found = match device_writes_through(dir) {
+        Ok(true) => return Ok(()),
+        Ok(false) => "this one has a volatile cache and no forced unit access".to_owned(),
+        Err(error) => format!("cannot tell whether the device writes through: {error}"),
+    };
+    let name = LOG_SYNC.name;
+    Err(CoresError::Configuration(format!(
+        "{name}=dsync needs a device that writes through, else use link; {found}"
+    )))
+}
+
 /// Writes and reads back a block in each shard's directory, in the same way as the log.
 fn check_storage(settings: &Settings) -> Result<(), CoresError> {
-    if settings.sync == SyncStrategy::Dsync {
-        match device_writes_through(&settings.data_dir) {
-            Ok(true) => {}
-            Ok(false) => {
-                let why = "sync strategy dsync needs a device that writes through";
-                return Err(CoresError::Configuration(format!(
-                    "{why}; this one has a volatile cache and no forced unit access"
-                )));
-            }
-            Err(error) => {
-                let why = "cannot tell whether the device writes through";
-                return Err(CoresError::Configuration(format!("{why}: {error}")));
-            }
-        }
-    }
+    check_sync(settings.sync, &settings.data_dir)?;
     (0..settings.placement.shards())
         .map(|shard| ShardDir::new(&settings.data_dir, ShardId(shard)))
         .try_for_each(|dir| probe(&dir, settings.sync))
         .map_err(CoresError::Machine)
-}
-
-/// Raises the limit on locked memory as far as it goes: some kernels count rings there.
-fn raise_locked_memory() {
-    let limit = getrlimit(Resource::Memlock);
-    // Where that is refused, a ring that finds no room says so.
-    let _ = setrlimit(Resource::Memlock, Rlimit { current: limit.maximum, ..limit });
 }
 
 fn machine(operation: &str) -> impl Fn(io::Error) -> CoresError + '_ {

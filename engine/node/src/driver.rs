@@ -21,7 +21,7 @@ use crate::routing::peers::PeerQueues;
 use crate::status::meters::{Levels, ShardMeters};
 use crate::status::node_status::ShardStatus;
 use crate::status::stop::Stopper;
-use crate::storage::disk::UringDisk;
+use crate::storage::disk::ShardDisk;
 
 /// Tick interval of a shard that has timers running.
 pub(crate) const TICK_BUSY: Duration = Duration::from_millis(10);
@@ -119,7 +119,7 @@ pub(crate) struct Driver {
     pub(crate) shard: Shard,
     pub(crate) hub: Rc<Hub>,
     pub(crate) inbox: Rc<Inbox>,
-    pub(crate) disk: UringDisk,
+    pub(crate) disk: ShardDisk,
     pub(crate) peers: PeerQueues,
     pub(crate) tick_clock: Rc<TickClock>,
     pub(crate) stopper: Stopper,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::ids::Placement;
 use model::intent::Intent;
-use runtime::ring::SyncStrategy;
+use runtime::SyncStrategy;
 use shard::cluster::Cluster;
 
 use crate::routing::gateway::Gateway;

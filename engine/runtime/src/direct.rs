@@ -1,20 +1,42 @@
-//! Files opened for direct IO: writes bypass the page cache, so memory holds no second copy.
+//! Files opened for direct IO: writes bypass the page cache, so memory holds no second copy. Where
+//! a file system refuses direct IO, the same files are buffered. Either way only a sync makes a
+//! write durable.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use model::limits::BLOCK_BYTES;
-use rustix::fs::{FallocateFlags, OFlags, major, minor};
+use rustix::fs::{Advice, FallocateFlags, OFlags, major, minor};
 use rustix::io::Errno;
 use shard::aligned::AlignedBuffer;
 
 use crate::write_priority::PIECE_BYTES;
 
-fn direct() -> i32 {
-    i32::try_from(OFlags::DIRECT.bits()).expect("open flags fit an int")
+/// Set once a file system has refused direct IO.
+static IS_BUFFERED: AtomicBool = AtomicBool::new(false);
+
+/// Whether this process has found a file system that refuses direct IO, and so buffers its files.
+pub fn is_buffered() -> bool {
+    IS_BUFFERED.load(Ordering::Relaxed)
+}
+
+/// Finds out whether files in a directory must be buffered. Some file systems open a file for
+/// direct IO and refuse only its writes. Other errors are left to the files that meet them.
+pub fn probe(dir: &Path) {
+    let path = dir.join(format!("probe-{}.tmp", std::process::id()));
+    let opened = open(OpenOptions::new().read(true).write(true).create(true), &path);
+    let _ = fs::remove_file(&path);
+    let used = opened.and_then(|file| {
+        file.write_all_at(AlignedBuffer::zeroed(BLOCK_BYTES).as_slice(), 0)?;
+        read(&file, 0, BLOCK_BYTES)
+    });
+    if used.is_err_and(|error| is_refusal(&error)) {
+        IS_BUFFERED.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Creates a file, or truncates an existing one.
@@ -22,13 +44,7 @@ fn direct() -> i32 {
 /// # Errors
 /// Those of open.
 pub fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .custom_flags(direct())
-        .mode(0o600)
-        .open(path)
+    open(OpenOptions::new().write(true).create(true).truncate(true).mode(0o600), path)
 }
 
 /// Opens a file to overwrite its content.
@@ -36,7 +52,7 @@ pub fn create(path: &Path) -> io::Result<File> {
 /// # Errors
 /// Those of open.
 pub fn open_for_write(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).custom_flags(direct()).open(path)
+    open(OpenOptions::new().write(true), path)
 }
 
 /// Opens a file to read it.
@@ -44,7 +60,33 @@ pub fn open_for_write(path: &Path) -> io::Result<File> {
 /// # Errors
 /// Those of open.
 pub fn open_for_read(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).custom_flags(direct()).open(path)
+    open(OpenOptions::new().read(true), path)
+}
+
+fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
+    if !is_buffered() {
+        let direct = i32::try_from(OFlags::DIRECT.bits()).expect("open flags fit an int");
+        match options.clone().custom_flags(direct).open(path) {
+            Err(error) if is_refusal(&error) => IS_BUFFERED.store(true, Ordering::Relaxed),
+            opened => return opened,
+        }
+    }
+    options.open(path)
+}
+
+fn is_refusal(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP))
+}
+
+/// Drops the clean pages of a file from the page cache. After a failed sync of buffered writes,
+/// the cache shows bytes that never reached the disk, and a later sync succeeds without them.
+///
+/// # Errors
+/// Those of open.
+pub fn drop_cached(path: &Path) -> io::Result<()> {
+    // A file system that takes no advice has no page cache of its own.
+    let _ = rustix::fs::fadvise(File::open(path)?, 0, None, Advice::DontNeed);
+    Ok(())
 }
 
 /// Reads `bytes` bytes at `offset`, both multiples of the block size.
@@ -102,12 +144,12 @@ fn is_in_memory(file: &File) -> bool {
 /// # Errors
 /// If the path does not exist or the kernel has no data about its device.
 pub fn device_writes_through(path: &Path) -> io::Result<bool> {
-    let device = std::fs::metadata(path)?.dev();
+    let device = fs::metadata(path)?.dev();
     let base = format!("/sys/dev/block/{}:{}", major(device), minor(device));
     // A partition's queue is in the directory above.
     let read = |name: &str| {
-        let own = std::fs::read_to_string(format!("{base}/queue/{name}"));
-        own.or_else(|_| std::fs::read_to_string(format!("{base}/../queue/{name}")))
+        let own = fs::read_to_string(format!("{base}/queue/{name}"));
+        own.or_else(|_| fs::read_to_string(format!("{base}/../queue/{name}")))
     };
     Ok(writes_through(&read("write_cache")?, &read("fua")?))
 }

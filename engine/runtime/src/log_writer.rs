@@ -9,18 +9,18 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::future::poll_fn;
 use std::io;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use shard::aligned::AlignedBuffer;
 
+use crate::log_io::{LogError, LogIo, SyncStrategy};
 use crate::reactor::{Reactor, Registration};
-use crate::ring::{LogError, Ring, SyncStrategy};
 
 /// The writer of one log, with one batch in flight at a time.
 #[derive(Debug)]
 pub struct LogWriter {
-    ring: RefCell<Ring>,
-    /// The io_uring's registration with the core's reactor.
+    io: RefCell<LogIo>,
+    /// The registration of its completions with the core's reactor.
     registration: Registration,
 }
 
@@ -28,11 +28,14 @@ impl LogWriter {
     /// Creates a writer. Must be called on an executor.
     ///
     /// # Errors
-    /// If the kernel refuses an io_uring, or epoll refuses to watch it.
+    /// If the kernel refuses a ring or a thread, or epoll refuses to watch it.
     pub fn new(strategy: SyncStrategy) -> io::Result<LogWriter> {
-        let ring = Ring::new(strategy)?;
-        let registration = Reactor::here().watch(&ring)?;
-        Ok(LogWriter { ring: RefCell::new(ring), registration })
+        LogWriter::of(LogIo::new(strategy)?)
+    }
+
+    pub(crate) fn of(io: LogIo) -> io::Result<LogWriter> {
+        let registration = Reactor::here().watch(&io)?;
+        Ok(LogWriter { io: RefCell::new(io), registration })
     }
 
     /// Writes a batch and waits until it is durable; returns the buffer.
@@ -44,7 +47,7 @@ impl LogWriter {
     /// If a batch is in flight.
     pub async fn write(
         &self,
-        file: &Rc<File>,
+        file: &Arc<File>,
         offset: u64,
         buffer: AlignedBuffer,
     ) -> Result<AlignedBuffer, LogError> {
@@ -61,11 +64,11 @@ impl LogWriter {
     /// If a batch is in flight.
     pub fn submit(
         &self,
-        file: &Rc<File>,
+        file: &Arc<File>,
         offset: u64,
         buffer: AlignedBuffer,
     ) -> Result<(), LogError> {
-        self.ring.borrow_mut().submit(Rc::clone(file), offset, buffer)
+        self.io.borrow_mut().submit(Arc::clone(file), offset, buffer)
     }
 
     /// Writes a batch and makes it durable before it returns. This blocks the caller's thread.
@@ -81,12 +84,12 @@ impl LogWriter {
         offset: u64,
         buffer: &AlignedBuffer,
     ) -> Result<(), LogError> {
-        self.ring.borrow_mut().write_here(file, offset, buffer)
+        self.io.borrow_mut().write_here(file, offset, buffer)
     }
 
     /// Whether a batch is in flight.
     pub fn busy(&self) -> bool {
-        self.ring.borrow().busy()
+        self.io.borrow().busy()
     }
 
     /// The buffer of the batch in flight, if it has become durable. `None` if it has not, or if another caller already
@@ -95,9 +98,9 @@ impl LogWriter {
     /// # Errors
     /// See [`LogError`]; the writer accepts nothing more then.
     pub fn look(&self) -> Option<Result<AlignedBuffer, LogError>> {
-        let result = self.ring.borrow_mut().reap();
+        let result = self.io.borrow_mut().reap();
         if result.is_some() {
-            // The result is taken, so no event of the io_uring would wake the task that waits for it.
+            // The result is taken, so no event would wake the task that waits for it.
             self.registration.source().read.wake();
         }
         result
@@ -119,7 +122,7 @@ impl LogWriter {
     /// meanwhile: `None` then.
     pub async fn settled(&self) -> Option<Result<AlignedBuffer, LogError>> {
         let through = || {
-            let result = self.ring.borrow_mut().reap();
+            let result = self.io.borrow_mut().reap();
             let waits = result.is_none() && self.busy();
             if waits { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(result) }
         };

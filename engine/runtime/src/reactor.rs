@@ -22,6 +22,7 @@ use std::{fmt, io};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
+use crate::io_path::{self, IoPath};
 use crate::socket_batch::{RECEIVE_BYTES, SOCKETS_MAX, SocketBatch};
 
 /// Events taken by one call.
@@ -62,7 +63,7 @@ pub(crate) struct Reactor {
     events: RefCell<Vec<epoll::Event>>,
     /// The sockets that have become readable in one wait, and may be read ahead. Kept for its memory.
     readable: RefCell<Vec<(RawFd, Rc<Source>)>>,
-    /// Made when it is first needed; `None` if the kernel has refused it.
+    /// Made when it is first needed; `None` without io_uring.
     batch: LazyCell<Option<RefCell<SocketBatch>>>,
 }
 
@@ -83,6 +84,9 @@ impl Reactor {
     pub(crate) fn new(epoll: OwnedFd) -> Reactor {
         let events = RefCell::new(Vec::with_capacity(EVENTS));
         let batch = || {
+            if *io_path::current() != IoPath::Uring {
+                return None;
+            }
             let refused =
                 |error: &io::Error| tracing::debug!(%error, "sockets are served one by one");
             SocketBatch::new().inspect_err(refused).ok().map(RefCell::new)

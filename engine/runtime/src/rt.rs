@@ -1,6 +1,6 @@
 //! The interface for tasks, timers and sockets, and the only module that names glommio. glommio gives each core its
 //! executor: a thread with a name, a CPU and memory of its own. A maintained fork can replace glommio by a change of
-//! the manifest alone.
+//! the manifest alone. glommio needs io_uring, so on the plain path an executor is a plain thread.
 //!
 //! Absences: an executor has only one glommio task, which runs all others (see `run_queue`). No file is opened through
 //! glommio (see `node::storage::disk`).
@@ -8,15 +8,18 @@
 use std::future::{Future, poll_fn};
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use glommio::{
     BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
     ReactorErrorKind,
 };
+use rustix::thread::{CpuSet, sched_setaffinity};
 
 pub use crate::sockets::{TcpListener, TcpStream, listen_blocking, send_to_many, try_bind};
 
+use crate::io_path::{self, IoPath};
 use crate::reactor::{Reactor, Registration};
 use crate::run_queue::{self, Parts};
 
@@ -167,7 +170,13 @@ pub enum ExecutorError {
 
 /// An executor on its own thread.
 #[derive(Debug)]
-pub struct ExecutorHandle<T: Send + 'static>(ExecutorJoinHandle<T>);
+pub struct ExecutorHandle<T: Send + 'static>(Thread<T>);
+
+#[derive(Debug)]
+enum Thread<T: Send + 'static> {
+    Glommio(ExecutorJoinHandle<T>),
+    Plain(JoinHandle<Result<T, ExecutorError>>),
+}
 
 impl<T: Send + 'static> ExecutorHandle<T> {
     /// Starts an executor that runs `main` and whatever it spawns until `main` is done.
@@ -179,11 +188,30 @@ impl<T: Send + 'static> ExecutorHandle<T> {
         G: FnOnce() -> F + Send + 'static,
         F: Future<Output = T> + 'static,
     {
-        ExecutorHandle::start_interrupted(settings, PREEMPT, main)
+        match io_path::current() {
+            IoPath::Uring => ExecutorHandle::start_interrupted(settings, PREEMPT, main),
+            IoPath::Plain(_) => ExecutorHandle::start_plain(settings, main),
+        }
     }
 
-    /// Like [`ExecutorHandle::start`], but glommio interrupts its queue after `preempt`.
-    pub fn start_interrupted<G, F>(
+    pub(crate) fn start_plain<G, F>(
+        settings: &ExecutorSettings,
+        main: G,
+    ) -> Result<ExecutorHandle<T>, ExecutorError>
+    where
+        G: FnOnce() -> F + Send + 'static,
+        F: Future<Output = T> + 'static,
+    {
+        let (parts, cpu) = (Parts::new()?, settings.cpu);
+        let thread = thread::Builder::new().name(settings.name.clone()).spawn(move || {
+            cpu.map_or(Ok(()), pin)?;
+            Ok(run_queue::run(parts, main))
+        });
+        Ok(ExecutorHandle(Thread::Plain(thread?)))
+    }
+
+    /// Starts an executor of glommio, which interrupts its queue after `preempt`.
+    pub(crate) fn start_interrupted<G, F>(
         settings: &ExecutorSettings,
         preempt: Duration,
         main: G,
@@ -192,14 +220,35 @@ impl<T: Send + 'static> ExecutorHandle<T> {
         G: FnOnce() -> F + Send + 'static,
         F: Future<Output = T> + 'static,
     {
-        let parts = Parts::new().map_err(|error| ExecutorError::Os(error.to_string()))?;
+        let parts = Parts::new()?;
         let builder = settings.builder().preempt_timer(preempt);
-        Ok(ExecutorHandle(builder.spawn(move || async { run_queue::run(parts, main) })?))
+        let thread = builder.spawn(move || async { run_queue::run(parts, main) })?;
+        Ok(ExecutorHandle(Thread::Glommio(thread)))
     }
 
     /// Waits for the end of `main`.
     pub fn join(self) -> Result<T, ExecutorError> {
-        Ok(self.0.join()?)
+        match self.0 {
+            Thread::Glommio(thread) => Ok(thread.join()?),
+            Thread::Plain(thread) => {
+                thread.join().map_err(|_| ExecutorError::Os("its thread panicked".to_owned()))?
+            }
+        }
+    }
+}
+
+/// Pins the calling thread to a CPU.
+fn pin(cpu: usize) -> Result<(), ExecutorError> {
+    let mut cpus = CpuSet::new();
+    if cpu < CpuSet::MAX_CPU {
+        cpus.set(cpu);
+    }
+    sched_setaffinity(None, &cpus).map_err(|_| ExecutorError::NoSuchCpu(cpu))
+}
+
+impl From<io::Error> for ExecutorError {
+    fn from(error: io::Error) -> ExecutorError {
+        ExecutorError::Os(error.to_string())
     }
 }
 

@@ -83,6 +83,7 @@ fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) ->
         "disk_bytes": resources.disk_bytes,
         "memory_bytes": resources.memory_bytes,
         "archive": operator.archive(),
+        "io": runtime::io_path::summary(),
         "notices": operator.notices.iter().flat_map(Notices::get).collect::<Vec<String>>(),
         "advice": operator.notices.iter().filter_map(|it| it.advice).collect::<Vec<&str>>(),
     })

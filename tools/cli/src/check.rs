@@ -1,8 +1,8 @@
 //! `serve --check`: prints what a server would do with these settings, the parsed value of each
-//! setting, and which settings have no effect. It starts and changes nothing, and does not check
-//! whether ports are free, so it can run next to the server that is to be restarted.
+//! setting, and which settings have no effect. It runs the checks of a start, but starts and
+//! changes nothing, so it can run next to the server that is to be restarted.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use archive::Browser;
@@ -10,13 +10,15 @@ use model::config::{self, Adapter, AuthMode, Environment, Kind, ServeConfig, Var
 use model::error::Fatal;
 use net::{Credentials, ServerTls};
 use node::DataDir;
+use node::storage::dry_run;
+use runtime::io_path;
 use rustix::fs::{Access, access};
 
 use crate::failure::Failure;
 use crate::serve::{cores_default, wanted};
 use crate::setting_warnings::{Process, in_memory, setting_warnings};
 use crate::settings::{Understood, understand};
-use crate::{output, status};
+use crate::{machine, output, ports, status};
 
 /// Prints what a server would do in this environment.
 ///
@@ -36,15 +38,33 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     }
     notes.into_iter().try_for_each(|note| output::line(&note))?;
     usable(&config)?;
+    let start = dry_run(&config)?;
+    output::line(&format!("The server would use {}.", io_path::summary()))?;
+    output::line(&format!("A server would start with these settings{start}."))
+}
+
+/// Tries each step of a start that can fail on this machine. Returns how the start would go.
+fn dry_run(config: &ServeConfig) -> Result<&'static str, Failure> {
+    machine::connections_max(config.connections_max)?;
     let cores = config.cores.unwrap_or_else(cores_default);
-    let found = DataDir::examine(&config.data_dir, &config.cluster.own, wanted(&config, cores))?;
-    writable(&config.data_dir)?;
-    let found = if found.is_some() {
-        "continues with the existing data"
-    } else {
-        "creates a new data directory"
+    let wanted = wanted(config, cores);
+    let found = DataDir::examine(&config.data_dir, &config.cluster.own, wanted)?;
+    let dir = writable(&config.data_dir)?;
+    let shards = match &found {
+        Some(manifest) => manifest.placement.shards(),
+        None => wanted.shards.unwrap_or(wanted.shards_default),
     };
-    output::line(&format!("A server would start with these settings; it {found}."))
+    machine::prepare(config, &dir, cores, shards)?;
+    let is_running = dry_run::is_in_use(&config.data_dir);
+    let check_port = if is_running { ports::check_allowed } else { ports::await_free };
+    ports::of(config).try_for_each(|(address, variable)| check_port(address, variable))?;
+    let Some(manifest) = found else { return Ok("; it creates a new data directory") };
+    dry_run::open(&config.data_dir, &manifest)?;
+    Ok(if is_running {
+        " once the running one has stopped; it continues with the existing data"
+    } else {
+        "; it continues with the existing data"
+    })
 }
 
 /// Checks that everything named in the settings is usable: certificates, keys, the archive's
@@ -148,10 +168,13 @@ fn exact_size(bytes: u64) -> String {
     format!("{} {unit}", bytes >> shift)
 }
 
-/// Whether this user may write to a directory, or create it.
-fn writable(data_dir: &Path) -> Result<(), Failure> {
+/// Checks that this user may write to a directory, or create it. Returns the directory, or its
+/// nearest existing parent.
+fn writable(data_dir: &Path) -> Result<PathBuf, Failure> {
     let whole = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let there = whole.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
-    access(there, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|error| Failure::failed(format!("cannot write to {}: {error}", there.display())))
+    access(there, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
+        Failure::failed(format!("cannot write to {}: {error}", there.display()))
+    })?;
+    Ok(there.to_owned())
 }

@@ -5,12 +5,11 @@ pub(crate) mod drive;
 pub(crate) mod machine;
 pub(crate) mod memory;
 
-pub(crate) use self::machine::FILES_RESERVED;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use model::config;
 use model::error::Fatal;
 
 use crate::failure::Failure;
@@ -102,9 +101,9 @@ impl Doctor {
             finding.lines().iter().try_for_each(|line| output::line(line))
         };
         let data_dir = settings::data_dir(self.data_dir)?;
-        let ring = machine::ring();
-        machine::findings(&ring).into_iter().try_for_each(&mut show)?;
-        disk::findings(&data_dir, ring.is_ok(), &mut show)?;
+        let io = config::io(&ServeFlags::default().over_process()?)?;
+        machine::findings(io).into_iter().try_for_each(&mut show)?;
+        disk::findings(&data_dir, &mut show)?;
         settings_findings()?.into_iter().try_for_each(&mut show)?;
         match bad {
             0 => Ok(()),

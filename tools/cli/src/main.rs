@@ -30,6 +30,7 @@ mod input;
 mod inspect;
 mod listeners;
 mod logging;
+mod machine;
 mod memory;
 mod notify;
 mod ops;

@@ -7,8 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use model::config::Variable;
-use model::error::Fatal;
+use model::config::{self, ServeConfig, Variable};
 use runtime::rt::try_bind;
 
 use crate::failure::Failure;
@@ -19,6 +18,29 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// The state of a listening socket in the kernel's tables.
 const LISTEN: &str = "0A";
+
+/// The addresses that a server listens at, each with its setting.
+pub(crate) fn of(config: &ServeConfig) -> impl Iterator<Item = (SocketAddr, &'static Variable)> {
+    let all = [
+        (Some(config.listen), &config::PORT),
+        (config.ops_listen, &config::OPS_PORT),
+        (config.cluster.peer_listen, &config::PEER_PORT),
+    ];
+    all.into_iter().filter_map(|(address, variable)| Some((address?, variable)))
+}
+
+/// Checks that this process may listen at an address, once the present listener has closed.
+///
+/// # Errors
+/// If the address is not one of this machine, or the port is privileged.
+pub(crate) fn check_allowed(address: SocketAddr, variable: &Variable) -> Result<(), Failure> {
+    match try_bind(address) {
+        Err(error) if error.kind() != ErrorKind::AddrInUse => {
+            Err(refusal(address, variable, &error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
 
 /// Waits until no process listens at an address; `variable` is the setting that names it. The
 /// listeners of a killed server close a moment after its process ends, because the kernel cleans up
@@ -31,16 +53,8 @@ pub(crate) fn await_free(address: SocketAddr, variable: &Variable) -> Result<(),
     let mut is_logged = false;
     loop {
         let Err(error) = look(address) else { return Ok(()) };
-        let in_use = error.kind() == ErrorKind::AddrInUse;
-        if !in_use || TIMEOUT < start.elapsed() {
-            let Variable { name, flag, .. } = variable;
-            let why = if in_use {
-                "the port is in use by another program".into()
-            } else {
-                error.to_string()
-            };
-            let text = format!("cannot listen on {address} ({name}, --{flag}): {why}");
-            return Err(Failure::new(Fatal::Failed, text));
+        if error.kind() != ErrorKind::AddrInUse || TIMEOUT < start.elapsed() {
+            return Err(refusal(address, variable, &error));
         }
         if !is_logged {
             tracing::info!(%address, "port in use, waiting until it is free");
@@ -48,6 +62,16 @@ pub(crate) fn await_free(address: SocketAddr, variable: &Variable) -> Result<(),
         }
         thread::sleep(POLL);
     }
+}
+
+fn refusal(address: SocketAddr, variable: &Variable, error: &io::Error) -> Failure {
+    let Variable { name, flag, .. } = variable;
+    let why = if error.kind() == ErrorKind::AddrInUse {
+        "the port is in use by another program".into()
+    } else {
+        error.to_string()
+    };
+    Failure::failed(format!("cannot listen on {address} ({name}, --{flag}): {why}"))
 }
 
 /// Whether this process may listen at an address, and no other does.

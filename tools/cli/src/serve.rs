@@ -13,7 +13,7 @@ use std::{env, thread};
 
 use archive::Archiver;
 use clap::Args;
-use model::config::{self, Adapter, AuthMode, Environment, LogSync, Secret, ServeConfig};
+use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
 use model::doubling::groups_default;
 use model::error::Fatal;
 use model::ids::{ArchiveId, ShardId};
@@ -25,8 +25,6 @@ use net::{
 };
 use node::storage::open;
 use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
-use runtime::SyncStrategy;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use shard::cluster::Cluster;
 use shard::shard::{Options, Shard};
 
@@ -34,7 +32,6 @@ use crate::archive_access::ArchiveAccess;
 use crate::archiving::{Archiving, log_missing};
 use crate::backlog::Backlog;
 use crate::disk_budget::DiskBudget;
-use crate::doctor::FILES_RESERVED;
 use crate::failure::Failure;
 use crate::history;
 use crate::listeners::Services;
@@ -42,7 +39,7 @@ use crate::notify::Notifier;
 use crate::setting_warnings::in_memory;
 use crate::settings::{self, ServeFlags, Understood, env_file};
 use crate::signals::Guard;
-use crate::{certificates, check, cluster, listeners, logging, memory, ops, ports};
+use crate::{certificates, check, cluster, listeners, logging, machine, memory, ops, ports};
 
 /// How long a node that is listed only in DNS waits until it is listed.
 const NAMED: Duration = Duration::from_secs(60);
@@ -124,17 +121,13 @@ fn serve_configured(
     let timeout = Duration::from_millis(config.shutdown_timeout_ms);
     let notifier = Notifier::start();
     let guard = Guard::start(timeout, notifier.clone())?;
-    config.connections_max = connections_max(config.connections_max)?;
+    config.connections_max = machine::connections_max(config.connections_max)?;
     let cores = config.cores.unwrap_or_else(cores_default);
     let mut data_dir =
         DataDir::open(&config.data_dir, &config.cluster.own, wanted(&config, cores))?;
-    for (address, variable) in [
-        (Some(config.listen), &config::PORT),
-        (config.ops_listen, &config::OPS_PORT),
-        (config.cluster.peer_listen, &config::PEER_PORT),
-    ] {
-        address.map_or(Ok(()), |address| ports::await_free(address, variable))?;
-    }
+    machine::prepare(&config, data_dir.path(), cores, data_dir.manifest().placement.shards())?;
+    machine::report_io();
+    ports::of(&config).try_for_each(|(address, variable)| ports::await_free(address, variable))?;
     // The following steps may take long, since they depend on other nodes and on the size of the
     // log.
     let token = ops::write_token(data_dir.path())?;
@@ -169,10 +162,7 @@ fn serve_configured(
         data_dir: data_dir.path().to_owned(),
         cores: Some(usize::try_from(cores).expect("a number of 32 bits")),
         placement: data_dir.manifest().placement,
-        sync: match config.log_sync {
-            LogSync::Link => SyncStrategy::Link,
-            LogSync::Dsync => SyncStrategy::Dsync,
-        },
+        sync: machine::sync_strategy(&config),
         segment_bytes: SEGMENT_BYTES,
         cluster,
         intent,
@@ -332,32 +322,6 @@ fn record_constants(config: &ServeConfig, cores: u32) {
 pub(crate) fn cores_default() -> u32 {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     u32::try_from(cores).expect("no machine has that many").saturating_sub(1).max(1)
-}
-
-/// Raises the limit of open files as far as possible, and keeps connections below it.
-fn connections_max(wanted: u32) -> Result<u32, Failure> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    let files = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
-        Err(_) => limit.current,
-    };
-    let room = files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED));
-    let fits =
-        u32::try_from(room.min(u64::from(wanted))).expect("no more than a number of 32 bits");
-    if fits == 0 {
-        let files = files.unwrap_or(0);
-        let text = format!("the limit of {files} open files leaves no room for connections");
-        return Err(Failure::new(Fatal::Machine, text));
-    }
-    if fits < wanted {
-        tracing::info!(
-            wanted,
-            connections_max = fits,
-            "max connections lowered to fit the open-file limit"
-        );
-    }
-    Ok(fits)
 }
 
 /// The operators' last known orders. If they cannot be read, other nodes send them.

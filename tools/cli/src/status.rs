@@ -1,5 +1,6 @@
 //! `status`: an aligned table of the cluster's nodes, a verdict, and an exit status for scripts.
 
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
@@ -78,6 +79,7 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(
         problems.iter().filter_map(Value::as_str).map(|problem| format!("- {}", escaped(problem))),
     );
+    lines.extend(io_paths(nodes));
     let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
     lines.extend(archives.iter().map(archive));
     if overview["groups_doubling"] == true {
@@ -91,6 +93,25 @@ pub(crate) fn text(overview: &Value) -> String {
         lines.push(format!("groups that would have no majority if one zone failed: {groups}"));
     }
     lines.join("\n")
+}
+
+/// How the nodes do IO: one line if they agree, else one for each way, with its nodes.
+fn io_paths(nodes: &[Value]) -> Vec<String> {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in nodes {
+        if let (Some(io), Some(name)) = (node["report"]["io"].as_str(), node["node"].as_str()) {
+            names.entry(io).or_default().push(name);
+        }
+    }
+    let line = |(io, names): (&str, Vec<&str>)| {
+        let place = if names.len() == nodes.len() {
+            String::new()
+        } else {
+            format!(" on {}", names.join(", "))
+        };
+        escaped(&format!("io{place}: {io}")).into_owned()
+    };
+    names.into_iter().map(line).collect()
 }
 
 /// The archive, and how many events are not archived yet.

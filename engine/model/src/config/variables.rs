@@ -171,6 +171,8 @@ settings! {
         "Milliseconds a connection may stay open without a request; more than a proxy in front keeps it.";
     SHUTDOWN_DRAIN_TIMEOUT_MS "STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS" "shutdown-drain-timeout-ms" Integer, "`30000`"
         "Milliseconds a stop waits for open requests and tails before it cuts them off.";
+    IO "STARCITE_IO" "io" Word(&["auto", "uring", "plain"]), "`auto`"
+        "How the server does IO: `uring` needs io_uring, `plain` uses threads and plain system calls, and `auto` uses io_uring where the machine allows it. Durability is the same.";
     LOG_SYNC "STARCITE_LOG_SYNC" "log-sync" Word(&["link", "dsync"]), "`link`"
         "How the log is made durable: `link` writes and then syncs, `dsync` writes through, on devices that can: those without a volatile cache or with forced unit access.";
     LOG_FORMAT "STARCITE_LOG_FORMAT" "log-format" Word(&["auto", "json", "text"]), "`auto`"

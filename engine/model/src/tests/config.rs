@@ -282,6 +282,14 @@ fn booleans() {
 
 #[test]
 fn words() {
+    use config::IoSetting::{Auto, Plain, Uring};
+    for (text, io) in [("auto", Auto), ("Uring", Uring), ("plain", Plain)] {
+        assert_eq!(reads(&[("STARCITE_IO", text)]).io, io);
+    }
+    refuses(
+        &[("STARCITE_IO", "epoll")],
+        "invalid value for STARCITE_IO: \"epoll\" (one of auto, uring, plain)",
+    );
     assert_eq!(reads(&[("STARCITE_LOG_SYNC", " DSYNC ")]).log_sync, LogSync::Dsync);
     assert_eq!(reads(&[("STARCITE_LOG_SYNC", "link")]).log_sync, LogSync::Link);
     for (text, format) in

@@ -25,20 +25,16 @@ use model::error::Fatal;
 use model::ids::{Placement, ShardId};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
-use shard::cluster::Cluster;
-use shard::shard::Options;
-use shard::{NodeId, recovery};
 
-use crate::status::start_progress::StartProgress;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::{Founding, Manifest, ManifestError};
-use crate::storage::open::{DiskFiles, OpenError};
+use crate::storage::open::{OpenError, read_only};
 
 pub mod provenance;
 
 use provenance::{BACKUP, ORIGIN, ORIGIN_TEMPORARY, Provenance};
 
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 const MANIFEST: &str = "manifest";
 const MANIFEST_TEMPORARY: &str = "manifest.tmp";
 /// A directory that file systems create in their root.
@@ -172,15 +168,7 @@ impl DataDir {
             return Ok(true);
         }
         for shard in (0..self.manifest.placement.shards()).map(ShardId) {
-            let log_id = self.manifest.identity(shard).log_id;
-            let cluster = Cluster::alone(NodeId(own.0));
-            // No memory for events is needed, since the commands stay in the log.
-            let options = Options::new(self.manifest.placement, shard, log_id, 1, 0, cluster);
-            let files = DiskFiles {
-                dir: ShardDir::new(&self.path, shard),
-                progress: StartProgress::default(),
-            };
-            if recovery::read(options, &files, |_| true, |_| {})?.opening.names_others() {
+            if read_only(&self.path, &self.manifest, shard)?.opening.names_others() {
                 return Ok(true);
             }
         }

@@ -1,14 +1,14 @@
-//! The disk of one shard. Log writes go through an io_uring of their own, everything else to the file threads of the
+//! The disk of one shard. Log writes go through a [`LogWriter`], everything else to the file threads of the
 //! core.
 //!
 //! A core with nothing else to do writes the log itself and blocks until the write is durable. A wake-up by the
-//! io_uring would take as long as the disk does, and most requests that arrive meanwhile would have to wait for that
+//! writer would take as long as the disk does, and most requests that arrive meanwhile would have to wait for that
 //! write anyway. The core does so only while the disk is quick. If the disk stalls during such a write, the core is
 //! blocked as if the whole process were paused; other nodes notice and take over its groups.
 //!
 //! Absence: no file is opened through glommio. Its first direct file on a device decides how later ones are opened, and
 //! its syncs wait for its own event loop. Neither is useful here, so glommio's probe file is not written either.
-//! [`probe`] writes one for this module: if a machine refuses direct IO or io_uring, the start fails with that reason.
+//! [`probe`] writes one for this module: if the disk cannot hold a log, the start fails with the reason.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -29,9 +29,9 @@ use model::limits::BLOCK_BYTES;
 use runtime::direct;
 use runtime::fatal::fatal;
 use runtime::log_writer::LogWriter;
-use runtime::ring::{LogError, Ring, SyncStrategy};
 use runtime::rt::{self, WakeSocket};
 use runtime::write_priority::WritePriority;
+use runtime::{LogError, LogIo, SyncStrategy};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use shard::aligned::AlignedBuffer;
@@ -51,7 +51,7 @@ const QUICK_BYTES: usize = 64 * 1024;
 
 /// The disk of one shard. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct UringDisk(Rc<State>);
+pub(crate) struct ShardDisk(Rc<State>);
 
 #[derive(Debug)]
 struct State {
@@ -64,7 +64,7 @@ struct State {
     next: RefCell<Option<NextBatch>>,
     /// The batch in flight.
     batch: Cell<Option<BatchNumber>>,
-    end_file: Option<Rc<File>>,
+    end_file: Option<Arc<File>>,
     /// The end of the log to store after the batch, if that begins a segment.
     end: RefCell<Option<AlignedBuffer>>,
     /// The buffer of a durable batch, while the end of the log is being written.
@@ -73,7 +73,7 @@ struct State {
     /// The task that waits for batches, while none is in flight.
     watcher: RefCell<Option<Waker>>,
     /// Open segments: the one that is being written, and those prepared for later.
-    segments: RefCell<BTreeMap<SegmentNumber, Rc<File>>>,
+    segments: RefCell<BTreeMap<SegmentNumber, Arc<File>>>,
     /// Whether the log needs its next segment soon, and whether memory or log need the space that a flush frees.
     segment_priority: WritePriority,
     flush_priority: WritePriority,
@@ -87,12 +87,12 @@ struct State {
 #[derive(Debug)]
 struct NextBatch {
     number: BatchNumber,
-    file: Rc<File>,
+    file: Arc<File>,
     offset: u64,
     buffer: AlignedBuffer,
 }
 
-impl UringDisk {
+impl ShardDisk {
     /// Creates the disk of a shard. Completions go to the shard's inbox, jobs to the file threads of its core. Must be
     /// called on the core's executor.
     pub(crate) fn new(
@@ -103,11 +103,11 @@ impl UringDisk {
         inbox: Rc<Inbox>,
         files: Rc<FileClient>,
         archive: Rc<ArchiveClient>,
-    ) -> UringDisk {
+    ) -> ShardDisk {
         let end_file = log_end::open(&dir).unwrap_or_else(|error| {
             fatal(Fatal::LogWrite, &format!("cannot open {}: {error}", dir.log_end().display()))
         });
-        let disk = UringDisk(Rc::new(State {
+        let disk = ShardDisk(Rc::new(State {
             shard,
             dir: Arc::new(dir),
             segment_bytes,
@@ -115,7 +115,7 @@ impl UringDisk {
             log,
             next: RefCell::new(None),
             batch: Cell::new(None),
-            end_file: end_file.map(Rc::new),
+            end_file: end_file.map(Arc::new),
             end: RefCell::new(None),
             awaits_end: RefCell::new(None),
             inline_sync: Cell::default(),
@@ -151,7 +151,7 @@ impl UringDisk {
         self.0.jobs.set(self.0.jobs.get().checked_sub(1).expect("each job is done once"));
         if let (Completion::SegmentReady { number }, Some(file)) = (&done.completion, done.segment)
         {
-            self.0.segments.borrow_mut().insert(*number, Rc::new(file));
+            self.0.segments.borrow_mut().insert(*number, Arc::new(file));
         }
         self.0.inbox.completion(done.completion);
     }
@@ -187,7 +187,7 @@ impl UringDisk {
         self.0.flush_priority.set(is_room_short);
     }
 
-    /// Whether a batch waits for [`UringDisk::begin`].
+    /// Whether a batch waits for [`ShardDisk::begin`].
     pub(crate) fn has_next(&self) -> bool {
         self.0.next.borrow().is_some()
     }
@@ -207,7 +207,7 @@ impl UringDisk {
         self.submit_to_log(&file, offset, buffer);
     }
 
-    fn submit_to_log(&self, file: &Rc<File>, offset: u64, buffer: AlignedBuffer) {
+    fn submit_to_log(&self, file: &Arc<File>, offset: u64, buffer: AlignedBuffer) {
         if let Err(error) = self.0.log.submit(file, offset, buffer) {
             log_failed(&error);
         }
@@ -217,17 +217,17 @@ impl UringDisk {
     }
 
     /// Returns a segment that is open for writing, and closes earlier ones: the log needs them no more.
-    fn segment(&self, number: SegmentNumber) -> io::Result<Rc<File>> {
+    fn segment(&self, number: SegmentNumber) -> io::Result<Arc<File>> {
         let mut segments = self.0.segments.borrow_mut();
         if let Some(file) = segments.get(&number) {
-            return Ok(Rc::clone(file));
+            return Ok(Arc::clone(file));
         }
         let file = direct::open_for_write(&self.0.dir.segment(number))?;
         if file.metadata()?.len() != self.0.segment_bytes {
             return Err(io::Error::other("it is not a whole segment"));
         }
-        let file = Rc::new(file);
-        segments.insert(number, Rc::clone(&file));
+        let file = Arc::new(file);
+        segments.insert(number, Arc::clone(&file));
         Ok(file)
     }
 
@@ -252,7 +252,7 @@ impl UringDisk {
     }
 }
 
-impl Disk for UringDisk {
+impl Disk for ShardDisk {
     fn submit(&mut self, op: DiskOp) {
         let work = match op {
             DiskOp::LogWrite(write) => {
@@ -299,7 +299,7 @@ impl Disk for UringDisk {
 }
 
 /// Waits for the end of each batch.
-async fn watch(disk: UringDisk) {
+async fn watch(disk: ShardDisk) {
     loop {
         poll_fn(|cx| {
             if disk.0.batch.get().is_some() {
@@ -441,7 +441,7 @@ async fn collect(
 /// Writes a block to a shard's directory in the same way as the log, and reads it back.
 ///
 /// # Errors
-/// The step that failed: the kernel may refuse io_uring, the file system direct IO.
+/// The step that failed.
 pub(crate) fn probe(dir: &ShardDir, strategy: SyncStrategy) -> Result<(), String> {
     let path = dir.path().join("probe.tmp");
     let outcome = probe_file(&path, strategy);
@@ -454,8 +454,8 @@ fn probe_file(path: &Path, strategy: SyncStrategy) -> Result<(), String> {
     let refused = |step: &str, why: &dyn std::fmt::Display| {
         format!("cannot {step} {}: {why}", path.display())
     };
-    let file = direct::create(path).map_err(|e| refused("open for direct IO", &e))?;
-    let mut ring = Ring::new(strategy).map_err(|e| format!("io_uring is refused: {e}"))?;
+    let file = direct::create(path).map_err(|e| refused("create", &e))?;
+    let mut log = LogIo::new(strategy).map_err(|e| refused("start a writer for", &e))?;
     let room = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, BLOCK_BYTES as u64);
     if matches!(room, Err(Errno::NOSPC | Errno::DQUOT)) {
         // The existing data can still be served, and the shards wait for free space themselves.
@@ -464,8 +464,8 @@ fn probe_file(path: &Path, strategy: SyncStrategy) -> Result<(), String> {
     }
     let mut block = AlignedBuffer::zeroed(BLOCK_BYTES);
     block.as_mut_slice().fill(0xa5);
-    ring.submit(Rc::new(file), 0, block).map_err(|e| refused("write to", &e))?;
-    let written = ring.wait().map_err(|e| refused("write to", &e))?;
+    log.submit(Arc::new(file), 0, block).map_err(|e| refused("write to", &e))?;
+    let written = log.wait().map_err(|e| refused("write to", &e))?;
     let mut back = AlignedBuffer::zeroed(BLOCK_BYTES);
     let opened = direct::open_for_read(path).map_err(|e| refused("read", &e))?;
     opened.read_exact_at(back.as_mut_slice(), 0).map_err(|e| refused("read", &e))?;

@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use model::error::Fatal;
 use model::ids::ShardId;
 use model::limits::{EVENT_STORE_BYTES_PER_SHARD_MIN, SESSION_STORE_BYTES_PER_SHARD_MIN};
+use runtime::direct;
+use shard::NodeId;
+use shard::cluster::Cluster;
 use shard::effect::{FileName, SegmentNumber};
 use shard::recovery::{self, Files, RecoveryReport};
 use shard::shard::{Options, Shard};
@@ -19,6 +22,7 @@ use crate::status::start_progress::StartProgress;
 use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::log_end;
+use crate::storage::manifest::Manifest;
 
 /// Why a shard cannot be opened.
 #[derive(Debug)]
@@ -54,6 +58,7 @@ pub fn open(
         );
         return Err(OpenError { fatal: Fatal::Corruption, text });
     }
+    drop_cached_log(&dir)?;
     let mut files = DiskFiles { dir, progress: progress.clone() };
     let identity = options.identity();
     let (shard, report) = recovery::open(options, &mut files, |_| {})?;
@@ -67,6 +72,29 @@ pub fn open(
         Err(error) => return Err(failed(path, &error)),
     }
     Ok((shard, report))
+}
+
+/// Reads a shard of a stopped server and changes no file.
+pub(crate) fn read_only(
+    data_dir: &Path,
+    manifest: &Manifest,
+    shard: ShardId,
+) -> Result<recovery::Read, OpenError> {
+    let log_id = manifest.identity(shard).log_id;
+    let cluster = Cluster::alone(NodeId(manifest.member().0));
+    // No memory for events is needed, since the commands stay in the log.
+    let options = Options::new(manifest.placement, shard, log_id, 1, 0, cluster);
+    let files =
+        DiskFiles { dir: ShardDir::new(data_dir, shard), progress: StartProgress::default() };
+    recovery::read(options, &files, |_| true, |_| {})
+}
+
+/// Makes recovery read the log from the disk. The last process may have ended at a failed sync.
+fn drop_cached_log(dir: &ShardDir) -> Result<(), OpenError> {
+    let end = Some(dir.log_end().to_owned()).filter(|path| path.exists());
+    let segments = list(dir.log(), layout::parse_segment)?.0;
+    let mut paths = segments.into_iter().map(|number| dir.segment(number)).chain(end);
+    paths.try_for_each(|path| direct::drop_cached(&path).map_err(|error| failed(&path, &error)))
 }
 
 /// Adds up how many bytes [`open`] will read for some shards: their logs and newest checkpoints. Errors are left to

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use model::ids::ShardId;
-use runtime::ring::SyncStrategy;
+use runtime::SyncStrategy;
 use runtime::write_priority::WritePriority;
 use shard::aligned::AlignedBuffer;
 use shard::effect::{Completion, FileName, NoSpace, ReadId, SegmentNumber};

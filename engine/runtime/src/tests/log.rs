@@ -1,16 +1,18 @@
-//! The io_uring and the log writer, on real files and on files that fail.
+//! The IO of a log on both paths, on real files and on files that fail.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::PipeWriter;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use shard::aligned::AlignedBuffer;
 
 use super::TempDir;
+use crate::io_path::{self, IoPath};
+use crate::log_io::{LogError, LogIo, SyncStrategy};
 use crate::log_writer::LogWriter;
-use crate::ring::{LogError, Ring, SyncStrategy};
 use crate::{direct, rt};
 
 const BLOCK: usize = 4096;
@@ -30,29 +32,41 @@ fn zeros(path: &Path, blocks: usize) {
     file.sync_all().unwrap();
 }
 
+/// The plain path, and the path that the machine allows.
+fn paths() -> [&'static IoPath; 2] {
+    [&IoPath::Plain(None), io_path::current()]
+}
+
 #[test]
 fn batches_of_either_strategy_are_on_the_platter() {
-    let dir = TempDir::new();
-    for strategy in [SyncStrategy::Link, SyncStrategy::Dsync] {
-        let path = dir.path().join(format!("{strategy:?}"));
-        zeros(&path, 8);
-        let file = Rc::new(direct::open_for_write(&path).unwrap());
-        let mut ring = Ring::new(strategy).unwrap();
-        let mut expected = vec![0; 8 * BLOCK];
-        for (place, blocks) in [(0, 1), (1, 4), (5, 2), (1, 1)] {
-            let byte = u8::try_from(place * 10 + blocks).unwrap();
-            expected[place * BLOCK..(place + blocks) * BLOCK].fill(byte);
-            ring.submit(Rc::clone(&file), (place * BLOCK) as u64, filled(byte, blocks)).unwrap();
-            assert!(ring.busy());
-            let back = ring.wait().unwrap();
-            assert_eq!(back.as_slice(), filled(byte, blocks).as_slice(), "the buffer comes back");
-            assert!(!ring.busy());
-            assert!(ring.reap().is_none());
-            let (byte, place) = (byte + 100, 7 - place);
-            expected[place * BLOCK..(place + 1) * BLOCK].fill(byte);
-            ring.write_here(&file, (place * BLOCK) as u64, &filled(byte, 1)).unwrap();
+    for io in paths() {
+        let dir = TempDir::new();
+        for strategy in [SyncStrategy::Link, SyncStrategy::Dsync] {
+            let path = dir.path().join(format!("{strategy:?}"));
+            zeros(&path, 8);
+            let file = Arc::new(direct::open_for_write(&path).unwrap());
+            let mut log = LogIo::on(io, strategy).unwrap();
+            let mut expected = vec![0; 8 * BLOCK];
+            for (place, blocks) in [(0, 1), (1, 4), (5, 2), (1, 1)] {
+                let byte = u8::try_from(place * 10 + blocks).unwrap();
+                expected[place * BLOCK..(place + blocks) * BLOCK].fill(byte);
+                log.submit(Arc::clone(&file), (place * BLOCK) as u64, filled(byte, blocks))
+                    .unwrap();
+                assert!(log.busy());
+                let back = log.wait().unwrap();
+                assert_eq!(
+                    back.as_slice(),
+                    filled(byte, blocks).as_slice(),
+                    "the buffer comes back"
+                );
+                assert!(!log.busy());
+                assert!(log.reap().is_none());
+                let (byte, place) = (byte + 100, 7 - place);
+                expected[place * BLOCK..(place + 1) * BLOCK].fill(byte);
+                log.write_here(&file, (place * BLOCK) as u64, &filled(byte, 1)).unwrap();
+            }
+            assert!(fs::read(&path).unwrap() == expected);
         }
-        assert!(fs::read(&path).unwrap() == expected);
     }
 }
 
@@ -73,60 +87,68 @@ fn faulty(pipe: PipeWriter) -> Vec<(&'static str, File, AlignedBuffer, LogError)
 
 #[test]
 fn an_error_is_returned_and_latched() {
-    let dir = TempDir::new();
-    let path = dir.path().join("good");
-    zeros(&path, 1);
-    let (_reader, pipe) = std::io::pipe().unwrap();
-    for (name, file, buffer, error) in faulty(pipe) {
-        let mut ring = Ring::new(SyncStrategy::Link).unwrap();
-        ring.submit(Rc::new(file), 0, buffer).unwrap();
-        assert_eq!(ring.wait().unwrap_err(), error, "{name}");
-        let good = Rc::new(direct::open_for_write(&path).unwrap());
-        let after = ring.submit(good, 0, filled(9, 1));
-        assert_eq!(after, Err(LogError::Latched), "{name}: nothing is written after an error");
+    for io in paths() {
+        let dir = TempDir::new();
+        let path = dir.path().join("good");
+        zeros(&path, 1);
+        let (_reader, pipe) = std::io::pipe().unwrap();
+        // A pipe accepts no plain write at an offset.
+        let can_fail = |name: &str| *io == IoPath::Uring || name != "short write";
+        for (name, file, buffer, error) in faulty(pipe).into_iter().filter(|it| can_fail(it.0)) {
+            let mut log = LogIo::on(io, SyncStrategy::Link).unwrap();
+            log.submit(Arc::new(file), 0, buffer).unwrap();
+            assert_eq!(log.wait().unwrap_err(), error, "{name}");
+            let good = Arc::new(direct::open_for_write(&path).unwrap());
+            let after = log.submit(good, 0, filled(9, 1));
+            assert_eq!(after, Err(LogError::Latched), "{name}: nothing is written after an error");
+        }
+        let (_reader, pipe) = std::io::pipe().unwrap();
+        for (name, file, buffer, error) in
+            faulty(pipe).into_iter().filter(|it| it.0 != "short write")
+        {
+            let mut log = LogIo::on(io, SyncStrategy::Link).unwrap();
+            assert_eq!(log.write_here(&file, 0, &buffer), Err(error), "{name}");
+            let good = direct::open_for_write(&path).unwrap();
+            let after = log.write_here(&good, 0, &filled(9, 1));
+            assert_eq!(after, Err(LogError::Latched), "{name}: nothing is written after an error");
+        }
+        assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == 0));
     }
-    let (_reader, pipe) = std::io::pipe().unwrap();
-    // A pipe accepts no write at an offset.
-    for (name, file, buffer, error) in faulty(pipe).into_iter().filter(|it| it.0 != "short write") {
-        let mut ring = Ring::new(SyncStrategy::Link).unwrap();
-        assert_eq!(ring.write_here(&file, 0, &buffer), Err(error), "{name}");
-        let good = direct::open_for_write(&path).unwrap();
-        let after = ring.write_here(&good, 0, &filled(9, 1));
-        assert_eq!(after, Err(LogError::Latched), "{name}: nothing is written after an error");
-    }
-    assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == 0));
 }
 
 #[test]
-fn dropping_a_ring_waits_for_its_batch() {
-    let dir = TempDir::new();
-    let path = dir.path().join("log");
-    zeros(&path, 64);
-    for round in 1..=20 {
-        let file = Rc::new(direct::open_for_write(&path).unwrap());
-        let mut ring = Ring::new(SyncStrategy::Link).unwrap();
-        ring.submit(file, 0, filled(round, 64)).unwrap();
-        drop(ring);
-        assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == round), "round {round}");
+fn dropping_a_log_waits_for_its_batch() {
+    for io in paths() {
+        let dir = TempDir::new();
+        let path = dir.path().join("log");
+        zeros(&path, 64);
+        for round in 1..=20 {
+            let file = Arc::new(direct::open_for_write(&path).unwrap());
+            let mut log = LogIo::on(io, SyncStrategy::Link).unwrap();
+            log.submit(file, 0, filled(round, 64)).unwrap();
+            drop(log);
+            assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == round), "round {round}");
+        }
     }
 }
 
 #[test]
 #[should_panic(expected = "one batch at a time")]
 fn a_second_batch_waits_for_the_first() {
+    let io = io_path::current();
     let dir = TempDir::new();
     let path = dir.path().join("log");
     zeros(&path, 2);
-    let file = Rc::new(direct::open_for_write(&path).unwrap());
-    let mut ring = Ring::new(SyncStrategy::Link).unwrap();
-    ring.submit(Rc::clone(&file), 0, filled(1, 1)).unwrap();
-    let _ = ring.submit(file, BLOCK as u64, filled(2, 1));
+    let file = Arc::new(direct::open_for_write(&path).unwrap());
+    let mut log = LogIo::on(io, SyncStrategy::Link).unwrap();
+    log.submit(Arc::clone(&file), 0, filled(1, 1)).unwrap();
+    let _ = log.submit(file, BLOCK as u64, filled(2, 1));
 }
 
 /// Writes blocks 0 to 63 one after the other.
-async fn write_all(path: &Path) {
-    let file = Rc::new(direct::open_for_write(path).unwrap());
-    let writer = LogWriter::new(SyncStrategy::Link).unwrap();
+async fn write_all(io: &IoPath, path: &Path) {
+    let file = Arc::new(direct::open_for_write(path).unwrap());
+    let writer = LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap();
     let mut buffer = filled(0, 1);
     for place in 0..64_u8 {
         buffer.as_mut_slice().fill(place + 1);
@@ -138,60 +160,67 @@ async fn write_all(path: &Path) {
 
 #[test]
 fn the_writer_wakes_for_each_batch() {
-    let dir = TempDir::new();
-    let path = dir.path().join("log");
-    zeros(&path, 64);
-    let file = path.clone();
-    rt::run(None, move || async move { write_all(&file).await }).unwrap();
-    let bytes = fs::read(&path).unwrap();
-    for (place, block) in bytes.chunks(BLOCK).enumerate() {
-        assert!(block.iter().all(|byte| usize::from(*byte) == place + 1), "block {place}");
+    for io in paths() {
+        let dir = TempDir::new();
+        let path = dir.path().join("log");
+        zeros(&path, 64);
+        let file = path.clone();
+        rt::run(None, move || async move { write_all(io, &file).await }).unwrap();
+        let bytes = fs::read(&path).unwrap();
+        for (place, block) in bytes.chunks(BLOCK).enumerate() {
+            assert!(block.iter().all(|byte| usize::from(*byte) == place + 1), "block {place}");
+        }
     }
 }
 
 #[test]
 fn a_looker_takes_the_result_from_a_waiter_and_the_next_batch_still_comes() {
-    let dir = TempDir::new();
-    let path = dir.path().join("log");
-    zeros(&path, 2);
-    let outcome = rt::run(None, move || async move {
-        let file = Rc::new(direct::open_for_write(&path).unwrap());
-        let writer = Rc::new(LogWriter::new(SyncStrategy::Link).unwrap());
-        for round in 0..50_u8 {
-            writer.submit(&file, 0, filled(round, 1)).unwrap();
-            let waiter = Rc::clone(&writer);
-            let (sender, receiver) = std::sync::mpsc::channel();
-            rt::spawn_local(async move {
-                sender.send(waiter.settled().await.is_some()).unwrap();
-            });
-            let mut looked = false;
-            while writer.busy() {
-                looked |= writer.look().is_some();
-                rt::yield_now().await;
-            }
-            let waited = loop {
-                match receiver.try_recv() {
-                    Ok(waited) => break waited,
-                    Err(_) => rt::sleep(std::time::Duration::from_micros(50)).await,
+    for io in paths() {
+        let dir = TempDir::new();
+        let path = dir.path().join("log");
+        zeros(&path, 2);
+        let outcome = rt::run(None, move || async move {
+            let file = Arc::new(direct::open_for_write(&path).unwrap());
+            let writer =
+                Rc::new(LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap());
+            for round in 0..50_u8 {
+                writer.submit(&file, 0, filled(round, 1)).unwrap();
+                let waiter = Rc::clone(&writer);
+                let (sender, receiver) = std::sync::mpsc::channel();
+                rt::spawn_local(async move {
+                    sender.send(waiter.settled().await.is_some()).unwrap();
+                });
+                let mut looked = false;
+                while writer.busy() {
+                    looked |= writer.look().is_some();
+                    rt::yield_now().await;
                 }
-            };
-            assert!(looked != waited, "exactly one gets the result");
-        }
-    });
-    outcome.unwrap();
+                let waited = loop {
+                    match receiver.try_recv() {
+                        Ok(waited) => break waited,
+                        Err(_) => rt::sleep(std::time::Duration::from_micros(50)).await,
+                    }
+                };
+                assert!(looked != waited, "exactly one gets the result");
+            }
+        });
+        outcome.unwrap();
+    }
 }
 
 #[test]
 fn a_failed_batch_reaches_the_waiter() {
-    let outcome = rt::run(None, || async {
-        let full = Rc::new(OpenOptions::new().write(true).open("/dev/full").unwrap());
-        let writer = LogWriter::new(SyncStrategy::Link).unwrap();
-        let first = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
-        let second = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
-        (first, second)
-    });
-    let failed = (Err(LogError::Write(ENOSPC)), Err(LogError::Latched));
-    assert_eq!(outcome.unwrap(), failed);
+    for io in paths() {
+        let outcome = rt::run(None, move || async move {
+            let full = Arc::new(OpenOptions::new().write(true).open("/dev/full").unwrap());
+            let writer = LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap();
+            let first = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
+            let second = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
+            (first, second)
+        });
+        let failed = (Err(LogError::Write(ENOSPC)), Err(LogError::Latched));
+        assert_eq!(outcome.unwrap(), failed);
+    }
 }
 
 #[test]

@@ -34,6 +34,19 @@ fn a_queue_that_the_runtime_interrupts_sleeps_beside_its_tasks() {
 }
 
 #[test]
+fn a_plain_thread_runs_tasks_and_refuses_a_missing_cpu() {
+    let main = || async {
+        rt::sleep(Duration::from_millis(1)).await;
+        thread::current().name().map(str::to_owned)
+    };
+    let name = ExecutorHandle::start_plain(&settings(), main).unwrap().join();
+    assert_eq!(name, Ok(Some("test".to_owned())));
+    let missing = ExecutorSettings { cpu: Some(1 << 20), ..settings() };
+    let ended = ExecutorHandle::start_plain(&missing, main).unwrap().join();
+    assert_eq!(ended, Err(rt::ExecutorError::NoSuchCpu(1 << 20)));
+}
+
+#[test]
 fn timers_and_bells_are_heard_beside_tasks_that_never_rest() {
     rt::run(None, || async {
         for _ in 0..3 {

@@ -4,12 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::limits::{BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_MAX};
 use node::storage::data_dir;
-use runtime::{Ring, SyncStrategy, direct};
+use runtime::{LogIo, SyncStrategy, direct};
 use rustix::fs::{major, minor, statfs, statvfs};
 use rustix::process::geteuid;
 use shard::aligned::AlignedBuffer;
@@ -39,14 +39,12 @@ pub(crate) fn is_in_memory(data_dir: &Path) -> bool {
     number.is_some_and(|number| [TMPFS, RAMFS].contains(&number))
 }
 
-/// All checks of the data directory. Without io_uring the latency is not measured; another finding
-/// reports that.
+/// All checks of the data directory.
 ///
 /// # Errors
 /// Those of `show`.
 pub(super) fn findings(
     data_dir: &Path,
-    has_ring: bool,
     show: &mut impl FnMut(Finding) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (place, finding) = place(data_dir);
@@ -59,15 +57,16 @@ pub(super) fn findings(
     if let Err(error) = writable(&place) {
         return show(no_write(&place, &error));
     }
-    if !has_ring {
-        return Ok(());
-    }
+    direct::probe(&place);
+    let local = "use a local file system that allows direct IO, such as ext4 or xfs";
+    show(if direct::is_buffered() {
+        Finding::poor("direct IO", "refused by the file system: a server buffers its writes", local)
+    } else {
+        Finding::good("direct IO", "available")
+    })?;
     match probe(&place) {
         Ok(latencies) => show(latency(&latencies)),
-        Err(why) => {
-            let fix = "use a local file system that allows direct IO, such as ext4 or xfs";
-            show(Finding::bad("direct IO", why, fix))
-        }
+        Err(why) => show(Finding::bad("commit latency", why, local)),
     }
 }
 
@@ -228,14 +227,14 @@ fn probe(place: &Path) -> Result<Vec<Duration>, String> {
     let refused = |step: &str, why: &dyn std::fmt::Display| {
         format!("cannot {step} {}: {why}", path.display())
     };
-    let file = direct::create(&path).map_err(|error| refused("open for direct IO", &error))?;
+    let file = direct::create(&path).map_err(|error| refused("create", &error))?;
     // The unlinked file disappears however this ends.
     fs::remove_file(&path).map_err(|error| refused("remove", &error))?;
     direct::fill_with_zeros(&file, PROBE_BYTES).map_err(|error| refused("fill", &error))?;
     file.sync_all().map_err(|error| refused("sync", &error))?;
-    let file = Rc::new(file);
-    let mut ring =
-        Ring::new(SyncStrategy::Link).map_err(|error| refused("create an io_uring for", &error))?;
+    let file = Arc::new(file);
+    let mut log =
+        LogIo::new(SyncStrategy::Link).map_err(|error| refused("start a writer for", &error))?;
     let mut buffer = AlignedBuffer::zeroed(BLOCK_BYTES);
     let mut latencies = Vec::new();
     let start = Instant::now();
@@ -243,9 +242,9 @@ fn probe(place: &Path) -> Result<Vec<Duration>, String> {
         buffer.as_mut_slice().fill(0x5a);
         let offset = (count * BLOCK_BYTES) as u64 % PROBE_BYTES;
         let before = Instant::now();
-        ring.submit(Rc::clone(&file), offset, buffer)
+        log.submit(Arc::clone(&file), offset, buffer)
             .map_err(|error| refused("write to", &error))?;
-        buffer = ring.wait().map_err(|error| refused("write to", &error))?;
+        buffer = log.wait().map_err(|error| refused("write to", &error))?;
         if WARM_UP <= count {
             latencies.push(before.elapsed());
         }

@@ -3,34 +3,31 @@
 use std::fs;
 use std::thread::available_parallelism;
 
+use model::config::{IO, IoSetting};
 use model::limits::CONNECTIONS_DEFAULT;
-use runtime::{Ring, SyncStrategy};
+use runtime::io_path::{self, IoPath, Obstacle};
 use rustix::process::{Resource, getrlimit};
 
 use super::{Finding, memory};
+use crate::machine::FILES_RESERVED;
 
 /// The oldest supported kernel.
 const KERNEL_MIN: (u32, u32) = (5, 11);
-/// Locked memory without which an executor does not start, in bytes.
-const MEMLOCK_MIN: u64 = 512 * 1024;
-/// Files open beside connections: segments, chunks, rings, sockets.
-pub(crate) const FILES_RESERVED: u64 = 512;
-
-/// Checks that an io_uring can be created.
-pub(super) fn ring() -> Result<(), String> {
-    Ring::new(SyncStrategy::Link).map(drop).map_err(|error| error.to_string())
-}
 
 /// All checks of the machine.
-pub(super) fn findings(ring: &Result<(), String>) -> Vec<Finding> {
-    let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
+pub(super) fn findings(setting: IoSetting) -> Vec<Finding> {
+    let cores = available_parallelism().map_or(1, |cores| cores.get());
+    let cores = u32::try_from(cores).expect("no machine has that many");
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let disabled = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
+    let chosen = io_path::choose(setting, cores, cores).cloned();
+    let locked = getrlimit(Resource::Memlock).maximum;
+    let locked = locked.map_or("no limit".to_owned(), |bytes| format!("{bytes} bytes at most"));
     vec![
         kernel(fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim()),
-        io_uring(ring.clone(), disabled.trim(), filtered(&status)),
+        io_uring(chosen, disabled.trim(), filtered(&status)),
         memory::finding(),
-        locked_memory(getrlimit(Resource::Memlock).maximum),
+        Finding::good("locked memory", locked),
         open_files(getrlimit(Resource::Nofile).maximum),
         Finding::good("cores", format!("{cores} available")),
     ]
@@ -57,30 +54,35 @@ pub(crate) fn kernel(release: &str) -> Finding {
     Finding::good("kernel", release)
 }
 
-pub(crate) fn io_uring(ring: Result<(), String>, disabled: &str, seccomp: bool) -> Finding {
-    let Err(why) = ring else { return Finding::good("io_uring", "available") };
-    let fix = match disabled {
-        "1" | "2" => "sysctl -w kernel.io_uring_disabled=0".to_owned(),
-        _ if seccomp => "let the container's seccomp profile allow io_uring_setup, io_uring_enter \
-                         and io_uring_register"
-            .to_owned(),
-        _ => {
-            "use a kernel with io_uring, and check whether a security module forbids it".to_owned()
+/// Rates the path that a server would choose. `disabled` is `kernel.io_uring_disabled`.
+pub(crate) fn io_uring(chosen: Result<IoPath, Obstacle>, disabled: &str, seccomp: bool) -> Finding {
+    const WHAT: &str = "io_uring";
+    let fix = |obstacle: &Obstacle| match (obstacle, disabled) {
+        (Obstacle::LockedMemory { .. }, _) => {
+            "LimitMEMLOCK=infinity in the unit, or ulimit -l unlimited"
+        }
+        (Obstacle::Refused(_), "1" | "2") => "sysctl -w kernel.io_uring_disabled=0",
+        (Obstacle::Refused(_), _) if seccomp => {
+            "let the container's seccomp profile allow io_uring_setup, io_uring_enter and \
+             io_uring_register"
+        }
+        (Obstacle::Refused(_), _) => {
+            "use a kernel with io_uring, and check whether a security module forbids it"
         }
     };
-    Finding::bad("io_uring", format!("refused: {why}"), fix)
-}
-
-/// The executors look at the limit alone, whatever the user may do; they raise it as far as it goes.
-pub(crate) fn locked_memory(hard: Option<u64>) -> Finding {
-    const WHAT: &str = "locked memory";
-    const FIX: &str = "LimitMEMLOCK=infinity in the unit, or ulimit -l unlimited";
-    match hard {
-        None => Finding::good(WHAT, "no limit"),
-        Some(hard) if hard < MEMLOCK_MIN => {
-            Finding::bad(WHAT, format!("{hard} bytes at most, {MEMLOCK_MIN} are needed"), FIX)
+    match chosen {
+        Ok(IoPath::Uring) => Finding::good(WHAT, "available"),
+        Ok(path) => {
+            let found = format!("not used: a server uses {path}");
+            let IoPath::Plain(Some(obstacle)) = &path else { return Finding::good(WHAT, found) };
+            let fix = format!("none is needed; for the highest rate, {}", fix(obstacle));
+            Finding::poor(WHAT, found, fix)
         }
-        Some(hard) => Finding::good(WHAT, format!("{hard} bytes at most")),
+        Err(obstacle) => {
+            let name = IO.name;
+            let fix = format!("set {name}=auto, or {}", fix(&obstacle));
+            Finding::bad(WHAT, format!("{name} is uring, but {obstacle}"), fix)
+        }
     }
 }
 

@@ -42,9 +42,10 @@ impl Dev {
         let data_dir = data_dir
             .ok_or_else(|| Failure::new(Fatal::Configuration, "the data directory is not UTF-8"))?;
         let port = self.port.map(|port| port.to_string());
-        // The only variable that is used: the shell of a developer may hold the settings of another
+        // The only variables that are used: the shell of a developer may hold the settings of another
         // server.
         let port = port.or_else(|| env::var(config::PORT.name).ok());
+        let io = env::var(config::IO.name).ok();
         let mut environment: Environment = [
             (config::BIND, "127.0.0.1"),
             (config::DATA_DIR, data_dir),
@@ -55,6 +56,7 @@ impl Dev {
         .map(|(variable, value)| (variable.name.to_owned(), value.to_owned()))
         .into();
         environment.extend(port.map(|port| (config::PORT.name.to_owned(), port)));
+        environment.extend(io.map(|io| (config::IO.name.to_owned(), io)));
         super::run(environment, Audience::ThisMachine, when_up)
     }
 }

@@ -1,8 +1,10 @@
 use std::time::Duration;
 
+use runtime::io_path::{IoPath, Obstacle};
+
 use crate::doctor::disk::{file_system_type, latency, mount_options, no_write, space_left};
 use crate::doctor::drive::{Drive, processors};
-use crate::doctor::machine::{filtered, io_uring, kernel, locked_memory, open_files};
+use crate::doctor::machine::{filtered, io_uring, kernel, open_files};
 use crate::doctor::memory::judge;
 use crate::doctor::{Finding, Verdict};
 
@@ -43,23 +45,23 @@ fn kernels() {
 
 #[test]
 fn rings() {
-    let refused = || Err("Operation not permitted".to_owned());
-    check(&io_uring(Ok(()), "2", true), Is::Good, "available");
-    check(&io_uring(refused(), "2", true), Is::Bad, "kernel.io_uring_disabled=0");
-    check(&io_uring(refused(), "1", false), Is::Bad, "kernel.io_uring_disabled=0");
-    check(&io_uring(refused(), "0", true), Is::Bad, "seccomp");
+    let obstacle = || Obstacle::Refused("Operation not permitted".to_owned());
+    let refused = || Ok(IoPath::Plain(Some(obstacle())));
+    check(&io_uring(Ok(IoPath::Uring), "2", true), Is::Good, "available");
+    check(&io_uring(Ok(IoPath::Plain(None)), "2", true), Is::Good, "STARCITE_IO is plain");
+    check(&io_uring(refused(), "2", true), Is::Poor, "kernel.io_uring_disabled=0");
+    check(&io_uring(refused(), "1", false), Is::Poor, "kernel.io_uring_disabled=0");
+    check(&io_uring(refused(), "0", true), Is::Poor, "seccomp profile");
+    check(&io_uring(refused(), "", false), Is::Poor, "Operation not permitted");
+    check(&io_uring(Err(obstacle()), "0", true), Is::Bad, "STARCITE_IO=auto");
+    let short = Obstacle::LockedMemory { limit_bytes: 65_536, needed_bytes: 524_288 };
+    check(&io_uring(Ok(IoPath::Plain(Some(short))), "0", true), Is::Poor, "LimitMEMLOCK");
     assert!(filtered("Name:\ta\nSeccomp:\t2\nSeccomp_filters:\t1\n"));
     assert!(!filtered("Name:\ta\nSeccomp:\t0\nSeccomp_filters:\t2\n"));
-    check(&io_uring(refused(), "", false), Is::Bad, "Operation not permitted");
 }
 
 #[test]
-fn memory_and_files() {
-    const KIB: u64 = 1024;
-    const MIB: u64 = 1024 * KIB;
-    check(&locked_memory(None), Is::Good, "no limit");
-    check(&locked_memory(Some(64 * KIB)), Is::Bad, "LimitMEMLOCK");
-    check(&locked_memory(Some(8 * MIB)), Is::Good, "8388608");
+fn files() {
     check(&open_files(None), Is::Good, "no limit");
     check(&open_files(Some(1_048_576)), Is::Good, "1048576");
     check(&open_files(Some(4_096)), Is::Poor, "room for 3584 connections");

@@ -243,6 +243,35 @@ fn a_check_fails_where_a_start_would() {
 }
 
 #[test]
+fn a_start_and_its_check_refuse_the_same_machines_and_directories() {
+    let mut server = Server::start();
+    let id = server.api().session("kept");
+    server.api().append_numbered(&id, "p", 1, 3);
+    server.kill();
+    let agree = |server: &mut Server, settings: &[(&str, &str)], words: &str| {
+        let mut check = crate::server::serve(server.data(), server.address().port());
+        let check = check.arg("--check").envs(settings.iter().copied()).output().expect("it runs");
+        server.set_environment(settings);
+        assert_eq!(check.status.code(), server.run_to_end().code(), "{words}");
+        for text in [String::from_utf8_lossy(&check.stderr).into_owned(), server.log()] {
+            assert!(text.contains(words), "{text} lacks {words}");
+        }
+    };
+    agree(&mut server, &[("STARCITE_CORES", "200")], "STARCITE_CORES may be 1 to");
+    // An address for documentation, which no machine has.
+    agree(&mut server, &[("STARCITE_BIND", "192.0.2.1")], "cannot listen on 192.0.2.1");
+    let listener = std::net::TcpListener::bind(server.address()).expect("the port is free");
+    agree(&mut server, &[], "the port is in use by another program");
+    drop(listener);
+    for shard in ["shard-0000", "shard-0001"] {
+        for segment in fs::read_dir(server.data().join(shard).join("log")).expect("a log") {
+            fs::remove_file(segment.expect("a segment").path()).expect("it can be removed");
+        }
+    }
+    agree(&mut server, &[], "would forget acknowledged events");
+}
+
+#[test]
 fn a_start_and_its_check_refuse_the_same_files_and_addresses() {
     let postgres = ("STARCITE_ARCHIVE_ADAPTER", "postgres");
     let missing = "postgres://u:hunter2@127.0.0.1/d?sslmode=verify-full&sslrootcert=/absent.pem";

@@ -59,6 +59,8 @@ mod compressed;
 #[cfg(test)]
 mod config;
 #[cfg(test)]
+mod confined;
+#[cfg(test)]
 mod context_sockets;
 #[cfg(test)]
 mod contexts;
@@ -99,6 +101,8 @@ mod hostile_ws;
 mod http;
 #[cfg(test)]
 mod http2;
+#[cfg(test)]
+mod io_paths;
 #[cfg(test)]
 mod issuer;
 #[cfg(test)]

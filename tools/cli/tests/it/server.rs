@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::Cluster;
+use crate::confined;
 use crate::http::{Connection, Request};
 use crate::session::Api;
 
@@ -33,7 +34,7 @@ pub(crate) struct Directory(PathBuf);
 impl Directory {
     /// Creates an empty directory on the disk of the build.
     pub(crate) fn new() -> Directory {
-        Directory::below(Path::new(env!("CARGO_TARGET_TMPDIR")))
+        Directory::below(&disk())
     }
 
     /// Creates one for a server: in memory, unless the test is about its files or about a crash.
@@ -43,7 +44,7 @@ impl Directory {
         if test.name().is_some_and(|name| ON_DISK.iter().any(|it| name.starts_with(it))) {
             return Directory::new();
         }
-        Directory::below(&services::in_memory_or(env!("CARGO_TARGET_TMPDIR")))
+        Directory::below(&services::in_memory_or(disk()))
     }
 
     fn below(place: &Path) -> Directory {
@@ -52,12 +53,18 @@ impl Directory {
         let name = format!("starcite-{}-{count}", std::process::id());
         let path = place.join(name);
         fs::create_dir_all(&path).expect("a directory for a test can be made");
+        confined::hand_over(&path);
         Directory(path)
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
+}
+
+/// A place on a disk that the user of the servers can reach.
+fn disk() -> PathBuf {
+    if confined::changes_user() { std::env::temp_dir() } else { env!("CARGO_TARGET_TMPDIR").into() }
 }
 
 impl Drop for Directory {
@@ -93,7 +100,7 @@ pub(crate) fn free_port() -> u16 {
 
 /// The binary under test with a clean environment.
 pub(crate) fn starcite() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_starcite"));
+    let mut command = confined::command();
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
     command.env("RUST_BACKTRACE", "1").stdin(Stdio::null());
     command

@@ -48,6 +48,7 @@ fn operators_are_warned_until_they_choose_a_reach() {
         let (issuer, directory) = (Issuer::start(), Directory::new());
         let mut check = starcite();
         check.args(["serve", "--check", "--data-dir"]).arg(directory.path());
+        check.env("PORT", crate::server::free_port().to_string());
         let check = check.envs(issuer.environment()).envs(settings.iter().copied()).output();
         let check = check.expect("it runs");
         let server = Deployment::start(settings).server;

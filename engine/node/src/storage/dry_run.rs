@@ -1,0 +1,48 @@
+//! Finds out whether a server could open an existing data directory, and changes nothing.
+
+use std::path::Path;
+
+use model::error::Fatal;
+use model::ids::ShardId;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
+use crate::storage::data_dir::{LOCK, hold_existing};
+use crate::storage::layout::{self, ShardDir};
+use crate::storage::manifest::Manifest;
+use crate::storage::open::{OpenError, failed, list, read_only};
+
+/// Whether a process holds the lock of a data directory.
+pub fn is_in_use(data_dir: &Path) -> bool {
+    hold_existing(data_dir).is_err_and(|error| error.fatal() == Fatal::DataDirectoryInUse)
+}
+
+/// Checks the rights to the files that a server writes, and reads each shard as a start does. The
+/// log of a running server changes all the time, so it is not read.
+///
+/// # Errors
+/// The error with which a start would end.
+pub fn open(data_dir: &Path, manifest: &Manifest) -> Result<(), OpenError> {
+    writable(&data_dir.join(LOCK))?;
+    for shard in (0..manifest.placement.shards()).map(ShardId) {
+        let dir = ShardDir::new(data_dir, shard);
+        [dir.path(), dir.log(), dir.log_end()].into_iter().try_for_each(writable)?;
+        let segments = list(dir.log(), layout::parse_segment)?.0;
+        segments.into_iter().try_for_each(|number| writable(&dir.segment(number)))?;
+        // The lock is not held while the log is read: that would keep a server from starting.
+        if !is_in_use(data_dir)
+            && let Err(error) = read_only(data_dir, manifest, shard)
+            && !is_in_use(data_dir)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+fn writable(path: &Path) -> Result<(), OpenError> {
+    match access(path, Access::READ_OK | Access::WRITE_OK) {
+        Ok(()) | Err(Errno::NOENT) => Ok(()),
+        Err(error) => Err(failed(path, &error.into())),
+    }
+}

@@ -1,0 +1,224 @@
+//! Writes the batches of one log and makes each durable, one at a time: in the background through
+//! a `ring` or a `log_thread`, or at once with plain system calls.
+//!
+//! After an error nothing more is accepted: a later sync may succeed and prove nothing.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+
+use rustix::fs::fdatasync;
+use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
+use shard::aligned::AlignedBuffer;
+
+use crate::io_path::{self, IoPath};
+use crate::log_thread::LogThread;
+use crate::ring::Ring;
+
+/// How a batch becomes durable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum SyncStrategy {
+    /// A write and then a data sync; io_uring takes both in one submission.
+    #[default]
+    Link,
+    /// A write that the device itself makes durable (force unit access). Use it only on devices that support this: on
+    /// others its latency collapses as soon as a CPU is shared.
+    Dsync,
+}
+
+/// Why a batch is not durable, or may not be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LogError {
+    /// The kernel did not accept the batch.
+    Submit(String),
+    /// The write failed with this error number.
+    Write(i32),
+    /// The device wrote less than the whole batch.
+    ShortWrite {
+        /// Bytes to write.
+        wanted: usize,
+        written: usize,
+    },
+    /// The sync failed with this error number.
+    Sync(i32),
+    /// An earlier batch failed.
+    Latched,
+}
+
+impl fmt::Display for LogError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LogError::Submit(why) => write!(f, "the kernel refused a log write: {why}"),
+            LogError::Write(errno) => {
+                write!(f, "a log write failed: {}", io::Error::from_raw_os_error(*errno))
+            }
+            LogError::ShortWrite { wanted, written } => {
+                write!(f, "a log write of {wanted} bytes stopped after {written}")
+            }
+            LogError::Sync(errno) => {
+                write!(f, "a log sync failed: {}", io::Error::from_raw_os_error(*errno))
+            }
+            LogError::Latched => write!(f, "an earlier log write failed"),
+        }
+    }
+}
+
+impl std::error::Error for LogError {}
+
+/// The IO of one log. Dropping it waits for the batch in flight.
+#[derive(Debug)]
+pub struct LogIo {
+    background: Background,
+    strategy: SyncStrategy,
+    is_busy: bool,
+    has_failed: bool,
+}
+
+#[derive(Debug)]
+enum Background {
+    Ring(Box<Ring>),
+    Thread(LogThread),
+}
+
+impl LogIo {
+    /// Creates the IO of a log on the path of this process.
+    ///
+    /// # Errors
+    /// If the kernel refuses a ring or a thread.
+    pub fn new(strategy: SyncStrategy) -> io::Result<LogIo> {
+        LogIo::on(io_path::current(), strategy)
+    }
+
+    pub(crate) fn on(path: &IoPath, strategy: SyncStrategy) -> io::Result<LogIo> {
+        let background = match path {
+            IoPath::Uring => Background::Ring(Box::new(Ring::new(strategy)?)),
+            IoPath::Plain(_) => Background::Thread(LogThread::start(strategy)?),
+        };
+        Ok(LogIo { background, strategy, is_busy: false, has_failed: false })
+    }
+
+    /// Whether a batch is in flight.
+    pub fn busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Starts to write `buffer` at `offset` of a file and to make it durable. For direct IO the
+    /// address, the offset and the length must be multiples of the block size.
+    ///
+    /// # Errors
+    /// `Submit` or `Latched`.
+    ///
+    /// # Panics
+    /// If a batch is in flight or the buffer is empty.
+    pub fn submit(
+        &mut self,
+        file: Arc<File>,
+        offset: u64,
+        buffer: AlignedBuffer,
+    ) -> Result<(), LogError> {
+        self.admit(&buffer)?;
+        let submitted = match &mut self.background {
+            Background::Ring(ring) => ring.submit(file, offset, buffer),
+            Background::Thread(thread) => thread.submit(file, offset, buffer),
+        };
+        self.is_busy = submitted.is_ok();
+        self.latch(submitted)
+    }
+
+    /// Writes `buffer` at `offset` of a file and makes it durable before it returns. The kernel
+    /// then wakes only this thread, while a write in the background needs one more.
+    ///
+    /// # Errors
+    /// See [`LogError`].
+    ///
+    /// # Panics
+    /// If a batch is in flight or the buffer is empty.
+    pub fn write_here(
+        &mut self,
+        file: &File,
+        offset: u64,
+        buffer: &AlignedBuffer,
+    ) -> Result<(), LogError> {
+        self.admit(buffer)?;
+        self.latch(write_durably(file, offset, buffer.as_slice(), self.strategy))
+    }
+
+    /// Takes the result of the batch without a system call: its buffer if it is durable, else the
+    /// error. `None` while the batch is in flight, or if there is none.
+    pub fn reap(&mut self) -> Option<Result<AlignedBuffer, LogError>> {
+        if !self.is_busy {
+            return None;
+        }
+        let result = match &mut self.background {
+            Background::Ring(ring) => ring.reap(),
+            Background::Thread(thread) => thread.reap(),
+        }?;
+        self.is_busy = false;
+        Some(self.latch(result))
+    }
+
+    /// Blocks until the batch in flight is completed.
+    ///
+    /// # Errors
+    /// As for [`LogIo::reap`], or `Submit` if waiting itself fails.
+    ///
+    /// # Panics
+    /// If no batch is in flight.
+    pub fn wait(&mut self) -> Result<AlignedBuffer, LogError> {
+        assert!(self.is_busy, "there is something to wait for");
+        let result = match &mut self.background {
+            Background::Ring(ring) => ring.wait(),
+            Background::Thread(thread) => thread.wait(),
+        };
+        self.is_busy = false;
+        self.latch(result)
+    }
+
+    fn admit(&self, buffer: &AlignedBuffer) -> Result<(), LogError> {
+        assert!(!self.is_busy, "one batch at a time");
+        assert!(!buffer.is_empty(), "a batch has bytes");
+        if self.has_failed { Err(LogError::Latched) } else { Ok(()) }
+    }
+
+    fn latch<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
+        self.has_failed |= result.is_err();
+        result
+    }
+}
+
+/// Becomes readable when a batch is completed.
+impl AsFd for LogIo {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match &self.background {
+            Background::Ring(ring) => ring.as_fd(),
+            Background::Thread(thread) => thread.as_fd(),
+        }
+    }
+}
+
+/// Writes and syncs with plain system calls.
+pub(crate) fn write_durably(
+    file: &File,
+    offset: u64,
+    bytes: &[u8],
+    strategy: SyncStrategy,
+) -> Result<(), LogError> {
+    let flags = match strategy {
+        SyncStrategy::Link => ReadWriteFlags::empty(),
+        SyncStrategy::Dsync => ReadWriteFlags::DSYNC,
+    };
+    let write = || pwritev2(file, &[IoSlice::new(bytes)], offset, flags);
+    let written = retry_on_intr(write).map_err(|errno| LogError::Write(errno.raw_os_error()))?;
+    if written != bytes.len() {
+        return Err(LogError::ShortWrite { wanted: bytes.len(), written });
+    }
+    match strategy {
+        SyncStrategy::Dsync => Ok(()),
+        // Never retried: after a failed sync the kernel forgets which data it had to write.
+        SyncStrategy::Link => {
+            fdatasync(file).map_err(|errno: Errno| LogError::Sync(errno.raw_os_error()))
+        }
+    }
+}

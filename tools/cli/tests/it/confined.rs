@@ -1,0 +1,109 @@
+//! Runs the binary as a container would: under a seccomp filter, with 64 KiB of locked memory, and
+//! as a user without rights. `IT_CONFINED` selects the confinement for all tests of a process.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use rustix::process::{Resource, Rlimit, geteuid, setrlimit};
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule,
+};
+
+pub(crate) const VARIABLE: &str = "IT_CONFINED";
+const BINARY: &str = env!("CARGO_BIN_EXE_starcite");
+/// The user and the group without rights.
+const NOBODY: u32 = 65_534;
+const LOCKED_BYTES: u64 = 64 * 1024;
+const IO_URING: [i64; 3] =
+    [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
+
+/// What the machine refuses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Confinement {
+    /// io_uring fails with `EPERM`, as under the default profiles of Docker and containerd.
+    Eperm,
+    /// io_uring fails with `ENOSYS`, as under Podman's profile or a kernel without it.
+    Enosys,
+    /// There is no filter; only locked memory is short.
+    Memlock,
+    /// Like `Eperm`, and opening a file for direct IO fails with `EINVAL`.
+    Buffered,
+}
+
+/// The confinement of this process's servers. The first call applies it to the whole process,
+/// since children inherit filters and limits.
+pub(crate) fn current() -> Option<Confinement> {
+    static APPLIED: LazyLock<Option<Confinement>> = LazyLock::new(|| {
+        let confinement = match env::var(VARIABLE).ok()?.as_str() {
+            "eperm" => Confinement::Eperm,
+            "enosys" => Confinement::Enosys,
+            "memlock" => Confinement::Memlock,
+            "buffered" => Confinement::Buffered,
+            other => panic!("{VARIABLE} may be eperm, enosys, memlock or buffered, not {other}"),
+        };
+        confinement.apply();
+        Some(confinement)
+    });
+    *APPLIED
+}
+
+/// Whether servers run as another user than the tests.
+pub(crate) fn changes_user() -> bool {
+    current().is_some() && geteuid().is_root()
+}
+
+/// The command for the binary under test.
+pub(crate) fn command() -> Command {
+    // The other user may have no right to the directories above the binary.
+    static OPEN: LazyLock<File> = LazyLock::new(|| File::open(BINARY).expect("it was built"));
+    if !changes_user() {
+        return Command::new(BINARY);
+    }
+    let mut command = Command::new(format!("/proc/self/fd/{}", OPEN.as_raw_fd()));
+    command.arg0("starcite").uid(NOBODY).gid(NOBODY);
+    command
+}
+
+/// Gives a directory to the user of the servers.
+pub(crate) fn hand_over(directory: &Path) {
+    if changes_user() {
+        std::os::unix::fs::chown(directory, Some(NOBODY), Some(NOBODY)).expect("root may");
+    }
+}
+
+impl Confinement {
+    fn apply(self) {
+        let limit = Rlimit { current: Some(LOCKED_BYTES), maximum: Some(LOCKED_BYTES) };
+        setrlimit(Resource::Memlock, limit).expect("a limit can be lowered");
+        let rings = || IO_URING.map(|call| (call, Vec::new())).into();
+        match self {
+            Confinement::Eperm => refuse(rings(), libc::EPERM),
+            Confinement::Enosys => refuse(rings(), libc::ENOSYS),
+            Confinement::Memlock => {}
+            Confinement::Buffered => {
+                refuse(rings(), libc::EPERM);
+                let direct = libc::O_DIRECT.unsigned_abs().into();
+                let has_bit = SeccompCmpOp::MaskedEq(direct);
+                let flags = SeccompCondition::new(2, SeccompCmpArgLen::Dword, has_bit, direct);
+                let rule = SeccompRule::new(vec![flags.expect("openat has flags")]);
+                refuse([(libc::SYS_openat, vec![rule.expect("a rule")])].into(), libc::EINVAL);
+            }
+        }
+    }
+}
+
+/// Makes system calls fail with an error, in this process and its children.
+fn refuse(calls: BTreeMap<i64, Vec<SeccompRule>>, errno: i32) {
+    let machine = env::consts::ARCH.try_into().expect("filters exist for this architecture");
+    let refusal = SeccompAction::Errno(errno.unsigned_abs());
+    let filter = SeccompFilter::new(calls, SeccompAction::Allow, refusal, machine);
+    let program = BpfProgram::try_from(filter.expect("a filter")).expect("it compiles");
+    seccompiler::apply_filter_all_threads(&program).expect("the kernel has seccomp");
+}
