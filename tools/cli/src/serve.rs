@@ -155,6 +155,8 @@ fn serve_configured(
     }
     let cluster = membership.for_shards(&config, &intent);
     let shards = open_shards(&data_dir, cores, &config, &cluster, &progress)?;
+    // Opening has freed a segment for each core, and applying the log allocates as much again.
+    runtime::allocator::release_freed_memory();
     let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
     let archiving = start_archiver(&config, data_dir.path(), needed)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());

@@ -86,7 +86,8 @@ fn a_start_after_a_kill_stays_within_a_lower_budget() {
     server.run();
     let peak = peak_bytes(&server);
     println!("{} MiB before, {} MiB at most after", full / MIB, peak / MIB);
-    // A segment for each of two cores while the log is checked, the budget, and data being flushed.
+    // A segment for each of two cores while the log is checked. After that the budget, data being
+    // flushed, and freed memory that the allocator keeps for a second.
     assert!(peak < fresh + 256 * MIB, "{peak} bytes at once, {fresh} for an empty server");
     let api = server.api();
     for (place, id) in (0..).zip(&ids) {
