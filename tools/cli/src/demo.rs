@@ -187,9 +187,10 @@ impl Agent {
 fn text(question: &str) -> String {
     let question: String = question.chars().take(200).collect();
     format!(
-        "You wrote \u{201c}{question}\u{201d}. I am a small program in the place of a model, and I write one word after \
-         the other into this session. Each is on disk before you see it. Reload the page now, or open it in a \
-         second window: the answer goes on where it is. Press Stop, and I end. Edit your message, and the chat \
-         gets a branch. Put a real model in my place, and you have a chat that survives its servers."
+        "You wrote \u{201c}{question}\u{201d}. I am a stand-in for a model, and I append my answer \
+         to this session word by word. Each word is on disk before you see it. Reload the page or \
+         open a second window, and the answer continues. Press Stop to end it, or edit your \
+         message to fork the chat. Replace me with a real model, and you have a chat that \
+         survives its servers."
     )
 }
