@@ -2,19 +2,29 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --package starcite-cli && strip --strip-debug target/release/starcite
+RUN cargo build --release --locked --package starcite-cli \
+    && strip --strip-debug target/release/starcite
 
 FROM debian:bookworm-slim
-# The default data directory lies on the volume, whichever variable names another.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates \
-    && rm -rf /var/lib/apt/lists/* \
-    && useradd --system --home-dir /data starcite \
-    && mkdir /data && ln -s /data /var/lib/starcite
+    && rm -rf /var/lib/apt/lists/*
+# Existing volumes and the Helm chart depend on the number 999.
+# The link puts the default data directory on the volume. Setting the variable instead would
+# override its older name.
+RUN groupadd --system --gid 999 starcite \
+    && useradd --system --uid 999 --gid 999 --home-dir /data starcite \
+    && install -d -o starcite -g starcite /data \
+    && ln -s /data /var/lib/starcite
 COPY --from=build /source/target/release/starcite /usr/bin/starcite
 COPY --from=build /source/LICENSE /usr/share/doc/starcite/LICENSE
 COPY --chmod=755 tools/package/entrypoint /usr/bin/starcite-entrypoint
+# `dev` and `demo` create their data directory in the current one.
+WORKDIR /data
 VOLUME /data
 EXPOSE 4000
 STOPSIGNAL SIGTERM
+# The command reads the server's address from the data directory, so it follows port and TLS.
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m --retries=3 \
+    CMD ["starcite", "ops", "wait-ready", "1000"]
 ENTRYPOINT ["starcite-entrypoint"]
 CMD ["serve"]

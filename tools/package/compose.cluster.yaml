@@ -1,22 +1,24 @@
 # Three nodes behind a balancer at port 4000. The nodes share a secret:
-#   SECRET_KEY_BASE=$(openssl rand -hex 32) docker compose -f tools/package/compose.cluster.yaml up --build
+#   export SECRET_KEY_BASE=$(openssl rand -hex 32)
+#   docker compose -f tools/package/compose.cluster.yaml up --build
 x-node: &node
   image: starcite
   build:
     context: ../..
     dockerfile: tools/package/Dockerfile
-  # Docker's own profile forbids io_uring, and its rings are locked memory.
-  security_opt: ["seccomp=unconfined"]
+  # The server sizes its budgets for events and sessions from this limit.
+  mem_limit: ${NODE_MEMORY:-2g}
   ulimits:
-    memlock: -1
     nofile: 1048576
   stop_grace_period: 90s
   restart: unless-stopped
 x-settings: &settings
-  # Anyone who reaches the port has full access: it is published on this machine only.
+  # Anyone who reaches the port has full access, so it is published on this machine only.
   STARCITE_AUTH_MODE: none
+  # Each core needs memory. Without this a node uses nearly all cores of the host.
+  STARCITE_CORES: ${NODE_CORES:-1}
   CLUSTER_NODES: a@a,b@b,c@c
-  SECRET_KEY_BASE: ${SECRET_KEY_BASE:?make one with openssl rand -hex 32}
+  SECRET_KEY_BASE: ${SECRET_KEY_BASE:?create one with openssl rand -hex 32}
 services:
   a:
     <<: *node

@@ -6,16 +6,17 @@ x-node: &node
   build:
     context: ../..
     dockerfile: tools/package/Dockerfile
-  # Docker's own profile forbids io_uring, and its rings are locked memory.
-  security_opt: ["seccomp=unconfined"]
+  # The server sizes its budgets for events and sessions from this limit.
+  mem_limit: ${NODE_MEMORY:-2g}
   ulimits:
-    memlock: -1
     nofile: 1048576
   depends_on:
     postgres: { condition: service_healthy }
     bucket: { condition: service_completed_successfully }
 x-settings: &settings
   STARCITE_AUTH_MODE: none
+  # Each core needs memory. Without this a node uses nearly all cores of the host.
+  STARCITE_CORES: ${NODE_CORES:-1}
   CLUSTER_NODES: a@a,b@b,c@c
   # For tests alone: every reader of this file knows it.
   SECRET_KEY_BASE: integration-tests-integration-tests

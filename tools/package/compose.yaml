@@ -5,14 +5,15 @@ services:
       context: ../..
       dockerfile: tools/package/Dockerfile
     environment:
-      # Anyone who reaches the port has full access: it is published on this machine only.
+      # Anyone who reaches the port has full access, so it is published on this machine only.
       STARCITE_AUTH_MODE: none
+      # Each core needs memory. Without this a node uses nearly all cores of the host.
+      STARCITE_CORES: ${NODE_CORES:-1}
     ports: ["127.0.0.1:4000:4000"]
     volumes: ["data:/data"]
-    # Docker's own profile forbids io_uring, and its rings are locked memory.
-    security_opt: ["seccomp=unconfined"]
+    # The server sizes its budgets for events and sessions from this limit.
+    mem_limit: ${NODE_MEMORY:-2g}
     ulimits:
-      memlock: -1
       nofile: 1048576
     stop_grace_period: 90s
     restart: unless-stopped
