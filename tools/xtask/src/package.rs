@@ -18,13 +18,16 @@ pub(crate) const MAINTAINER: &str = "The Starcite authors <maintainers@starcite.
 const TREE: &str = "target/package/tree";
 
 /// Files that are installed unchanged: source, destination and mode.
-const FILES: [(&str, &str, u32); 7] = [
+const FILES: [(&str, &str, u32); 10] = [
     ("tools/package/starcite.service", "usr/lib/systemd/system/starcite.service", 0o644),
     ("tools/package/sysusers.conf", "usr/lib/sysusers.d/starcite.conf", 0o644),
     ("tools/package/tmpfiles.conf", "usr/lib/tmpfiles.d/starcite.conf", 0o644),
     ("tools/package/starcite.env", "etc/starcite/starcite.env", 0o600),
     ("tools/package/alerts.yaml", "usr/share/starcite/alerts.yaml", 0o644),
     ("tools/package/grafana.json", "usr/share/starcite/grafana.json", 0o644),
+    ("tools/package/nginx.conf", "usr/share/starcite/nginx.conf", 0o644),
+    ("tools/package/Caddyfile", "usr/share/starcite/Caddyfile", 0o644),
+    ("tools/package/haproxy.cfg", "usr/share/starcite/haproxy.cfg", 0o644),
     ("LICENSE", "usr/share/doc/starcite/LICENSE", 0o644),
 ];
 /// The directories of shell completions.
