@@ -1,0 +1,173 @@
+{{- $name := include "starcite.name" . -}}
+{{- $settings := .Values.settings | default dict -}}
+{{- $drainMs := int ($settings.STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS | default 30000) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "starcite.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-peers
+  # No pod is ready before it has found the others, so all must start together.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+    # Without a partition, a pod that is deleted during an update returns with its old settings.
+    # One node could then never grow to three.
+    rollingUpdate:
+      partition: 0
+  minReadySeconds: {{ .Values.endpointDelaySeconds }}
+  selector:
+    matchLabels: {{- include "starcite.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "starcite.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      annotations:
+        # The server reads its secrets at its start, so a change must restart the pods.
+        checksum/secrets: {{ toJson .Values.secrets | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: {{ include "starcite.serviceAccount" . }}
+      automountServiceAccountToken: false
+      # A Service named starcite would add variables that begin like the server's own.
+      enableServiceLinks: false
+      # A stop can take the drain timeout twice: for leaderships, then for open requests.
+      terminationGracePeriodSeconds: {{ add .Values.endpointDelaySeconds (div $drainMs 500) 30 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: starcite
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy | default "IfNotPresent" }}
+          args: [serve]
+          ports:
+            - {name: http, containerPort: 4000}
+            - {name: ops, containerPort: 4001}
+            - {name: peer, containerPort: 4100}
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            # DNS can still have the pod's previous address, or none yet.
+            - name: STARCITE_PEER_BIND
+              valueFrom:
+                fieldRef: {fieldPath: status.podIP}
+            {{- if gt (int .Values.replicas) 1 }}
+            - {name: CLUSTER_NODES, value: {{ include "starcite.nodes" . | quote }}}
+            {{- end }}
+            - {name: STARCITE_DATA_DIR, value: /data}
+            - {name: STARCITE_OPS_PORT, value: "4001"}
+            - {name: STARCITE_CORES, value: {{ .Values.cores | quote }}}
+            {{- range $variable, $value := $settings }}
+            - name: {{ $variable | quote }}
+              {{- /* toJson writes a large number without an exponent. */}}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+            {{- end }}
+          {{- if or .Values.existingSecret .Values.secrets }}
+          envFrom:
+            - secretRef:
+                name: {{ .Values.existingSecret | default $name | quote }}
+          {{- end }}
+          # The server is live while it reads its log, and while it waits for the other nodes.
+          startupProbe:
+            httpGet: {path: /health/live, port: ops}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /health/live, port: ops}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: ops}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          lifecycle:
+            # Services send new connections to a deleted pod until they notice the deletion.
+            preStop:
+              exec:
+                command: [sleep, {{ .Values.endpointDelaySeconds | quote }}]
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- with .Values.extraVolumes }}
+      volumes: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.spread.hosts "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "starcite.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "starcite.selector" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          {{- if eq .Values.spread.zones "required" }}
+          whenUnsatisfiable: DoNotSchedule
+          # Without this, a cluster with one zone would satisfy the constraint.
+          minDomains: {{ .Values.replicas }}
+          {{- else }}
+          whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
+          labelSelector:
+            matchLabels: {{- include "starcite.selector" . | nindent 14 }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ . | quote }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+  # Never fill one of these volumes from a snapshot: the node would forget acknowledged events.
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}

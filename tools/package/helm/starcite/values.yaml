@@ -1,0 +1,69 @@
+# The number of nodes: 1 or 3. Never lower it: one node of three has no quorum.
+replicas: 3
+
+image:
+  # Build the image from tools/package/Dockerfile, and push it to your registry. Required.
+  repository: ""
+  # The chart's appVersion if empty.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets for the registry.
+  pullSecrets: []
+
+# Environment variables of the server. STARCITE_AUTH_MODE is required.
+settings: {}
+
+# Secret variables, such as SECRET_KEY_BASE or DATABASE_URL. Three nodes require SECRET_KEY_BASE.
+# Name a Secret whose keys are the variables:
+existingSecret: ""
+# Or list them, and the chart creates the Secret:
+secrets: {}
+
+# Threads that serve requests. A new volume gets one shard for each.
+cores: 1
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+  # The server sizes its budgets for events and sessions from the memory limit. A CPU limit would
+  # pause the node, and appends with it.
+  limits:
+    memory: 2Gi
+
+# The volume of each pod. Kubernetes does not let an upgrade change these values.
+storage:
+  size: 20Gi
+  # The cluster's default class if empty.
+  className: ""
+
+# Whether pods must (required) or should (preferred) run on different hosts and in different zones.
+spread:
+  hosts: required
+  zones: preferred
+
+service:
+  type: ClusterIP
+  port: 4000
+  annotations: {}
+
+serviceAccount:
+  create: true
+  # The name of the StatefulSet if empty.
+  name: ""
+  # For example eks.amazonaws.com/role-arn, for an archive in S3.
+  annotations: {}
+
+# How long a pod keeps serving after its deletion, and how long an update waits after a pod is
+# ready. It must exceed the time in which Services and load balancers notice a change.
+endpointDelaySeconds: 10
+
+# For files such as certificates.
+extraVolumes: []
+extraVolumeMounts: []
+
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
