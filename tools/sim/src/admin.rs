@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use histories::verdict::{Findings, Kind};
 use model::api::SessionRow;
 
 use crate::queue::Time;
-use crate::verdict::{Findings, Kind};
 
 /// The outcome of a request to change a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

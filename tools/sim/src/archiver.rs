@@ -25,7 +25,7 @@ use shard::effect::{
 };
 
 use crate::archive_store::{Asked, Given};
-use crate::eraser;
+use crate::marks;
 use crate::queue::{MILLI, SECOND};
 use crate::tasks::{Desk, Word};
 
@@ -188,7 +188,7 @@ impl Archiver {
 
     fn note_written(&self, archive: ArchiveId, life: Life, first: &Line) {
         let mut written = self.written.borrow_mut();
-        let is_reused = life.session.as_str().starts_with(eraser::NAME);
+        let is_reused = life.session.as_str().starts_with(marks::NAME);
         if is_reused && written.iter().all(|(_, known, _)| *known != life) {
             written.push_front((archive, life, first.clone()));
             written.truncate(LIVES_READ);

@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use histories::history::{Stored, stored};
+use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
 use model::ids::{ArchiveId, Placement, Seq};
@@ -14,41 +16,16 @@ use crate::archiver::{Archiver, DISK_CHECK_INTERVAL};
 use crate::count::{Fault, Reached};
 use crate::dice::{Concern, Dice};
 use crate::event::{Event, Mend};
-use crate::history::{Stored, stored};
+use crate::nemesis::Plight;
 use crate::node::Caller;
 use crate::queue::{MILLI, SECOND};
 use crate::tasks::{TaskReply, TaskRequest, Tasks, Word};
-use crate::verdict::Kind;
 use crate::world::World;
 
 /// The client number of all archivers.
 pub(crate) const ARCHIVER: usize = usize::MAX - 1;
 /// Microseconds that the archivers may take, after all faults have ended, to copy the rest.
 const TIMEOUT: u64 = 60 * SECOND;
-
-/// Archive settings of a run.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Archiving {
-    /// Microseconds between two checks for events to copy.
-    pub(crate) interval: u64,
-    /// Bytes of files, without the log, that a node may keep.
-    pub(crate) disk_bytes_max: u64,
-    /// Whether the store supports conditional writes.
-    pub(crate) keeps_conditions: bool,
-}
-
-/// Faults of the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Plight {
-    /// It does not answer.
-    Away,
-    /// This many of a thousand requests, or their answers, are lost.
-    Losses(u32),
-    /// A request may take this many microseconds.
-    Slow(u64),
-    /// An empty store takes its place.
-    Exchanged,
-}
 
 impl World {
     /// Starts the archiver of a process.

@@ -1,6 +1,7 @@
 //! One simulated client. It connects to any node, follows hints to other nodes, retries what is safe to retry, and
 //! records its requests and their answers.
 
+use histories::history::{AttemptOutcome, Page, Read, Stored, stored};
 use model::api::{Appended, EventsPage, Reply, TailOpen, Visibility};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
@@ -11,7 +12,6 @@ use crate::admin::Change;
 use crate::count::Reached;
 use crate::dice::Dice;
 use crate::ground::Ground;
-use crate::history::{AttemptOutcome, Page, Read, Stored, stored};
 use crate::queue::{MILLI, SECOND, Time};
 
 /// The behaviour of a client.

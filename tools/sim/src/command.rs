@@ -3,6 +3,9 @@
 use crate::options::Options;
 
 /// The help text.
+/// The scripts that an enumeration plays by default.
+const ENUMERATED_SEEDS: (u64, u64) = (1, 3);
+
 pub(crate) const USAGE: &str = "\
 cargo sim SEED [OPTION=VALUE ...] [--twice] [--trace]
 cargo sim --seeds FROM..TO [OPTION=VALUE ...] [--twice] [--threads N]
@@ -73,7 +76,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Plan, String> {
             "--twice" => plan.twice = true,
             "--enumerate" => {
                 plan.enumerate = true;
-                (plan.first, plan.end) = crate::enumerate::SEEDS;
+                (plan.first, plan.end) = ENUMERATED_SEEDS;
             }
             "--trace" => plan.trace = true,
             "--sabotage" => plan.sabotage = Some(value()?.to_owned()),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::nemesis::Act;
+use crate::acts::Act;
 
 macro_rules! names {
     ($(#[$meta:meta])* $kind:ident { $($variant:ident $name:literal,)* }) => {

@@ -1,10 +1,11 @@
 //! The clients that delete sessions, in the world.
 
+use histories::verdict::Kind;
+
 use crate::eraser::FIRST;
 use crate::event::Event;
 use crate::forker::CLIENT;
 use crate::node::Caller;
-use crate::verdict::Kind;
 use crate::world::World;
 
 impl World {

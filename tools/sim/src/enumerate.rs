@@ -36,10 +36,8 @@ use crate::enumerate::rot::{Classes, DamagedFiles, HARMS, Harm};
 use crate::enumerate::script::{Script, play};
 use crate::enumerate::trio::NoWatch;
 use crate::enumerate::truth::Truth;
-use crate::say;
+use crate::output::say;
 
-/// The scripts that run by default.
-pub(crate) const SEEDS: (u64, u64) = (1, 3);
 /// Number of appends in a script with torn writes.
 const CRASH_APPENDS: u32 = 1_000;
 /// One in this many images is also run to the end of the script.

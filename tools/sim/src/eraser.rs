@@ -15,19 +15,16 @@ use crate::client::Move;
 use crate::count::Reached;
 use crate::dice::{Concern, Dice};
 use crate::ground::Ground;
+use crate::marks::{MARK, NAME};
 use crate::queue::MILLI;
 
 /// The number of the first of these clients, far above those of the others.
 pub(crate) const FIRST: usize = 1 << 32;
 /// The most events of one session.
 const EVENTS_MAX: u64 = 40;
-/// What the texts of all their sessions begin with.
-pub(crate) const MARK: &str = "soon-gone-";
 /// How often an expiring session is looked at before it is deleted instead.
 const LOOKS_MAX: u32 = 300;
 const PRODUCER: &str = "eraser";
-/// What the names of their sessions begin with.
-pub(crate) const NAME: &str = "short-lived-";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {

@@ -6,13 +6,13 @@
 //! - The archive, if it was exchanged, or if such a shard holds the deletions back. Also a store
 //!   without conditional writes, if a late write has replaced the id that a deletion waits for.
 
+use histories::verdict::Kind;
 use shard::effect::FileName;
 use shard::shard::Shard;
 
 use crate::count::{Fault, Reached};
-use crate::eraser::MARK;
+use crate::marks::MARK;
 use crate::queue::{MILLI, SECOND};
-use crate::verdict::Kind;
 use crate::world::World;
 
 /// Microseconds within which deletions must complete once all faults have ended. Nodes that have

@@ -12,8 +12,8 @@ use model::ids::{Micros, Placement, Seq, SessionId};
 use crate::client::Move;
 use crate::count::Reached;
 use crate::dice::{Concern, Dice};
-use crate::eraser::{MARK, NAME};
 use crate::ground::Ground;
+use crate::marks::{MARK, NAME};
 use crate::queue::MILLI;
 
 /// The number of this client, far above those of the others.

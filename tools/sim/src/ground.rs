@@ -1,12 +1,12 @@
 //! State that all clients share: the sessions, their histories, and the nodes.
 
+use histories::history::{Append, Attempt, AttemptOutcome, History, Op, digest, fragment};
 use model::cluster::{MemberId, NameTag};
 use model::command::{self, Command, Create, Dedupe, Principal, Producer};
 use model::ids::SessionId;
 
 use crate::admin::Admin;
 use crate::count::Counters;
-use crate::history::{Append, Attempt, AttemptOutcome, History, Op, digest, fragment};
 use crate::key_window::KeyWindow;
 use crate::queue::Time;
 

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use histories::verdict::Kind;
 use model::ids::GroupId;
 use model::limits::SEGMENTS_MAX;
 use raft::{Index, Term};
 
-use crate::verdict::Kind;
 use crate::world::World;
 
 impl World {

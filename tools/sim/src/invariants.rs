@@ -11,11 +11,11 @@ mod rules;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use histories::verdict::{Findings, Kind};
 use model::ids::GroupId;
 use raft::{Index, Membership, NodeId, Term};
 
 use crate::node::FoundLog;
-use crate::verdict::{Findings, Kind};
 
 /// An entry, reduced to what the checker needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use crate::client::{Client, What};
 use crate::count::Reached;
 use crate::ground::Ground;
 use crate::queue::Time;
-use crate::{eraser, worker};
+use crate::{marks, worker};
 
 impl Client {
     /// Chooses the next request of a librarian, for any session that exists.
@@ -146,7 +146,7 @@ impl Client {
         }
         let is_own = |row: &&SessionRow| {
             let name = row.id.as_str();
-            !name.starts_with(eraser::NAME) && !name.starts_with(worker::NAME)
+            !name.starts_with(marks::NAME) && !name.starts_with(worker::NAME)
         };
         for row in rows.iter().filter(is_own) {
             let Some(place) = ground.place_of(&row.id) else {

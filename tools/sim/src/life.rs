@@ -1,5 +1,6 @@
 //! Starts and ends processes.
 
+use histories::verdict::Kind;
 use shard::cluster::Cluster;
 use shard::timing::Timing;
 
@@ -10,7 +11,6 @@ use crate::event::Event;
 use crate::node::{Caller, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open};
 use crate::options::TICK;
 use crate::queue::MILLI;
-use crate::verdict::Kind;
 use crate::world::World;
 
 impl World {

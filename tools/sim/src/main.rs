@@ -14,6 +14,7 @@
 //! In reading order: `options`, `nemesis`, `run`, `world`; `histories` is a crate of its own.
 #![forbid(unsafe_code)]
 
+mod acts;
 mod admin;
 mod archive_store;
 mod archiver;
@@ -41,6 +42,7 @@ mod key_window;
 mod librarian;
 mod life;
 mod links;
+mod marks;
 mod nemesis;
 mod network;
 mod node;
@@ -48,6 +50,7 @@ mod observe;
 mod operations;
 mod options;
 mod orders;
+mod output;
 mod queue;
 mod run;
 mod runner;
@@ -56,11 +59,15 @@ mod runs;
 mod sabotage;
 mod scenario;
 mod scene;
+mod scene_options;
+mod script_traffic;
 mod scripts;
+mod stage;
 mod tailer;
 mod tasks;
 mod theme;
 mod triggered_faults;
+mod triggers;
 mod worker;
 mod world;
 
@@ -69,17 +76,11 @@ mod tests;
 
 use std::process::ExitCode;
 
-use histories::{checker, history, tail_checker, verdict};
+use crate::output::say;
 
 /// A scene makes and frees tens of millions of small values.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Prints a line for the user of the simulator.
-#[expect(clippy::print_stdout, reason = "the output of a command line program")]
-pub(crate) fn say(line: &str) {
-    println!("{line}");
-}
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -1,65 +1,10 @@
 //! Chooses the faults: which one happens when, and for how long.
 
-use crate::archiving::Plight;
+use crate::acts::Act;
 use crate::count::Counters;
 use crate::dice::Dice;
-use crate::options::Options;
 use crate::queue::{MILLI, SECOND, Time};
 use crate::triggered_faults::{Strike, Trigger, TriggeredFault};
-
-macro_rules! acts {
-    ($($variant:ident $name:literal,)*) => {
-        /// A kind of planned fault.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum Act {
-            $(#[doc = $name] $variant,)*
-        }
-
-        impl Act {
-            pub(crate) const ALL: &[Act] = &[$(Act::$variant),*];
-
-            /// The name on the command line.
-            pub(crate) fn name(self) -> &'static str {
-                match self { $(Act::$variant => $name),* }
-            }
-        }
-    };
-}
-
-acts! {
-    Kill "kill",
-    PowerCut "power-cut",
-    PowerCutAll "power-cut-all",
-    Partition "partition",
-    OneWay "one-way",
-    Clog "clog",
-    SlowLink "slow-link",
-    WriteError "write-error",
-    LyingSync "lying-sync",
-    LostWrite "lost-write",
-    Misdirect "misdirect",
-    Rot "rot",
-    ReadErrors "read-errors",
-    ReadRot "read-rot",
-    DiskFull "disk-full",
-    SlowDisk "slow-disk",
-    StuckDisk "stuck-disk",
-    Pause "pause",
-    Stall "stall",
-    WallJump "wall-jump",
-    WallFreeze "wall-freeze",
-    Drift "drift",
-    EmptyDisk "empty-disk",
-    Transfer "transfer",
-    Members "members",
-    Drain "relieve",
-    TriggeredFault "ambush",
-    ArchiveAway "archive-away",
-    ArchiveLosses "archive-losses",
-    ArchiveSlow "archive-slow",
-    ArchiveExchange "archive-exchange",
-    OldDisk "old-disk",
-}
 
 /// A fault, with its parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +61,19 @@ pub(crate) enum Operation {
     TriggeredFault(TriggeredFault),
     /// The archive's store has a fault for a while.
     Archive { plight: Plight, lasts: u64 },
+}
+
+/// Faults of the archive's store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Plight {
+    /// It does not answer.
+    Away,
+    /// This many of a thousand requests, or their answers, are lost.
+    Losses(u32),
+    /// A request may take this many microseconds.
+    Slow(u64),
+    /// An empty store takes its place.
+    Exchanged,
 }
 
 impl Operation {
@@ -188,31 +146,18 @@ impl Overlaps {
 /// The source of random faults.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
-    acts: Vec<Act>,
-    nodes: usize,
-    calm: u64,
-    election: u64,
-    triggers: Vec<Trigger>,
-    strikes: Vec<Strike>,
+    pub(crate) acts: Vec<Act>,
+    pub(crate) nodes: usize,
+    pub(crate) calm: u64,
+    pub(crate) election: u64,
+    pub(crate) triggers: Vec<Trigger>,
+    pub(crate) strikes: Vec<Strike>,
     /// How many nodes hold groups after a configuration change; `None` for any number.
-    holders: Option<usize>,
-    dice: Dice,
+    pub(crate) holders: Option<usize>,
+    pub(crate) dice: Dice,
 }
 
 impl Nemesis {
-    pub(crate) fn new(options: &Options, dice: Dice) -> Nemesis {
-        Nemesis {
-            acts: options.acts.clone(),
-            nodes: options.nodes,
-            calm: options.calm,
-            election: options.election(),
-            triggers: options.triggers.clone(),
-            strikes: options.strikes.clone(),
-            holders: options.holders,
-            dice,
-        }
-    }
-
     /// Microseconds until the next fault; `None` if there are no faults.
     pub(crate) fn pause(&mut self) -> Option<u64> {
         (!self.acts.is_empty()).then(|| self.dice.between(1, 2 * self.calm))

@@ -3,14 +3,14 @@
 
 use shard::timing::Timing;
 
-use crate::archiving::Archiving;
+use crate::acts::Act;
 use crate::dice::{Concern, Dice};
 use crate::disk::Health;
-use crate::nemesis::Act;
+use crate::nemesis::Nemesis;
 use crate::network::Weather;
 use crate::queue::{MILLI, SECOND};
 use crate::scenario::Scenario;
-use crate::scene::Scene;
+use crate::scene_options::Scene;
 use crate::theme::Theme;
 use crate::triggered_faults::{Strike, Trigger};
 
@@ -98,6 +98,17 @@ pub(crate) struct Options {
     pub(crate) sabotage: Option<shard::Sabotage>,
 }
 
+/// Archive settings of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Archiving {
+    /// Microseconds between two checks for events to copy.
+    pub(crate) interval: u64,
+    /// Bytes of files, without the log, that a node may keep.
+    pub(crate) disk_bytes_max: u64,
+    /// Whether the store supports conditional writes.
+    pub(crate) keeps_conditions: bool,
+}
+
 pub(crate) const TICK: u64 = 25 * MILLI;
 /// The most nodes that a seed chooses.
 const NODES_MAX: usize = 7;
@@ -130,6 +141,20 @@ impl Options {
         options.imports = dice.permille(300);
         options.reuse = dice.permille(300);
         options
+    }
+
+    /// The source of the random faults that these options allow.
+    pub(crate) fn nemesis(&self, dice: Dice) -> Nemesis {
+        Nemesis {
+            acts: self.acts.clone(),
+            nodes: self.nodes,
+            calm: self.calm,
+            election: self.election(),
+            triggers: self.triggers.clone(),
+            strikes: self.strikes.clone(),
+            holders: self.holders,
+            dice,
+        }
     }
 
     /// Adds every feature that the seed has left out. Its faults stay, and members change too.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use histories::verdict::Kind;
 use model::cluster::{DataNode, NameTag, ZoneTag, replicas};
 use model::ids::GroupId;
 use raft::NodeId;
@@ -12,7 +13,6 @@ use crate::count::Fault;
 use crate::disk::End;
 use crate::event::{Event, Mend};
 use crate::queue::MILLI;
-use crate::verdict::Kind;
 use crate::world::World;
 
 /// Microseconds that a node is down when it restarts with another configuration.

@@ -3,6 +3,9 @@
 
 use std::fmt;
 
+use histories::history::{Stored, stored};
+use histories::verdict::{Findings, Kind};
+use histories::{checker, tail_checker};
 use model::api::{EventsPage, List, Reply, SessionRow, Visibility};
 use model::ask::{Ask, Query};
 use model::cluster::{MemberId, name_tag};
@@ -16,18 +19,16 @@ use crate::clock::Clock;
 use crate::count::{Counters, Fault, Reached};
 use crate::dice::{Concern, Dice};
 use crate::disk::{Disk, Health};
-use crate::eraser::Eraser;
+use crate::eraser::{self, Eraser};
 use crate::event::Event;
+use crate::forker;
 use crate::ground::Ground;
-use crate::history::{Stored, stored};
 use crate::node::{Caller, Node, log_id};
 use crate::options::Options;
 use crate::queue::{MILLI, SECOND, Time};
 use crate::scripts::Script;
-use crate::verdict::{Findings, Kind};
-use crate::worker::Worker;
+use crate::worker::{self, Worker};
 use crate::world::{HARNESS, World};
-use crate::{checker, eraser, forker, tail_checker, worker};
 
 /// Election timeouts within which the cluster must recover after the faults have ended: enough for an election or two,
 /// and for a slow replica to catch up.
@@ -88,9 +89,6 @@ impl fmt::Display for Report {
 }
 
 pub(crate) fn run(options: Options, trace: bool) -> Report {
-    if let Some(scene) = options.scene {
-        return crate::scene::run(scene, options, trace);
-    }
     let mut world = found(options);
     world.trace = trace;
     for node in 0..world.nodes.len() {

@@ -9,9 +9,10 @@ use std::time::Instant;
 use crate::command::Plan;
 use crate::count::Counters;
 use crate::options::Options;
+use crate::output::say;
 use crate::queue::SECOND;
-use crate::run::Report;
-use crate::say;
+use crate::run::{self, Report};
+use crate::scene;
 
 struct SeedOutcome {
     seed: u64,
@@ -70,7 +71,10 @@ fn run_one(plan: &Plan, seed: u64) -> SeedOutcome {
 /// # Errors
 /// The message of the assertion.
 pub(crate) fn try_run(options: Options, trace: bool) -> Result<Report, String> {
-    let result = catch_unwind(AssertUnwindSafe(|| crate::run::run(options, trace)));
+    let result = catch_unwind(AssertUnwindSafe(|| match options.scene {
+        Some(played) => scene::run(played, options, trace),
+        None => run::run(options, trace),
+    }));
     result.map_err(|cause| {
         let text = cause.downcast_ref::<String>().cloned();
         let text = text.or_else(|| Some((*cause.downcast_ref::<&str>()?).to_owned()));

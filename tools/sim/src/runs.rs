@@ -1,8 +1,9 @@
 //! Workers in the world, and what they have found.
 
+use histories::verdict::Kind;
+
 use crate::event::Event;
 use crate::node::Caller;
-use crate::verdict::Kind;
 use crate::worker::FIRST;
 use crate::world::World;
 

@@ -7,8 +7,8 @@ use std::sync::mpsc;
 use shard::Sabotage;
 
 use crate::command::Plan;
+use crate::output::say;
 use crate::runner::try_run;
-use crate::say;
 
 /// Looks for one bug, or for all. Returns whether each was found.
 pub(crate) fn run(plan: &Plan, name: &str) -> bool {

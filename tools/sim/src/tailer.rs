@@ -1,5 +1,6 @@
 //! A client that tails a session. Whenever its tail ends, it resumes from its cursor, at any node.
 
+use histories::history::{Stream, stored};
 use model::api::{TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
@@ -8,7 +9,6 @@ use model::ids::Seq;
 use crate::client::{Client, Move};
 use crate::count::Reached;
 use crate::ground::Ground;
-use crate::history::{Stream, stored};
 use crate::queue::{MILLI, SECOND, Time};
 
 impl Client {

@@ -1,8 +1,8 @@
 //! Themes: sets of options that combine faults of one kind. Chance alone spreads them so thinly that the rarest states
 //! are never reached. Each theme is a part of the seed space.
 
+use crate::acts::Act;
 use crate::dice::Dice;
-use crate::nemesis::Act;
 use crate::network::Weather;
 use crate::options::Options;
 use crate::queue::{MILLI, SECOND};

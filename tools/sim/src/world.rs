@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use histories::verdict::Findings;
 use model::api::{Reply, TailMessage};
 use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now, Placement, ShardId};
@@ -35,10 +36,9 @@ use crate::node::Node;
 use crate::observe::{self, Durable};
 use crate::options::{Options, TICK};
 use crate::queue::{MILLI, Queue, Time};
-use crate::scene::Stage;
 use crate::scripts::Script;
+use crate::stage::Stage;
 use crate::triggered_faults::TriggeredFault;
-use crate::verdict::Findings;
 use crate::worker::Worker;
 
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl World {
         World {
             queue: Queue::new(),
             network: Network::new(count, options.weather, dice(Concern::Network)),
-            nemesis: Nemesis::new(&options, dice(Concern::Nemesis)),
+            nemesis: options.nemesis(dice(Concern::Nemesis)),
             overlaps: Overlaps::default(),
             links: Links::new(count),
             damage: DiskDamage::new(options.factor as usize),
@@ -468,7 +468,7 @@ impl World {
     fn print(&self, event: &Event) {
         let text = format!("{event:?}");
         let text: String = text.chars().take(400).collect();
-        crate::say(&format!("{} {text}", self.now()));
+        crate::output::say(&format!("{} {text}", self.now()));
     }
 }
 

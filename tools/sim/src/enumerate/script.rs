@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use histories::history::{Op, digest, fragment};
 use model::api::{EventsPage, Reply};
 use model::ask::{Ask, Query};
 use model::command::{Append, Create, Dedupe, Principal, Producer};
@@ -17,7 +18,6 @@ use crate::enumerate::ledger::{Fold, Ledger};
 use crate::enumerate::trio::{Size, Trio, Watch, dawn, founders, node, options};
 use crate::enumerate::truth::Truth;
 use crate::files::Files;
-use crate::history::{Op, digest, fragment};
 
 /// Number of sessions in a script, and of producers for each.
 const SESSIONS: usize = 12;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use histories::history::stored;
 use model::command::{ArchivedCommand, ArchivedDedupe, decode};
 use model::ids::Placement;
 use raft::{Body, Content, Entry, Index, NodeId, Term};
@@ -12,7 +13,6 @@ use shard::peer::PeerMessage;
 use crate::dice::Digest;
 use crate::enumerate::puppet::Puppet;
 use crate::enumerate::trio::{Size, dawn, founders, options};
-use crate::history::stored;
 
 /// The committed entries of one group.
 #[derive(Debug, Clone, Default)]

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use histories::verdict::Kind;
 use raft::{Index, Membership, NodeId, Term};
 
 use super::{RaftChecker, UNKNOWN};
-use crate::verdict::Kind;
 
 impl RaftChecker {
     /// A group begins on a node after an entry of its parent. All nodes must agree on that entry.

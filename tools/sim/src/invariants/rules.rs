@@ -1,12 +1,12 @@
 //! Rules whose violation does harm only in combination with other events. They are checked separately, when a node
 //! sends a message.
 
+use histories::verdict::{Findings, Kind};
 use model::ids::GroupId;
 use raft::{Index, NodeId, Term};
 use shard::peer::SnapshotStep;
 
 use super::{Group, RaftChecker};
-use crate::verdict::{Findings, Kind};
 
 impl RaftChecker {
     /// A node reports a group's commit index.

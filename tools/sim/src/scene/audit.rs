@@ -1,20 +1,17 @@
 //! Reads every session from every member, and lists all sessions. It checks what the audit of other runs does, but has
 //! many requests in flight: one after the other they would take longer than the scene.
 
+use histories::history::{Stored, stored};
+use histories::verdict::Kind;
 use model::api::{EventsPage, List, Reply, Visibility};
 use model::ask::Query;
 use model::ids::{GroupId, Seq};
 use model::limits::{LIST_LIMIT_MAX, PAGES_PER_SHARD};
 
-use crate::event::Event;
-use crate::history::{Stored, stored};
 use crate::node::Caller;
 use crate::queue::{MILLI, SECOND};
-use crate::verdict::Kind;
+use crate::stage::AUDITOR;
 use crate::world::World;
-
-/// The client number of these requests.
-const CLIENT: usize = 1 << 36;
 
 impl World {
     /// Returns the events of each session; `None` for one that cannot be read.
@@ -38,15 +35,6 @@ impl World {
         self.audit_patches();
         self.audit_all_lists();
         logs
-    }
-
-    /// Takes an answer to the audit, and returns any other event.
-    pub(super) fn audit_event(&mut self, event: Event) -> Option<Event> {
-        let Event::Answer(Caller { client: CLIENT, number }, reply) = event else {
-            return Some(event);
-        };
-        self.stage().answers[usize::try_from(number).expect("a place")] = Some(reply);
-        None
     }
 
     /// Checks that the members of a group have the same sessions, in all their fields.
@@ -139,7 +127,7 @@ impl World {
     fn ask_many(&mut self, queries: Vec<(usize, u32, Query)>) -> Vec<Reply> {
         self.stage().answers = vec![None; queries.len()];
         for (number, (node, shard, query)) in (0..).zip(queries) {
-            self.arrive_at(Caller { client: CLIENT, number }, (node, shard), query.into());
+            self.arrive_at(Caller { client: AUDITOR, number }, (node, shard), query.into());
         }
         let bound = self.now() + 20 * SECOND;
         while self.staged().answers.iter().any(Option::is_none) {

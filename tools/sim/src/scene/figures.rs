@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use histories::verdict::Kind;
+
 use crate::queue::{MILLI, Time};
 use crate::scene::Failed;
-use crate::scene::meter::Sent;
-use crate::verdict::Kind;
+use crate::stage::meter::Sent;
 use crate::world::World;
 
 /// Election timeouts that an append may wait in a scene: for a silent leader, for an election, and for some more after

@@ -1,5 +1,6 @@
 //! What happens to the cluster in each scene, and what must hold after each step.
 
+use histories::verdict::Kind;
 use model::ids::GroupId;
 use shard::shard::Shard;
 
@@ -7,8 +8,8 @@ use crate::count::Fault;
 use crate::disk::End;
 use crate::event::Event;
 use crate::queue::{MILLI, SECOND};
-use crate::scene::{Failed, Scene};
-use crate::verdict::Kind;
+use crate::scene::Failed;
+use crate::scene_options::Scene;
 use crate::world::World;
 
 /// Microseconds within which members and leaders must be where they belong.

@@ -13,7 +13,7 @@ use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::count::Reached;
-use crate::eraser::{MARK, NAME};
+use crate::marks::{MARK, NAME};
 use crate::scripts::connection::{Checked, Connection, Response, has, same, unexpected};
 
 /// Tokens of each message. Windows stay small, since simulated shards have little memory for them.

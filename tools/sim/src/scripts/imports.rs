@@ -15,7 +15,7 @@ use model::history::{
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::count::Reached;
-use crate::eraser::{MARK, NAME};
+use crate::marks::{MARK, NAME};
 use crate::queue::SECOND;
 use crate::scripts::connection::{Checked, Connection, has, same, unexpected};
 use crate::scripts::contexts::{TOKENS, config, window};

@@ -16,7 +16,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::run::{AppendWith, Appends, Line, Lines};
 
 use crate::count::Reached;
-use crate::eraser::{MARK, NAME};
+use crate::marks::{MARK, NAME};
 use crate::queue::SECOND;
 use crate::scripts::connection::{Checked, Connection, has, same, unexpected};
 use crate::scripts::imports::{part, send_part};

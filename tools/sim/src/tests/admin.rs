@@ -1,8 +1,9 @@
 //! The checker accepts possible histories of a session's versions, and reports impossible ones.
 
+use histories::verdict::Kind;
+
 use crate::admin::{Admin, Change, Patched, Shown};
 use crate::queue::Time;
-use crate::verdict::Kind;
 
 fn patched(times: (u64, u64), expected: Option<u64>, change: Change) -> Patched {
     Patched { start: Time(times.0), end: Time(times.1), expected, change }

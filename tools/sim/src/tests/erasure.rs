@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use histories::verdict::Kind;
 use shard::effect::FileName;
 
 use crate::count::{Counters, Fault, Reached};
-use crate::eraser::MARK;
+use crate::marks::MARK;
 use crate::options::Options;
 use crate::run::found;
 use crate::tests::counts_of;
-use crate::verdict::Kind;
 
 /// Runs seeds with three nodes, and checks that each node of each run was audited.
 fn audited(seeds: std::ops::Range<u64>, options: &str) -> Counters {

@@ -1,9 +1,10 @@
 //! The parts of the world, each on its own.
 
+use histories::history::{Op, digest, fragment, stored};
+
 use crate::clock::Clock;
 use crate::count::{Counters, Fault};
 use crate::dice::{Concern, Dice};
-use crate::history::{Op, digest, fragment, stored};
 use crate::network::{Lane, Network, Weather};
 use crate::queue::{Queue, SECOND, Time};
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::acts::Act;
 use crate::command::parse;
 use crate::count::{Counters, Fault, Reached};
 use crate::dice::{Concern, Dice};
 use crate::disk_damage::DiskDamage;
-use crate::nemesis::{Act, Nemesis, Operation, Overlaps};
+use crate::nemesis::{Operation, Overlaps};
 use crate::options::Options;
 use crate::queue::Time;
 use crate::scenario::Scenario;
@@ -38,7 +39,7 @@ fn the_nemesis_draws_every_fault_it_has() {
     for act in Act::ALL {
         let mut options = Options::of(1);
         options.acts = vec![*act];
-        let mut nemesis = Nemesis::new(&options, Dice::new(1, Concern::Nemesis));
+        let mut nemesis = options.nemesis(Dice::new(1, Concern::Nemesis));
         assert!(nemesis.pause().is_some());
         for _ in 0..200 {
             let (kind, lasts) = nemesis.draw().kind();
@@ -49,7 +50,7 @@ fn the_nemesis_draws_every_fault_it_has() {
     }
     let mut options = Options::of(1);
     options.acts.clear();
-    assert_eq!(Nemesis::new(&options, Dice::new(1, Concern::Nemesis)).pause(), None);
+    assert_eq!(options.nemesis(Dice::new(1, Concern::Nemesis)).pause(), None);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use histories::verdict::Kind;
 use model::ids::GroupId;
 use raft::{Index, Membership, NodeId, Term};
 use shard::peer::SnapshotStep;
@@ -10,7 +11,6 @@ use shard::peer::SnapshotStep;
 use crate::dice::{Concern, Dice};
 use crate::invariants::{RaftChecker, Seen};
 use crate::node::FoundLog;
-use crate::verdict::Kind;
 
 const FORGERIES: u64 = 1_000;
 

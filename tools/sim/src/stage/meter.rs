@@ -5,27 +5,27 @@ use shard::peer::{PeerMessage, SnapshotStep};
 
 /// Sums since the run began.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Sent {
-    pub(super) pulses: u64,
-    pub(super) others: u64,
+pub(crate) struct Sent {
+    pub(crate) pulses: u64,
+    pub(crate) others: u64,
     /// Bytes that brought replicas up to date: snapshots, and entries that were committed before they were sent.
-    pub(super) moved_bytes: u64,
+    pub(crate) moved_bytes: u64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Meter {
-    pub(super) sent: Sent,
+    pub(crate) sent: Sent,
     /// The last entry that was sent of each group, and the bytes of its log up to there.
     logs: Vec<(Index, u64)>,
 }
 
 impl Meter {
-    pub(super) fn new(groups: usize) -> Meter {
+    pub(crate) fn new(groups: usize) -> Meter {
         Meter { sent: Sent::default(), logs: vec![(Index(0), 0); groups] }
     }
 
     /// Bytes of all entries that a group ever had.
-    pub(super) fn log_bytes(&self, group: usize) -> u64 {
+    pub(crate) fn log_bytes(&self, group: usize) -> u64 {
         self.logs[group].1
     }
 

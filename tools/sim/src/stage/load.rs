@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use histories::history::AttemptOutcome;
 use model::api::{Appended, Reply};
 use model::ask::RetrySafety;
 use model::cluster::NameTag;
@@ -12,7 +13,6 @@ use shard::route::{Route, Step, StepOutcome};
 
 use crate::dice::{Concern, Dice};
 use crate::event::Event;
-use crate::history::AttemptOutcome;
 use crate::node::Caller;
 use crate::options::Options;
 use crate::queue::{MILLI, SECOND, Time};
@@ -30,7 +30,7 @@ const RETRY: u64 = 20 * MILLI;
 const PRODUCER_FIRST: u32 = 1 << 16;
 
 #[derive(Debug)]
-pub(super) struct Load {
+pub(crate) struct Load {
     /// Requests that wait for an answer or pause, by the number of that step.
     requests: BTreeMap<u64, Box<Request>>,
     steps: u64,
@@ -39,14 +39,14 @@ pub(super) struct Load {
     /// The node that last carried out a request of each group.
     leaders: Vec<Option<NameTag>>,
     /// Nodes that neither answer nor refuse a connection.
-    pub(super) silent: Vec<bool>,
+    pub(crate) silent: Vec<bool>,
     /// Whether appends begin at each beat.
-    pub(super) is_steady: bool,
+    pub(crate) is_steady: bool,
     /// Microseconds that each append took, of the steady load and of probes.
-    pub(super) waits: Vec<u64>,
-    pub(super) probe_waits: Vec<u64>,
+    pub(crate) waits: Vec<u64>,
+    pub(crate) probe_waits: Vec<u64>,
     producers: u32,
-    pub(super) dice: Dice,
+    pub(crate) dice: Dice,
 }
 
 #[derive(Debug)]
@@ -63,7 +63,7 @@ struct Request {
 }
 
 impl Load {
-    pub(super) fn new(options: &Options) -> Load {
+    pub(crate) fn new(options: &Options) -> Load {
         Load {
             requests: BTreeMap::new(),
             steps: 0,
@@ -79,23 +79,23 @@ impl Load {
     }
 
     /// Whether all requests that began by this time have succeeded.
-    pub(super) fn has_served(&self, until: Time) -> bool {
+    pub(crate) fn has_served(&self, until: Time) -> bool {
         self.requests.values().all(|request| until < request.began)
     }
 }
 
 impl World {
-    pub(super) fn begin_load(&mut self) {
+    pub(crate) fn begin_load(&mut self) {
         self.queue.plan(self.now(), Event::Wake { client: CLIENT });
     }
 
     /// Creates a session, and then appends its first event.
-    pub(super) fn fill(&mut self, session: usize) {
+    pub(crate) fn fill(&mut self, session: usize) {
         self.request(session, None, false, self.now());
     }
 
     /// Appends an event to a session whose leader has just been lost. Such waits are kept apart from the others.
-    pub(super) fn probe(&mut self, session: usize) {
+    pub(crate) fn probe(&mut self, session: usize) {
         self.append(session, true, self.now());
     }
 
