@@ -29,14 +29,14 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::command::Plan;
+use crate::base::output::say;
 use crate::enumerate::crash::{Counts, Crasher, Depth};
 use crate::enumerate::failing::Kind;
 use crate::enumerate::rot::{Classes, DamagedFiles, HARMS, Harm};
 use crate::enumerate::script::{Script, play};
 use crate::enumerate::trio::NoWatch;
 use crate::enumerate::truth::Truth;
-use crate::output::say;
+use crate::options::command::Plan;
 
 /// Number of appends in a script with torn writes.
 const CRASH_APPENDS: u32 = 1_000;

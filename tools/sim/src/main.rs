@@ -2,73 +2,34 @@
 //! are worse than real ones: networks lose and duplicate messages, disks tear writes and lie about syncs, clocks drift,
 //! and processes die. A seed determines everything.
 //!
+//! Each folder imports only from the folders below it:
+//!
 //! ```text
-//! options   the settings of a seed's run: nodes, limits, which faults
-//! nemesis   which fault happens when; `scenario`: planned sequences with a name
-//! world     nodes, network, disks, clocks, clients; one event at a time
-//! run       safety: faults happen. liveness: faults end and everything must work. audit
-//! scene     the same for a hundred nodes, with planned faults and measurements
-//! checkers  what clients were answered, what tails received, what nodes sent and wrote
+//! scene       a hundred nodes, with planned faults and measurements
+//! enumerate   every crash, failure and damage that the files of a script can meet
+//! world       owns all parts and handles one event at a time; `run` has the phases of a run
+//! clients     what the clients request, and what they expect
+//! options     the settings of a seed's run, and the command line
+//! faults      which fault happens when
+//! checkers    what nodes sent and wrote, and what patches and lists showed
+//! machines    nodes, clocks, disks, the network and the archive's store
+//! base        time, random streams and counts
 //! ```
 //!
-//! In reading order: `options`, `nemesis`, `run`, `world`; `histories` is a crate of its own.
+//! In reading order: `options`, `faults::nemesis`, `world::run`, `world`.
 #![forbid(unsafe_code)]
 
-mod acts;
-mod admin;
-mod archive_store;
-mod archiver;
-mod archiving;
-mod client;
-mod client_traffic;
-mod clock;
-mod command;
-mod count;
-mod deletions;
-mod dice;
-mod disk;
-mod disk_damage;
-mod doubling;
+mod base;
+mod checkers;
+mod clients;
 mod enumerate;
-mod eraser;
-mod erasure_audit;
-mod event;
-mod files;
-mod forker;
-mod ground;
-mod health;
-mod invariants;
-mod key_window;
-mod librarian;
-mod life;
-mod links;
-mod marks;
-mod nemesis;
-mod network;
-mod node;
-mod observe;
-mod operations;
+mod faults;
+mod machines;
 mod options;
-mod orders;
-mod output;
-mod queue;
-mod run;
 mod runner;
-mod runs;
 #[cfg(feature = "sabotage")]
 mod sabotage;
-mod scenario;
 mod scene;
-mod scene_options;
-mod script_traffic;
-mod scripts;
-mod stage;
-mod tailer;
-mod tasks;
-mod theme;
-mod triggered_faults;
-mod triggers;
-mod worker;
 mod world;
 
 #[cfg(test)]
@@ -76,7 +37,8 @@ mod tests;
 
 use std::process::ExitCode;
 
-use crate::output::say;
+use crate::base::output::say;
+use crate::options::command;
 
 /// A scene makes and frees tens of millions of small values.
 #[global_allocator]

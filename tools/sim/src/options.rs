@@ -1,18 +1,22 @@
 //! The options of a run. The seed determines all of them; single ones can be changed on the command line. Each seed
 //! enables only a part of the faults, so that those happen often and together.
 
+pub(crate) mod command;
+pub(crate) mod scenes;
+pub(crate) mod theme;
+
 use shard::timing::Timing;
 
-use crate::acts::Act;
-use crate::dice::{Concern, Dice};
-use crate::disk::Health;
-use crate::nemesis::Nemesis;
-use crate::network::Weather;
-use crate::queue::{MILLI, SECOND};
-use crate::scenario::Scenario;
-use crate::scene_options::Scene;
-use crate::theme::Theme;
-use crate::triggered_faults::{Strike, Trigger};
+use crate::base::acts::Act;
+use crate::base::dice::{Concern, Dice};
+use crate::base::queue::{MILLI, SECOND};
+use crate::faults::nemesis::Nemesis;
+use crate::faults::scenario::Scenario;
+use crate::faults::triggered_faults::{Strike, Trigger};
+use crate::machines::disk::Health;
+use crate::machines::network::Weather;
+use crate::options::scenes::Scene;
+use crate::options::theme::Theme;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Options {

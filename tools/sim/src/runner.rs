@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::Instant;
 
-use crate::command::Plan;
-use crate::count::Counters;
+use crate::base::count::Counters;
+use crate::base::output::say;
+use crate::base::queue::SECOND;
 use crate::options::Options;
-use crate::output::say;
-use crate::queue::SECOND;
-use crate::run::{self, Report};
+use crate::options::command::Plan;
 use crate::scene;
+use crate::world::run::{self, Report};
 
 struct SeedOutcome {
     seed: u64,

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 
 use shard::Sabotage;
 
-use crate::command::Plan;
-use crate::output::say;
+use crate::base::output::say;
+use crate::options::command::Plan;
 use crate::runner::try_run;
 
 /// Looks for one bug, or for all. Returns whether each was found.

@@ -12,9 +12,9 @@ mod figures;
 mod script;
 
 use crate::options::Options;
-use crate::run::{Report, found};
-use crate::scene_options::Scene;
-use crate::stage::Stage;
+use crate::options::scenes::Scene;
+use crate::world::run::{Report, found};
+use crate::world::stage::Stage;
 
 /// A step of a scene has failed, and the findings say why. The steps after it would only fail too.
 #[derive(Debug)]

@@ -12,8 +12,8 @@ mod plans;
 mod raft;
 mod regressions;
 
-use crate::command::parse;
-use crate::count::Counters;
+use crate::base::count::Counters;
+use crate::options::command::parse;
 use crate::runner::try_run;
 
 /// Runs the seeds of a command line, each of which must pass. Returns the sum of their counts.

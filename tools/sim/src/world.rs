@@ -1,5 +1,22 @@
 //! The simulated world: nodes, network, disks, clocks and clients. It handles one event at a time.
 
+mod archiving;
+mod client_traffic;
+mod deletions;
+mod doubling;
+mod erasure_audit;
+pub(crate) mod event;
+mod health;
+mod links;
+mod operations;
+mod orders;
+mod processes;
+pub(crate) mod run;
+mod script_traffic;
+pub(crate) mod stage;
+mod triggers;
+mod workers;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -17,29 +34,29 @@ use shard::peer::PeerMessage;
 use shard::shard::Shard;
 use shard::wal::LogIdentity;
 
-use crate::archive_store::ArchiveStore;
-use crate::client::Client;
-use crate::count::{Counters, Fault, Reached};
-use crate::dice::{Dice, Digest};
-use crate::disk::{End, Finished, OpNumber};
-use crate::disk_damage::DiskDamage;
-use crate::doubling::Doubler;
-use crate::eraser::Eraser;
-use crate::event::Event;
-use crate::forker::Forker;
-use crate::ground::Ground;
-use crate::invariants::RaftChecker;
-use crate::links::Links;
-use crate::nemesis::{Nemesis, Overlaps};
-use crate::network::{Lane, Network};
-use crate::node::Node;
-use crate::observe::{self, Durable};
+use crate::base::count::{Counters, Fault, Reached};
+use crate::base::dice::{Dice, Digest};
+use crate::base::queue::{MILLI, Queue, Time};
+use crate::checkers::invariants::RaftChecker;
+use crate::checkers::observe::{self, Durable};
+use crate::clients::client::Client;
+use crate::clients::eraser::Eraser;
+use crate::clients::forker::Forker;
+use crate::clients::ground::Ground;
+use crate::clients::scripts::Script;
+use crate::clients::worker::Worker;
+use crate::faults::disk_damage::DiskDamage;
+use crate::faults::nemesis::{Nemesis, Overlaps};
+use crate::faults::triggered_faults::TriggeredFault;
+use crate::machines::archive_store::ArchiveStore;
+use crate::machines::disk::{End, Finished, OpNumber};
+use crate::machines::network::{Lane, Network};
+use crate::machines::node::Node;
 use crate::options::{Options, TICK};
-use crate::queue::{MILLI, Queue, Time};
-use crate::scripts::Script;
-use crate::stage::Stage;
-use crate::triggered_faults::TriggeredFault;
-use crate::worker::Worker;
+use crate::world::doubling::Doubler;
+use crate::world::event::Event;
+use crate::world::links::Links;
+use crate::world::stage::Stage;
 
 #[derive(Debug)]
 pub(crate) struct World {
@@ -137,7 +154,7 @@ impl World {
         clients: Vec<Client>,
         ground: Ground,
     ) -> World {
-        use crate::dice::Concern;
+        use crate::base::dice::Concern;
         let seed = options.seed;
         let count = options.nodes;
         let dice = |concern| Dice::new(seed, concern);
@@ -468,7 +485,7 @@ impl World {
     fn print(&self, event: &Event) {
         let text = format!("{event:?}");
         let text: String = text.chars().take(400).collect();
-        crate::output::say(&format!("{} {text}", self.now()));
+        crate::base::output::say(&format!("{} {text}", self.now()));
     }
 }
 

@@ -12,14 +12,14 @@ use raft::{Body, NodeId, Role};
 use shard::effect::DiskOp;
 use shard::shard::{Options, Shard};
 
-use crate::dice::{Concern, Dice};
+use crate::base::dice::{Concern, Dice};
 use crate::enumerate::caught;
 use crate::enumerate::ledger::Ledger;
 use crate::enumerate::opening::{self, Opened};
 use crate::enumerate::puppet::Puppet;
 use crate::enumerate::trio::{Member, Moment, Watch, dawn};
 use crate::enumerate::truth::{Chain, Truth};
-use crate::files::{Files, SECTOR_BYTES};
+use crate::machines::files::{Files, SECTOR_BYTES};
 
 /// Writes with at most this many changed sectors are torn in every possible way.
 const SECTORS_MAX: usize = 8;

@@ -4,10 +4,10 @@
 use raft::NodeId;
 use shard::effect::DiskOp;
 
-use crate::dice::{Concern, Dice};
+use crate::base::dice::{Concern, Dice};
 use crate::enumerate::script::{Script, play};
 use crate::enumerate::trio::{Member, Moment, Strike, Watch};
-use crate::files::SECTOR_BYTES;
+use crate::machines::files::SECTOR_BYTES;
 
 /// Microseconds of a slow operation: longer than an election timeout, and than the time after which a leader with a
 /// stalled log steps down.

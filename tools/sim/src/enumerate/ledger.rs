@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use shard::effect::LogWrite;
 use shard::wal::{LogIdentity, Record, RecordKind};
 
-use crate::dice::Digest;
-use crate::observe::for_each_record;
+use crate::base::dice::Digest;
+use crate::checkers::observe::for_each_record;
 
 /// A log record, without its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use shard::shard::{Options, Shard};
 use shard::wal::LogIdentity;
 
 use crate::enumerate::ledger::Rec;
-use crate::files::Files;
+use crate::machines::files::Files;
 
 /// A recovered shard, and what it was recovered from.
 #[derive(Debug)]

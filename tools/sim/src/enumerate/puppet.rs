@@ -13,7 +13,7 @@ use crate::enumerate::opening;
 use crate::enumerate::store::{Done, Store};
 use crate::enumerate::trio::founders;
 use crate::enumerate::truth::Chain;
-use crate::files::Files;
+use crate::machines::files::Files;
 
 /// Maximum number of turns until a shard is idle.
 const TURNS_MAX: usize = 10_000;

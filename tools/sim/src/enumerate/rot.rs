@@ -23,7 +23,7 @@ use shard::wal::{LogFloor, Record, Recovery};
 
 use crate::enumerate::ledger::{Rec, Says};
 use crate::enumerate::opening;
-use crate::files::{Files, SECTOR_BYTES};
+use crate::machines::files::{Files, SECTOR_BYTES};
 
 /// The search stops after this many errors.
 const FINDINGS_MAX: usize = 20;

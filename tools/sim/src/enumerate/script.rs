@@ -13,11 +13,11 @@ use raft::NodeId;
 use shard::effect::{FileName, Ticket};
 use shard::shard::Options;
 
-use crate::dice::{Concern, Dice};
+use crate::base::dice::{Concern, Dice};
 use crate::enumerate::ledger::{Fold, Ledger};
 use crate::enumerate::trio::{Size, Trio, Watch, dawn, founders, node, options};
 use crate::enumerate::truth::Truth;
-use crate::files::Files;
+use crate::machines::files::Files;
 
 /// Number of sessions in a script, and of producers for each.
 const SESSIONS: usize = 12;

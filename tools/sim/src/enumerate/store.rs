@@ -8,7 +8,7 @@ use std::sync::Arc;
 use shard::aligned::AlignedBuffer;
 use shard::effect::{Completion, DiskOp, LogWrite, NoSpace, ReadId};
 
-use crate::files::{Files, SECTOR_BYTES};
+use crate::machines::files::{Files, SECTOR_BYTES};
 
 impl Files {
     pub(crate) fn carry_out(&mut self, op: &DiskOp, segment_bytes: usize) {

@@ -13,12 +13,12 @@ use shard::peer::PeerMessage;
 use shard::shard::{Options, Shard};
 use shard::timing::Timing;
 
-use crate::dice::Dice;
+use crate::base::dice::Dice;
 use crate::enumerate::ledger::{Fold, Ledger};
 use crate::enumerate::opening::{self, Opened};
 use crate::enumerate::store::{Done, Store};
 use crate::enumerate::truth::Ears;
-use crate::files::Files;
+use crate::machines::files::Files;
 
 /// Microseconds between two ticks.
 const STEP: u64 = 10_000;

@@ -10,7 +10,7 @@ use model::ids::Placement;
 use raft::{Body, Content, Entry, Index, NodeId, Term};
 use shard::peer::PeerMessage;
 
-use crate::dice::Digest;
+use crate::base::dice::Digest;
 use crate::enumerate::puppet::Puppet;
 use crate::enumerate::trio::{Size, dawn, founders, options};
 

@@ -8,10 +8,10 @@ use model::ask::Query;
 use model::ids::{GroupId, Seq};
 use model::limits::{LIST_LIMIT_MAX, PAGES_PER_SHARD};
 
-use crate::node::Caller;
-use crate::queue::{MILLI, SECOND};
-use crate::stage::AUDITOR;
+use crate::base::queue::{MILLI, SECOND};
+use crate::machines::node::Caller;
 use crate::world::World;
+use crate::world::stage::AUDITOR;
 
 impl World {
     /// Returns the events of each session; `None` for one that cannot be read.

@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 
 use histories::verdict::Kind;
 
-use crate::queue::{MILLI, Time};
+use crate::base::queue::{MILLI, Time};
 use crate::scene::Failed;
-use crate::stage::meter::Sent;
 use crate::world::World;
+use crate::world::stage::meter::Sent;
 
 /// Election timeouts that an append may wait in a scene: for a silent leader, for an election, and for some more after
 /// split votes.

@@ -4,13 +4,13 @@ use histories::verdict::Kind;
 use model::ids::GroupId;
 use shard::shard::Shard;
 
-use crate::count::Fault;
-use crate::disk::End;
-use crate::event::Event;
-use crate::queue::{MILLI, SECOND};
+use crate::base::count::Fault;
+use crate::base::queue::{MILLI, SECOND};
+use crate::machines::disk::End;
+use crate::options::scenes::Scene;
 use crate::scene::Failed;
-use crate::scene_options::Scene;
 use crate::world::World;
+use crate::world::event::Event;
 
 /// Microseconds within which members and leaders must be where they belong.
 const SETTLE: u64 = 120 * SECOND;

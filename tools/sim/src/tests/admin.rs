@@ -2,8 +2,8 @@
 
 use histories::verdict::Kind;
 
-use crate::admin::{Admin, Change, Patched, Shown};
-use crate::queue::Time;
+use crate::base::queue::Time;
+use crate::checkers::admin::{Admin, Change, Patched, Shown};
 
 fn patched(times: (u64, u64), expected: Option<u64>, change: Change) -> Patched {
     Patched { start: Time(times.0), end: Time(times.1), expected, change }

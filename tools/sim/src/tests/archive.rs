@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use objects::bucket::{Only, Put, Tag};
 
-use crate::archive_store::{ArchiveStore, Asked, Given};
-use crate::command::parse;
-use crate::count::{Counters, Fault, Reached};
-use crate::dice::{Concern, Dice};
+use crate::base::count::{Counters, Fault, Reached};
+use crate::base::dice::{Concern, Dice};
+use crate::machines::archive_store::{ArchiveStore, Asked, Given};
+use crate::options::command::parse;
 use crate::runner::try_run;
 
 fn store(keeps_conditions: bool) -> (ArchiveStore, Counters) {

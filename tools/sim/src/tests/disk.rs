@@ -6,9 +6,9 @@ use shard::effect::{
     BatchNumber, Completion, DiskOp, FileName, LogWrite, NoSpace, ReadId, SegmentNumber,
 };
 
-use crate::count::{Counters, Fault};
-use crate::dice::{Concern, Dice};
-use crate::disk::{Disk, End, Finished, Health, Mishap, OpNumber};
+use crate::base::count::{Counters, Fault};
+use crate::base::dice::{Concern, Dice};
+use crate::machines::disk::{Disk, End, Finished, Health, Mishap, OpNumber};
 
 const SEGMENT_BYTES: u64 = 4 * BLOCK_BYTES as u64;
 const FIRST: SegmentNumber = SegmentNumber(1);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use histories::verdict::Kind;
 use shard::effect::FileName;
 
-use crate::count::{Counters, Fault, Reached};
-use crate::marks::MARK;
+use crate::base::count::{Counters, Fault, Reached};
+use crate::base::marks::MARK;
 use crate::options::Options;
-use crate::run::found;
 use crate::tests::counts_of;
+use crate::world::run::found;
 
 /// Runs seeds with three nodes, and checks that each node of each run was audited.
 fn audited(seeds: std::ops::Range<u64>, options: &str) -> Counters {

@@ -1,6 +1,6 @@
 //! Runs with all features reach what each feature is about.
 
-use crate::count::{Fault, Reached};
+use crate::base::count::{Fault, Reached};
 use crate::tests::counts_of;
 
 #[test]

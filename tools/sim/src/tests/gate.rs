@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use crate::command::parse;
+use crate::options::command::parse;
 use crate::runner;
 
 /// Scenarios that are known to be hard.

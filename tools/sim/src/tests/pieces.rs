@@ -2,11 +2,11 @@
 
 use histories::history::{Op, digest, fragment, stored};
 
-use crate::clock::Clock;
-use crate::count::{Counters, Fault};
-use crate::dice::{Concern, Dice};
-use crate::network::{Lane, Network, Weather};
-use crate::queue::{Queue, SECOND, Time};
+use crate::base::count::{Counters, Fault};
+use crate::base::dice::{Concern, Dice};
+use crate::base::queue::{Queue, SECOND, Time};
+use crate::machines::clock::Clock;
+use crate::machines::network::{Lane, Network, Weather};
 
 #[test]
 fn streams_are_apart() {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::acts::Act;
-use crate::command::parse;
-use crate::count::{Counters, Fault, Reached};
-use crate::dice::{Concern, Dice};
-use crate::disk_damage::DiskDamage;
-use crate::nemesis::{Operation, Overlaps};
+use crate::base::acts::Act;
+use crate::base::count::{Counters, Fault, Reached};
+use crate::base::dice::{Concern, Dice};
+use crate::base::queue::Time;
+use crate::faults::disk_damage::DiskDamage;
+use crate::faults::nemesis::{Operation, Overlaps};
+use crate::faults::scenario::Scenario;
 use crate::options::Options;
-use crate::queue::Time;
-use crate::scenario::Scenario;
+use crate::options::command::parse;
 
 fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()

@@ -8,9 +8,9 @@ use model::ids::GroupId;
 use raft::{Index, Membership, NodeId, Term};
 use shard::peer::SnapshotStep;
 
-use crate::dice::{Concern, Dice};
-use crate::invariants::{RaftChecker, Seen};
-use crate::node::FoundLog;
+use crate::base::dice::{Concern, Dice};
+use crate::checkers::invariants::{RaftChecker, Seen};
+use crate::machines::node::FoundLog;
 
 const FORGERIES: u64 = 1_000;
 

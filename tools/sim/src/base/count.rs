@@ -1,0 +1,232 @@
+//! Counts what happened in a run: injected faults, and rare states that were reached. A simulator that never reaches
+//! them proves nothing.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::base::acts::Act;
+
+macro_rules! names {
+    ($(#[$meta:meta])* $kind:ident { $($variant:ident $name:literal,)* }) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum $kind {
+            $(#[doc = $name] $variant,)*
+        }
+
+        impl $kind {
+            /// All of them, in the order of the table.
+            pub(crate) const ALL: &[$kind] = &[$($kind::$variant),*];
+
+            /// The name in a summary.
+            pub(crate) fn name(self) -> &'static str {
+                match self { $($kind::$variant => $name),* }
+            }
+        }
+    };
+}
+
+names! {
+    /// An injected fault.
+    Fault {
+        LostMessage "message lost",
+        DoubledMessage "message doubled",
+        StraggledMessage "message held back",
+        OvertakenMessage "message overtaken",
+        CutMessage "message into a cut link",
+        StaleMessage "message from an earlier life",
+        Partition "partition",
+        OneWay "one-way cut",
+        Clog "link clogged",
+        SlowLink "link slowed",
+        Kill "process killed",
+        PowerCut "power cut",
+        PowerCutAll "power cut everywhere",
+        LateWrite "write landed after the kill",
+        TornWrite "write torn",
+        LostWrite "unsynced write lost",
+        LyingSync "sync that lied",
+        WriteError "write or sync error",
+        ReadError "read error",
+        RotOnRead "rot in what was read",
+        Rot "rot at rest",
+        Misdirected "write misdirected",
+        DiskFull "disk full",
+        SlowDisk "disk slow",
+        StuckDisk "disk stuck",
+        PausedNode "node paused",
+        StalledCore "core stalled",
+        WallJump "wall clock jumped",
+        WallFreeze "wall clock stood still",
+        Drift "clock drifted",
+        EmptiedDisk "disk emptied",
+        RestoredDisk "disk replaced by its backup",
+        CopiedDisk "disk replaced by an older copy without a mark",
+        Transfer "leadership transferred",
+        MembershipChange "membership changed",
+        Doubling "doubling ordered",
+        Drain "node drained",
+        Triggered "ambush sprung",
+        ArchiveSilent "archive did not answer",
+        ArchiveAnswerLost "answer of the archive lost",
+        ArchiveExchanged "archive exchanged for an empty one",
+    }
+}
+
+names! {
+    /// A rare state.
+    Reached {
+        LeaderChanged "another leader",
+        EntriesReplaced "entries replaced on a disk",
+        TornTailCut "torn tail cut at start",
+        UnknownOutcome "outcome unknown to a client",
+        DedupedRetry "retry answered from memory",
+        ConflictAnswered "conflict answered",
+        VersionConflict "conflict of versions answered",
+        Listed "sessions listed",
+        RefusedBusy "refused for lack of room",
+        ElsewhereHint "sent elsewhere by a hint",
+        TailResumed "tail resumed",
+        TailReplayed "events replayed to a tail",
+        Checkpoint "checkpoint published",
+        SegmentRecycled "segment recycled",
+        SnapshotOffered "snapshot offered",
+        SnapshotPart "part of a snapshot sent",
+        DroppedGroupReturns "dropped group returns",
+        SnapshotEnded "snapshot transfer ended",
+        PreVote "pre-vote asked",
+        VoteRefused "vote refused",
+        AppendRejected "append rejected",
+        ReadIndexAsked "read index asked by a follower",
+        WentQuiet "group went quiet",
+        TransferDone "leadership handed over",
+        DoubtAsked "doubt asked",
+        MembershipAsked "asked whether still a member",
+        JointMembership "joint membership",
+        ReopenRefused "damaged node refused to start",
+        AllDownAtOnce "all nodes down at once",
+        LearnerOutrun "clients wait for a learner",
+        GroupsDoubled "all groups divided",
+        ArchiveRead "events read from the archive",
+        EvictedBytes "bytes of events that left a disk",
+        EvictionRefused "block kept since the archive differs",
+        SessionDeleted "session deleted",
+        SessionForked "session forked",
+        ErasedBytes "bytes of deleted events overwritten",
+        RunBegun "run begun",
+        RunLost "run lost",
+        ContextChanged "change of a context or conversation",
+        NumberedContextChanged "numbered change of a context or conversation",
+        ContextOutcomeFound "outcome of a change found by its number",
+        ImportPart "part imported",
+        ImportWithPart "part imported with extras",
+        ImportPartRepeated "retry of a part recognized",
+        SessionImported "session imported",
+        TenantMoved "session moved to another tenant",
+        RestoredPart "part restored",
+        RestoreContinued "restored session continued from a second source",
+        ForkCopied "fork copied",
+        UploadMetNextLife "piped upload refused by the next life of its id",
+        ReadMetNextLife "page refused by the next life of its id",
+        PartMetNextLife "part of a fork refused by the next life of its id",
+        ReplicaCompared "last read of a script repeated at a replica",
+        ErasureAudited "erasure audited on an intact node",
+        ErasureAuditedAfterDamage "erasure audited on a damaged or restored node",
+        ChunksExempted "erasure audited on a node, but for chunks that cannot be erased",
+        ArchiveErasureExempted "archive exempt from the audit of erasure",
+        ArchiveErasureAudited "erasure audited in the archive",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Counters {
+    faults: Vec<u64>,
+    reached: Vec<u64>,
+    /// How often two kinds of planned faults overlapped in time.
+    overlaps: BTreeMap<(Act, Act), u64>,
+}
+
+impl Counters {
+    pub(crate) fn new() -> Counters {
+        Counters {
+            faults: vec![0; Fault::ALL.len()],
+            reached: vec![0; Reached::ALL.len()],
+            overlaps: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn count(&mut self, fault: Fault) {
+        self.faults[fault as usize] += 1;
+    }
+
+    pub(crate) fn reach(&mut self, place: Reached) {
+        self.reached[place as usize] += 1;
+    }
+
+    /// Counts an overlap of two kinds of planned faults. `one` must be the smaller kind.
+    pub(crate) fn overlap(&mut self, one: Act, other: Act) {
+        *self.overlaps.entry((one, other)).or_insert(0) += 1;
+    }
+
+    /// Kinds of faults that never overlapped.
+    pub(crate) fn pairs_missing(&self) -> Vec<(Act, Act)> {
+        let all = Act::ALL.iter().enumerate();
+        let pairs =
+            all.flat_map(|(place, one)| Act::ALL[place..].iter().map(|other| (*one, *other)));
+        pairs.filter(|pair| !self.overlaps.contains_key(pair)).collect()
+    }
+
+    pub(crate) fn reach_times(&mut self, place: Reached, times: u64) {
+        self.reached[place as usize] += times;
+    }
+
+    pub(crate) fn faults(&self, fault: Fault) -> u64 {
+        self.faults[fault as usize]
+    }
+
+    pub(crate) fn reached(&self, place: Reached) -> u64 {
+        self.reached[place as usize]
+    }
+
+    pub(crate) fn faults_total(&self) -> u64 {
+        self.faults.iter().sum()
+    }
+
+    /// Adds the counts of another run.
+    pub(crate) fn add(&mut self, other: &Counters) {
+        for (mine, theirs) in self.faults.iter_mut().zip(&other.faults) {
+            *mine += theirs;
+        }
+        for (mine, theirs) in self.reached.iter_mut().zip(&other.reached) {
+            *mine += theirs;
+        }
+        for (pair, times) in &other.overlaps {
+            *self.overlaps.entry(*pair).or_insert(0) += times;
+        }
+    }
+}
+
+/// Maximum number of missing pairs that are listed.
+const PAIRS_SHOWN: usize = 20;
+
+impl fmt::Display for Counters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for fault in Fault::ALL {
+            writeln!(f, "  fault    {:>12}  {}", self.faults(*fault), fault.name())?;
+        }
+        for place in Reached::ALL {
+            writeln!(f, "  reached  {:>12}  {}", self.reached(*place), place.name())?;
+        }
+        let missing = self.pairs_missing();
+        let all = Act::ALL.len() * (Act::ALL.len() + 1) / 2;
+        let seen = all - missing.len();
+        let least = if missing.is_empty() { self.overlaps.values().min() } else { None };
+        let least = least.copied().unwrap_or_default();
+        write!(f, "  {seen} of {all} pairs of planned faults overlapped, {least} times at least")?;
+        if (1..=PAIRS_SHOWN).contains(&missing.len()) {
+            let names = missing.iter().map(|(one, other)| (one.name(), other.name()));
+            write!(f, "\n  never: {:?}", names.collect::<Vec<_>>())?;
+        }
+        Ok(())
+    }
+}

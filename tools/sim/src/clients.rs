@@ -1,0 +1,12 @@
+//! The simulated clients. Each one turns responses into its next requests, and `world` delivers
+//! both.
+
+pub(crate) mod client;
+pub(crate) mod eraser;
+pub(crate) mod forker;
+pub(crate) mod ground;
+mod key_window;
+mod librarian;
+pub(crate) mod scripts;
+mod tailer;
+pub(crate) mod worker;

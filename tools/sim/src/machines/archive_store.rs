@@ -1,0 +1,182 @@
+//! The object store of the archive. Objects are written as a whole and conditionally. The store may be unavailable or
+//! slow, or lose the answer to a request that it carried out. It may also be replaced by an empty one, and restored
+//! later.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use objects::bucket::{Listing, Object, Only, Put, Tag};
+use objects::store::Trouble;
+
+use crate::base::count::{Counters, Fault};
+use crate::base::dice::Dice;
+use crate::machines::disk::has_text;
+
+/// A request.
+#[derive(Debug, Clone)]
+pub(crate) enum Asked {
+    Get(String),
+    Put(String, Bytes, Only),
+    Delete(String),
+    List(String, Option<String>),
+}
+
+/// An answer; `Err` if none arrived.
+pub(crate) type StoreReply = Result<Given, Trouble>;
+
+/// The content of an answer.
+#[derive(Debug, Clone)]
+pub(crate) enum Given {
+    Object(Option<(Bytes, Tag)>),
+    Put(Put),
+    Deleted,
+    /// A page of names, and whether more follow.
+    Names(Vec<String>, bool),
+}
+
+impl Given {
+    /// The answer to a request for an object.
+    pub(crate) fn object(self) -> Option<Object> {
+        match self {
+            Given::Object(found) => found.map(|(body, tag)| Object { body, tag }),
+            other => unreachable!("an object was asked for, not {other:?}"),
+        }
+    }
+
+    /// The answer to a request for a list.
+    pub(crate) fn names(self) -> Listing {
+        match self {
+            Given::Names(keys, more) => Listing { keys, more },
+            other => unreachable!("a list was asked for, not {other:?}"),
+        }
+    }
+}
+
+/// The store, and those that replaced it for a while.
+#[derive(Debug)]
+pub(crate) struct ArchiveStore {
+    /// The first one holds the nodes' events.
+    stores: Vec<BTreeMap<String, (Bytes, u64)>>,
+    open: usize,
+    newest: u64,
+    /// Whether it supports conditional writes. Otherwise it ignores the conditions.
+    keeps_conditions: bool,
+    pub(crate) is_away: bool,
+    /// Chance per thousand that a request or its answer is lost.
+    pub(crate) losses: u32,
+    /// Maximum microseconds of a request.
+    pub(crate) micros_max: u64,
+    dice: Dice,
+}
+
+/// Maximum microseconds of a request to a store without faults.
+const MICROS_MAX: u64 = 20_000;
+/// Few, so that lists have several pages.
+const PAGE_NAMES: usize = 2;
+
+impl ArchiveStore {
+    pub(crate) fn new(keeps_conditions: bool, dice: Dice) -> ArchiveStore {
+        ArchiveStore {
+            stores: vec![BTreeMap::new()],
+            open: 0,
+            newest: 0,
+            keeps_conditions,
+            is_away: false,
+            losses: 0,
+            micros_max: MICROS_MAX,
+            dice,
+        }
+    }
+
+    /// Microseconds that a request or an answer takes in one direction.
+    pub(crate) fn way(&mut self) -> u64 {
+        self.dice.spread(100, self.micros_max)
+    }
+
+    /// Random bits from the seed.
+    pub(crate) fn bits(&mut self) -> u64 {
+        self.dice.bits()
+    }
+
+    /// Replaces the store by an empty one.
+    pub(crate) fn exchange(&mut self) {
+        self.stores.push(BTreeMap::new());
+        self.open = self.stores.len() - 1;
+    }
+
+    /// Restores the first store, without faults.
+    pub(crate) fn restore(&mut self) {
+        self.open = 0;
+        self.mend();
+    }
+
+    /// Ends the faults of the store.
+    pub(crate) fn mend(&mut self) {
+        (self.is_away, self.losses, self.micros_max) = (false, 0, MICROS_MAX);
+    }
+
+    /// Whether the first store is in place.
+    pub(crate) fn is_first(&self) -> bool {
+        self.open == 0
+    }
+
+    /// An object of the first store.
+    pub(crate) fn first(&self, key: &str) -> Option<&Bytes> {
+        self.stores[0].get(key).map(|(body, _)| body)
+    }
+
+    /// Whether a text is in an object of the first store.
+    pub(crate) fn has_text(&self, text: &str) -> bool {
+        self.stores[0].values().any(|(body, _)| has_text(body, text))
+    }
+
+    /// Handles a request.
+    pub(crate) fn take(&mut self, asked: Asked, counters: &mut Counters) -> StoreReply {
+        let lost = self.dice.permille(self.losses);
+        if self.is_away || (lost && self.dice.permille(500)) {
+            counters.count(Fault::ArchiveSilent);
+            return Err(Trouble::Passing("the archive does not answer".to_owned()));
+        }
+        let given = self.carry_out(asked);
+        if lost {
+            counters.count(Fault::ArchiveAnswerLost);
+            return Err(Trouble::Passing("the archive's answer broke off".to_owned()));
+        }
+        Ok(given)
+    }
+
+    fn carry_out(&mut self, asked: Asked) -> Given {
+        let store = &mut self.stores[self.open];
+        let tag = |number: u64| Tag(number.to_string().into());
+        match asked {
+            Asked::Get(key) => {
+                Given::Object(store.get(&key).map(|(body, number)| (body.clone(), tag(*number))))
+            }
+            Asked::Put(key, body, only) => {
+                let there = store.get(&key).map(|(_, number)| tag(*number));
+                let holds = match only {
+                    Only::Always => true,
+                    Only::IfAbsent => there.is_none(),
+                    Only::IfUnchanged(known) => there == Some(known),
+                };
+                if !holds && self.keeps_conditions {
+                    return Given::Put(Put::Refused);
+                }
+                self.newest += 1;
+                store.insert(key, (body, self.newest));
+                Given::Put(Put::Done(tag(self.newest)))
+            }
+            Asked::Delete(key) => {
+                store.remove(&key);
+                Given::Deleted
+            }
+            Asked::List(prefix, after) => {
+                let after = after.unwrap_or_default();
+                let mut names =
+                    store.keys().filter(|key| key.starts_with(&prefix) && after < **key);
+                let page = names.by_ref().take(PAGE_NAMES).cloned().collect();
+                Given::Names(page, names.next().is_some())
+            }
+        }
+    }
+}

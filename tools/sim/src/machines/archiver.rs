@@ -1,0 +1,400 @@
+//! A node's archiver: it copies events of the groups that its shards lead, reports how far, and reads events that have
+//! left the disks. The shipped code decides what is copied, how it is stored, and what counts as equal.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedRow};
+use model::ask::{ContextQuery, Query};
+use model::context::Kind;
+use model::ending::{LifeMark, NumberedLife, mark_archived};
+use model::history::ContextState;
+use model::ids::{ArchiveId, GroupId, Placement, Seq, SessionId};
+use model::life::Life;
+use model::limits::ARCHIVE_OBJECT_EVENTS;
+use objects::bucket::{Bucket, Listing, Object, Only, Put};
+use objects::event::Line;
+use objects::keys::{object_end, object_start};
+use objects::store::{Identity, Store, Trouble};
+use objects::{Objects, chunk, copying};
+use shard::effect::{
+    ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, EvictionOrder,
+};
+
+use crate::base::marks;
+use crate::base::queue::{MILLI, SECOND};
+use crate::machines::archive_store::{Asked, Given};
+use crate::machines::tasks::{Desk, Word};
+
+/// Tries for one job.
+const TRIES: u32 = 5;
+/// Microseconds for which the archive's identity is trusted without a new check.
+const RECHECK: u64 = 200 * MILLI;
+/// Maximum number of sessions for one query.
+const SESSIONS: u32 = 8;
+/// Lives of reused ids that are read again, and the microseconds between two such reads.
+const LIVES_READ: usize = 4;
+const LIFE_READ_INTERVAL: u64 = 50 * MILLI;
+
+#[derive(Debug)]
+pub(crate) struct Archiver {
+    desk: Desk,
+    objects: Objects<Way>,
+    /// The archive's identity, as it was last found.
+    known: Cell<Option<Identity>>,
+    is_fresh: Cell<bool>,
+    placement: Placement,
+    /// The most doublings of the run. Marks of sessions that are in one group even then are sent together.
+    doublings: u8,
+    /// Sessions that are being written: one job at a time.
+    busy: RefCell<BTreeSet<SessionId>>,
+    /// Deleted sessions, of which nothing is written.
+    deleted: RefCell<BTreeSet<NumberedLife>>,
+    /// The last lives of reused ids that it wrote, each with its archive and its first event.
+    written: RefCell<VecDeque<(ArchiveId, Life, Line)>>,
+}
+
+/// The turn of one job of a session.
+struct Turn<'a>(&'a Archiver, SessionId);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.busy.borrow_mut().remove(&self.1);
+    }
+}
+
+/// The connection to the store.
+#[derive(Debug)]
+struct Way {
+    desk: Desk,
+    /// Seeded when the process starts.
+    randoms: RefCell<crate::base::dice::Dice>,
+}
+
+impl Bucket for Way {
+    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+        Ok(self.desk.store(Asked::Get(key.to_owned())).await?.object())
+    }
+
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+        match self.desk.store(Asked::Put(key.to_owned(), body, only.clone())).await? {
+            Given::Put(put) => Ok(put),
+            other => unreachable!("an object was written, not {other:?}"),
+        }
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+        self.desk.store(Asked::Delete(key.to_owned())).await.map(|_| ())
+    }
+
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+        let asked = Asked::List(prefix.to_owned(), after.map(str::to_owned));
+        Ok(self.desk.store(asked).await?.names())
+    }
+
+    async fn pause(&self, failed: u32) {
+        self.desk.rest(50 * MILLI * u64::from(failed)).await;
+    }
+
+    /// No event here is large enough to have to wait.
+    fn clock(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn random(&self) -> u64 {
+        self.randoms.borrow_mut().bits()
+    }
+}
+
+impl Archiver {
+    /// Makes the archiver of a starting process.
+    pub(crate) fn new(
+        desk: Desk,
+        placement: Placement,
+        doublings: u8,
+        randoms: crate::base::dice::Dice,
+    ) -> Rc<Archiver> {
+        let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
+        let objects = Objects::new(way, 4);
+        let (known, is_fresh) = (Cell::new(None), Cell::new(false));
+        let (busy, deleted, written) = Default::default();
+        Rc::new(Archiver {
+            desk,
+            objects,
+            known,
+            is_fresh,
+            placement,
+            doublings,
+            busy,
+            deleted,
+            written,
+        })
+    }
+
+    /// Checks the archive's identity repeatedly.
+    pub(crate) async fn watch(self: Rc<Archiver>) {
+        loop {
+            self.is_fresh.set(false);
+            // An error is reported by the next job that needs the archive.
+            let _found = self.identity().await;
+            self.desk.rest(RECHECK).await;
+        }
+    }
+
+    /// Copies what a shard leads, repeatedly.
+    pub(crate) async fn copy_all(self: Rc<Archiver>, shard: u32, interval: u64) {
+        loop {
+            self.desk.rest(interval).await;
+            let Some(Identity { id, .. }) = self.known.get() else { continue };
+            let mut round = copying::Round::default();
+            while !round.is_over() {
+                let ask = Query::Unarchived(Unarchived { archive: id, limit: SESSIONS }).into();
+                let Reply::Unarchived(page) = self.desk.shard(shard, ask).await else { break };
+                self.copy_page(shard, id, round.take(*page)).await;
+            }
+        }
+    }
+
+    async fn copy_page(&self, shard: u32, archive: ArchiveId, rows: Vec<UnarchivedRow>) {
+        let mut marks: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
+        for row in copying::in_turns(rows) {
+            let (session, life) = (row.row.id.clone(), row.life);
+            let ends = Ends { archiver: self, shard };
+            if let Some(Seq(seq)) = copying::copy(&ends, archive, row).await {
+                let group = self.placement.group_after(session.as_str(), self.doublings);
+                marks.entry(group).or_default().push(LifeMark { session, life, seq });
+            }
+        }
+        for marks in marks.into_values() {
+            let _noted = self.desk.shard(shard, mark_archived(archive, marks).into()).await;
+        }
+    }
+
+    /// Reads lives while their ids are erased and used again, as a node does that was restored from a backup. A read
+    /// may fail, but must not return an event of another life.
+    pub(crate) async fn read_earlier_lives(self: Rc<Archiver>) {
+        for turn in 0_usize.. {
+            self.desk.rest(LIFE_READ_INTERVAL).await;
+            let next = self.written.borrow().get(turn % LIVES_READ).cloned();
+            let Some((archive, life, line)) = next else { continue };
+            if let Ok(events) = self.read_events(archive, &life, (line.seq, line.seq)).await {
+                assert!(events[0].json == line.json, "{life:?} has the event of another life");
+            }
+        }
+    }
+
+    fn note_written(&self, archive: ArchiveId, life: Life, first: &Line) {
+        let mut written = self.written.borrow_mut();
+        let is_reused = life.session.as_str().starts_with(marks::NAME);
+        if is_reused && written.iter().all(|(_, known, _)| *known != life) {
+            written.push_front((archive, life, first.clone()));
+            written.truncate(LIVES_READ);
+        }
+    }
+
+    /// Evicts archived events when the disks hold too much.
+    pub(crate) async fn make_room(self: Rc<Archiver>, interval: u64) {
+        loop {
+            self.desk.rest(interval).await;
+            let bytes = self.desk.excess().await;
+            let Some(Identity { id, .. }) = self.known.get().filter(|_| 0 < bytes) else {
+                continue;
+            };
+            let shards = self.placement.shards();
+            let order = EvictionOrder { archive: id, bytes: bytes.div_ceil(u64::from(shards)) };
+            (0..shards).for_each(|shard| self.desk.tell(shard, Word::Evict(order)));
+        }
+    }
+
+    /// Reads events for a shard that only the archive has.
+    pub(crate) async fn read(self: Rc<Archiver>, shard: u32, ask: ArchiveRead) {
+        let ArchiveRead { read, archive, life, first, last } = ask;
+        let result = self.read_events(archive, &life.life, (first, last)).await;
+        let result = result.map_err(|trouble| trouble.to_string());
+        self.desk.tell(shard, Word::Done(Completion::ArchiveRead { read, result }));
+    }
+
+    async fn read_events(
+        &self,
+        archive: ArchiveId,
+        life: &Life,
+        (first, last): (Seq, Seq),
+    ) -> Result<Vec<Event>, Trouble> {
+        let last = last.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
+        self.must_be(archive).await?;
+        let read = async |_| self.objects.read(life, first, last).await;
+        let found = self.attempts(read).await?;
+        self.must_have_been(archive).await?;
+        let mut found = chunk::run_around(found, first);
+        found.retain(|line| first <= line.seq && line.seq <= last);
+        if found.is_empty() {
+            return Err(Trouble::Broken(format!("the archive lacks event {first}")));
+        }
+        Ok(found.into_iter().map(|Line { seq, json }| Event { seq, json }).collect())
+    }
+
+    async fn turn(&self, session: &SessionId) -> Turn<'_> {
+        while !self.busy.borrow_mut().insert(session.clone()) {
+            self.desk.rest(MILLI).await;
+        }
+        Turn(self, session.clone())
+    }
+
+    /// Writes nothing more of a deleted session, and may delete what the archive has of it.
+    pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
+        let ArchiveForget { number, life, archive } = ask;
+        let turn = self.turn(life.session()).await;
+        self.deleted.borrow_mut().insert(life.clone());
+        let is_done = match archive {
+            None => true,
+            Some(archive) => {
+                let erase = async |_| self.objects.erase(&life).await;
+                self.must_be(archive).await.is_ok() && self.attempts(erase).await.is_ok()
+            }
+        };
+        drop(turn);
+        self.desk.tell(shard, Word::Done(Completion::ArchiveForgot { number, is_done }));
+    }
+
+    fn is_deleted(&self, row: &SessionRow, number: u64) -> bool {
+        self.deleted.borrow().contains(&NumberedLife::of(row, number))
+    }
+
+    /// Compares events that a shard wants to evict with the archive's.
+    pub(crate) async fn compare(self: Rc<Archiver>, shard: u32, ask: ArchiveCompare) {
+        let ArchiveCompare { number, archive, life, events } = ask;
+        let outcome = match self.has_all(archive, &life.life, events).await {
+            Ok(true) => Compared::Same,
+            Ok(false) | Err(Trouble::Conflict(_)) => Compared::Different,
+            Err(_) => Compared::Unavailable,
+        };
+        self.desk.tell(shard, Word::Done(Completion::ArchiveCompared { number, outcome }));
+    }
+
+    async fn has_all(
+        &self,
+        archive: ArchiveId,
+        life: &Life,
+        events: Vec<Event>,
+    ) -> Result<bool, Trouble> {
+        self.must_be(archive).await?;
+        let lines = lines(events);
+        for some in lines.chunk_by(|one, next| object_end(one.seq) == object_end(next.seq)) {
+            let (first, last) = (some[0].seq, some[some.len() - 1].seq);
+            let read = async |_| self.objects.read(life, first, last).await;
+            if chunk::first_missing(&self.attempts(read).await?, some).is_some() {
+                return Ok(false);
+            }
+        }
+        self.must_have_been(archive).await.map(|()| true)
+    }
+
+    /// Checks the identity again, since another archive may have replaced this one.
+    async fn must_have_been(&self, archive: ArchiveId) -> Result<(), Trouble> {
+        self.is_fresh.set(false);
+        self.must_be(archive).await
+    }
+
+    async fn must_be(&self, archive: ArchiveId) -> Result<(), Trouble> {
+        if self.identity().await?.id == archive {
+            return Ok(());
+        }
+        Err(Trouble::Broken("it is another archive".to_owned()))
+    }
+
+    async fn attempts<T>(
+        &self,
+        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let mut failed = 0;
+        loop {
+            let done = match self.identity().await {
+                Ok(identity) => work(identity.id).await,
+                Err(trouble) => Err(trouble),
+            };
+            failed += 1;
+            match done {
+                Err(Trouble::Vanished(_)) if failed < TRIES => self.is_fresh.set(false),
+                Err(Trouble::Passing(_)) if failed < TRIES => {}
+                done => return done,
+            }
+            self.desk.rest(50 * MILLI * u64::from(failed)).await;
+        }
+    }
+
+    async fn identity(&self) -> Result<Identity, Trouble> {
+        if let Some(known) = self.known.get().filter(|_| self.is_fresh.get()) {
+            return Ok(known);
+        }
+        let found = self.objects.identify(self.known.get()).await?;
+        self.known.set(Some(found));
+        self.is_fresh.set(true);
+        Ok(found)
+    }
+}
+
+/// Connects a shard with the archive.
+struct Ends<'a> {
+    archiver: &'a Archiver,
+    shard: u32,
+}
+
+impl copying::Ends for Ends<'_> {
+    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+        let query = match kind {
+            None => Query::Events(page),
+            Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
+        };
+        match self.archiver.desk.shard(self.shard, life.ask(query)).await {
+            Reply::Events { events, .. } => Some(events),
+            _ => None,
+        }
+    }
+
+    async fn write_session(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        context: Option<Box<ContextState>>,
+    ) -> bool {
+        let _turn = self.archiver.turn(&row.id).await;
+        if self.archiver.is_deleted(row, number) {
+            return false;
+        }
+        let write = async |_| match &context {
+            Some(state) => self.archiver.objects.write_context(row, number, state).await,
+            None => self.archiver.objects.write_session(row, number).await,
+        };
+        self.archiver.attempts(write).await.is_ok()
+    }
+
+    async fn write(
+        &self,
+        row: &SessionRow,
+        number: u64,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)> {
+        let _turn = self.archiver.turn(&row.id).await;
+        if self.archiver.is_deleted(row, number) {
+            return None;
+        }
+        let lines = lines(events);
+        let write =
+            async |id| Ok((id, self.archiver.objects.write(row, number, &lines).await?.last));
+        let (archive, last) = self.archiver.attempts(write).await.ok()?;
+        if lines[0].seq <= last {
+            self.archiver.note_written(archive, row.life(), &lines[0]);
+        }
+        Some((archive, last))
+    }
+}
+
+fn lines(events: Vec<Event>) -> Vec<Line> {
+    events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect()
+}
+
+/// Microseconds between two checks of the disks.
+pub(crate) const DISK_CHECK_INTERVAL: u64 = SECOND;

@@ -1,0 +1,320 @@
+//! One node: its clocks, its disks, and the process that runs on them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use model::cluster::{MemberId, NameTag};
+use model::ids::{Placement, ShardId};
+use raft::{Index, NodeId, Term};
+use shard::cluster::Cluster;
+use shard::effect::{Input, TailId, Ticket};
+use shard::recovery::{self, Seen};
+use shard::shard::{Options, Shard};
+use shard::wal::{Record, RecordKind};
+
+use crate::base::queue::Time;
+use crate::machines::archiver::Archiver;
+use crate::machines::clock::Clock;
+use crate::machines::disk::Disk;
+use crate::machines::files::Files;
+use crate::machines::tasks::Tasks;
+
+/// One shard of a running process.
+#[derive(Debug)]
+pub(crate) struct Running {
+    pub(crate) shard: Shard,
+    /// Inputs for the next turn.
+    pub(crate) inbox: VecDeque<Input>,
+    pub(crate) turn_planned: bool,
+    /// When its core is free again.
+    pub(crate) free_at: Time,
+    pub(crate) turns: u64,
+    /// How many groups it had dropped after its last turn.
+    pub(crate) groups_dropped: u64,
+}
+
+/// A client's call or tail at a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Caller {
+    pub(crate) client: usize,
+    /// The number of the call or tail.
+    pub(crate) number: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Process {
+    pub(crate) shards: Vec<Running>,
+    /// The caller that waits for each reply.
+    pub(crate) tickets: BTreeMap<Ticket, Caller>,
+    /// The caller of each tail, and the shard that serves it.
+    pub(crate) tails: BTreeMap<TailId, (Caller, u32)>,
+    pub(crate) followers: BTreeMap<Caller, TailId>,
+    /// Its other tasks.
+    pub(crate) tasks: Tasks,
+    /// The archiver, if there is an archive.
+    pub(crate) archiver: Option<Rc<Archiver>>,
+}
+
+impl Process {
+    pub(crate) fn new(shards: Vec<Shard>) -> Process {
+        let running = |shard| Running {
+            groups_dropped: 0,
+            shard,
+            inbox: VecDeque::new(),
+            turn_planned: false,
+            free_at: Time(0),
+            turns: 0,
+        };
+        Process { shards: shards.into_iter().map(running).collect(), ..Process::default() }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) tag: NameTag,
+    /// Number of its current data directory.
+    pub(crate) incarnation: u32,
+    /// The id of its logs.
+    pub(crate) log_id: u64,
+    /// Whether its disks are an older copy with which it may continue as the same member.
+    pub(crate) is_copy: bool,
+    /// A copy of its disks that will replace them.
+    pub(crate) copy: Option<NodeCopy>,
+    /// Number of shards in its data directory.
+    pub(crate) shards: u32,
+    pub(crate) clock: Clock,
+    /// One for each shard.
+    pub(crate) disks: Vec<Disk>,
+    pub(crate) process: Option<Process>,
+    /// Counts its processes. Events for an earlier process are ignored.
+    pub(crate) life: u32,
+    /// Its process is paused until then.
+    pub(crate) paused_until: Time,
+    /// Its cores are paused until then.
+    pub(crate) stalled_until: Vec<Time>,
+    /// Why its files could not be opened.
+    pub(crate) broken: Option<String>,
+    /// Whether its disk was damaged since it was new. Damaged files may fail to open, or to be read.
+    pub(crate) scarred: bool,
+    /// Whether a bit of a chunk or checkpoint has changed.
+    pub(crate) rotten: bool,
+    /// Whether its present disks began as an older copy.
+    pub(crate) was_restored: bool,
+    /// The configuration that its process was started with.
+    pub(crate) config: u64,
+    /// The process during which its disk was last damaged.
+    pub(crate) hurt_in: u32,
+}
+
+/// A copy of a node's data directory.
+#[derive(Debug)]
+pub(crate) struct NodeCopy {
+    /// The number of the original directory, and the id of its logs.
+    pub(crate) incarnation: u32,
+    pub(crate) log_id: u64,
+    /// Whether it is marked as a backup.
+    pub(crate) marked: bool,
+    /// One for each shard.
+    pub(crate) disks: Vec<Files>,
+}
+
+impl Node {
+    pub(crate) fn id(&self) -> NodeId {
+        NodeId(MemberId::new(self.tag, self.incarnation).0)
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// A shard of its process, if that is running.
+    pub(crate) fn running(&mut self, shard: u32) -> Option<&mut Running> {
+        self.process.as_mut()?.shards.get_mut(shard as usize)
+    }
+
+    /// Until when a shard is paused.
+    pub(crate) fn stands_until(&self, shard: u32) -> Time {
+        self.paused_until.max(self.stalled_until[shard as usize])
+    }
+}
+
+/// Options that are the same for all shards of a node.
+#[derive(Debug, Clone)]
+pub(crate) struct Frame {
+    pub(crate) groups: u32,
+    pub(crate) segment_bytes: u64,
+    /// Maximum bytes of events in memory.
+    pub(crate) hot_bytes_max: u64,
+    /// Bytes of applied entries that are kept for slow followers.
+    pub(crate) log_kept_bytes: usize,
+    /// Number of earlier processes.
+    pub(crate) life: u32,
+    pub(crate) cluster: Cluster,
+    /// The id of its logs.
+    pub(crate) log_id: u64,
+    pub(crate) has_archive: bool,
+    /// The deliberate bug, if any.
+    #[cfg(feature = "sabotage")]
+    pub(crate) sabotage: Option<shard::Sabotage>,
+}
+
+impl Frame {
+    pub(crate) fn options(&self, shards: u32, shard: u32) -> Options {
+        Options {
+            placement: Placement::new(self.groups, shards),
+            shard: ShardId(shard),
+            log_id: self.log_id,
+            life: u64::from(self.life) << 32,
+            hot_bytes_max: self.hot_bytes_max,
+            session_bytes_max: u64::MAX,
+            segment_bytes: self.segment_bytes,
+            log_kept_bytes: self.log_kept_bytes,
+            kept_events: 0,
+            erase_pause_micros: ERASE_PAUSE,
+            expired_kept_micros: EXPIRED_KEPT,
+            has_archive: self.has_archive,
+            cluster: self.cluster.clone(),
+            #[cfg(feature = "sabotage")]
+            sabotage: self.sabotage,
+        }
+    }
+}
+
+/// Microseconds for which an expired session is kept.
+const EXPIRED_KEPT: u64 = 5_000_000;
+/// Microseconds between two passes that erase deleted sessions.
+const ERASE_PAUSE: u64 = 500_000;
+
+/// The id of the logs that a node makes on empty disks.
+pub(crate) fn log_id(own: NodeId) -> u64 {
+    own.0 ^ 0x51
+}
+
+/// Whether a group of a shard has other members than its node. The server checks the same before it starts on a copy.
+///
+/// # Errors
+/// What cannot be decoded.
+pub(crate) fn names_others(options: Options, disk: &Disk) -> Result<bool, String> {
+    let read = recovery::read(options, &disk.files, |_| true, |_| {})?;
+    Ok(read.opening.names_others())
+}
+
+/// What a process finds of a group in its log.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FoundLog {
+    /// Index of the last entry that is covered by a checkpoint.
+    pub(crate) floor: Index,
+    /// The term of that entry.
+    pub(crate) floor_term: Term,
+    /// The term of each later entry.
+    pub(crate) log: BTreeMap<Index, Term>,
+    /// Term and vote.
+    pub(crate) hard: (Term, Option<NodeId>),
+}
+
+/// What a process finds on its disk.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FoundLogs {
+    pub(crate) groups: BTreeMap<u32, FoundLog>,
+    /// Whether a torn batch was truncated.
+    pub(crate) cut: bool,
+}
+
+/// Recovers a shard from its disk, as the server does.
+///
+/// # Errors
+/// What cannot be decoded.
+pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLogs), String> {
+    let (mut found, founding) = (FoundLogs::default(), options.placement.groups());
+    let (shard, read) = recovery::open(options, &mut disk.files, |seen| match seen {
+        Seen::Checkpoint(head) => {
+            for mark in &head.groups {
+                let group = found.groups.entry(mark.group.0).or_default();
+                (group.floor, group.floor_term) = (mark.index, mark.term);
+                group.hard = (mark.current_term, mark.vote);
+            }
+        }
+        Seen::Record(record) => found.take(record),
+    })?;
+    disk.forget_late_writes(&read.removed);
+    found.cut = read.cut.is_some();
+    found.groups.iter_mut().for_each(|(group, log)| log.cut(founding <= *group));
+    for group in shard.dropped() {
+        found.groups.entry(group.0).or_default().log.clear();
+    }
+    Ok((shard, found))
+}
+
+impl FoundLog {
+    /// Entries without a checkpoint before them.
+    #[cfg(test)]
+    pub(crate) fn of(log: BTreeMap<Index, Term>, hard: (Term, Option<NodeId>)) -> FoundLog {
+        FoundLog { log, hard, ..FoundLog::default() }
+    }
+
+    /// An entry replaces all entries from its index on.
+    fn entry(&mut self, index: Index, term: Term) {
+        let _replaced = self.log.split_off(&index);
+        if self.floor < index {
+            self.log.insert(index, term);
+        }
+    }
+
+    /// A rewritten entry only fills a gap.
+    fn again(&mut self, index: Index, term: Term) {
+        if self.floor < index {
+            self.log.entry(index).or_insert(term);
+        }
+    }
+
+    /// The log restarts after a snapshot.
+    fn restart(&mut self, index: Index, term: Term) {
+        if index <= self.floor {
+            return;
+        }
+        let continues = self.log.get(&index) == Some(&term);
+        self.log = self.log.split_off(&Index(index.0 + 1));
+        if !continues {
+            self.log.clear();
+        }
+        (self.floor, self.floor_term) = (index, term);
+    }
+
+    /// Removes entries that do not continue the log from the floor: their term is older, or the entries before them are
+    /// missing. A group that a division has made begins without a floor, after an entry of its parent.
+    fn cut(&mut self, is_child: bool) {
+        let first = self.log.keys().next().filter(|_| is_child && self.floor == Index(0));
+        let mut last = (first.map_or(self.floor, |first| Index(first.0 - 1)), self.floor_term);
+        self.log.retain(|index, term| {
+            let follows = index.0 == last.0.0 + 1 && last.1 <= *term;
+            if follows {
+                last = (*index, *term);
+            }
+            follows
+        });
+    }
+}
+
+impl FoundLogs {
+    fn take(&mut self, record: &Record<'_>) {
+        let group = self.groups.entry(record.group.0).or_default();
+        match record.kind {
+            RecordKind::HardState { term, vote } => {
+                let newer = group.hard.0 < Term(term) || group.hard.1.is_none();
+                if group.hard.0 <= Term(term) && newer {
+                    group.hard = (Term(term), vote.map(NodeId));
+                }
+            }
+            RecordKind::Entry { term, index, .. } | RecordKind::Membership { term, index, .. } => {
+                group.entry(Index(index), Term(term));
+            }
+            RecordKind::EntryAgain { term, index, .. }
+            | RecordKind::MembershipAgain { term, index, .. } => {
+                group.again(Index(index), Term(term));
+            }
+            RecordKind::Snapshot { term, index, .. } => {
+                group.restart(Index(index), Term(term));
+            }
+        }
+    }
+}

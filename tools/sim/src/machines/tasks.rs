@@ -1,0 +1,152 @@
+//! Tasks of a node with several steps that wait in between, like the archiver's. The shipped code is asynchronous, and
+//! here the world completes what it waits for.
+//!
+//! ```text
+//! a task makes a request -> the world handles it, in its time -> the answer resumes the task
+//! ```
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use model::api::Reply;
+use model::ask::Ask;
+use shard::effect::{Completion, EvictionOrder};
+
+use crate::machines::archive_store::{Asked, StoreReply};
+
+/// A request of a task to the world.
+#[derive(Debug)]
+pub(crate) enum TaskRequest {
+    Sleep(u64),
+    /// Send a request to a shard.
+    Shard(u32, Ask),
+    /// Send a request to the archive's store.
+    Store(Asked),
+    /// Return the bytes by which the node's disks exceed their limit.
+    Excess,
+}
+
+/// The answer to a request.
+#[derive(Debug, Clone)]
+pub(crate) enum TaskReply {
+    Slept,
+    Shard(Reply),
+    Store(StoreReply),
+    Excess(u64),
+}
+
+/// A message from a task to a shard, without an answer.
+#[derive(Debug)]
+pub(crate) enum Word {
+    /// The archive has answered.
+    Done(Completion),
+    /// The disk holds too much.
+    Evict(EvictionOrder),
+}
+
+pub(crate) type TaskRequests = Vec<(u64, TaskRequest)>;
+/// Messages with their shards.
+pub(crate) type Words = Vec<(u32, Word)>;
+
+/// The requests of one process's tasks, and their answers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Desk(Rc<RefCell<Board>>);
+
+#[derive(Debug, Default)]
+struct Board {
+    newest: u64,
+    requests: Vec<(u64, TaskRequest)>,
+    answers: BTreeMap<u64, TaskReply>,
+    words: Vec<(u32, Word)>,
+}
+
+impl Desk {
+    async fn request(&self, request: TaskRequest) -> TaskReply {
+        let number = {
+            let mut board = self.0.borrow_mut();
+            board.newest += 1;
+            let number = board.newest;
+            board.requests.push((number, request));
+            number
+        };
+        poll_fn(|_| match self.0.borrow_mut().answers.remove(&number) {
+            Some(answer) => Poll::Ready(answer),
+            None => Poll::Pending,
+        })
+        .await
+    }
+
+    /// Sleeps.
+    pub(crate) async fn rest(&self, micros: u64) {
+        let _slept = self.request(TaskRequest::Sleep(micros)).await;
+    }
+
+    /// Sends a request to a shard of the same process.
+    pub(crate) async fn shard(&self, shard: u32, request: Ask) -> Reply {
+        match self.request(TaskRequest::Shard(shard, request)).await {
+            TaskReply::Shard(reply) => reply,
+            other => unreachable!("a shard was asked, not {other:?}"),
+        }
+    }
+
+    /// Sends a request to the archive's store.
+    pub(crate) async fn store(&self, asked: Asked) -> StoreReply {
+        match self.request(TaskRequest::Store(asked)).await {
+            TaskReply::Store(reply) => reply,
+            other => unreachable!("the archive was asked, not {other:?}"),
+        }
+    }
+
+    /// The bytes by which the node's disks exceed their limit.
+    pub(crate) async fn excess(&self) -> u64 {
+        match self.request(TaskRequest::Excess).await {
+            TaskReply::Excess(bytes) => bytes,
+            other => unreachable!("the disks were looked at, not {other:?}"),
+        }
+    }
+
+    /// Sends a message to a shard of the same process.
+    pub(crate) fn tell(&self, shard: u32, word: Word) {
+        self.0.borrow_mut().words.push((shard, word));
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Tasks {
+    desk: Desk,
+    running: Vec<Pin<Box<dyn Future<Output = ()>>>>,
+}
+
+impl fmt::Debug for Tasks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tasks").field("running", &self.running.len()).finish_non_exhaustive()
+    }
+}
+
+impl Tasks {
+    pub(crate) fn desk(&self) -> &Desk {
+        &self.desk
+    }
+
+    pub(crate) fn begin(&mut self, task: impl Future<Output = ()> + 'static) {
+        self.running.push(Box::pin(task));
+    }
+
+    /// Stores the answer to a request.
+    pub(crate) fn answer(&self, number: u64, answer: TaskReply) {
+        self.desk.0.borrow_mut().answers.insert(number, answer);
+    }
+
+    /// Runs all tasks as far as they can go. Returns their new requests, and their messages to shards.
+    pub(crate) fn go_on(&mut self) -> (TaskRequests, Words) {
+        let mut context = Context::from_waker(Waker::noop());
+        self.running.retain_mut(|task| task.as_mut().poll(&mut context).is_pending());
+        let mut board = self.desk.0.borrow_mut();
+        (std::mem::take(&mut board.requests), std::mem::take(&mut board.words))
+    }
+}

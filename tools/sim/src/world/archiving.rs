@@ -1,0 +1,267 @@
+//! The archive in the world: the tasks of the nodes' archivers, the object store and its faults, and the final check
+//! that the archive holds every event that it should.
+
+use std::rc::Rc;
+
+use histories::history::{Stored, stored};
+use histories::verdict::Kind;
+use model::api::{Reply, Unarchived};
+use model::ask::Query;
+use model::ids::{ArchiveId, Placement, Seq};
+use model::limits::ARCHIVE_OBJECT_EVENTS;
+use objects::{chunk, keys};
+use shard::effect::{DiskOp, Input, Ticket, ToShard};
+
+use crate::base::count::{Fault, Reached};
+use crate::base::dice::{Concern, Dice};
+use crate::base::queue::{MILLI, SECOND};
+use crate::faults::nemesis::Plight;
+use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL};
+use crate::machines::node::Caller;
+use crate::machines::tasks::{TaskReply, TaskRequest, Tasks, Word};
+use crate::options::Archiving;
+use crate::world::World;
+use crate::world::event::{Event, Mend};
+
+/// The client number of all archivers.
+pub(crate) const ARCHIVER: usize = usize::MAX - 1;
+/// Microseconds that the archivers may take, after all faults have ended, to copy the rest.
+const TIMEOUT: u64 = 60 * SECOND;
+
+impl World {
+    /// Starts the archiver of a process.
+    pub(crate) fn begin_archiving(&mut self, node: usize) {
+        let Some(archiving) = self.options.archive.clone() else { return };
+        let placement: Placement = self.placement(node);
+        let randoms = Dice::new(self.archive_store.bits(), Concern::Archive);
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let tasks = &mut process.tasks;
+        let archiver =
+            Archiver::new(tasks.desk().clone(), placement, self.options.doublings, randoms);
+        tasks.begin(Rc::clone(&archiver).watch());
+        tasks.begin(Rc::clone(&archiver).read_earlier_lives());
+        tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
+        for shard in 0..placement.shards() {
+            tasks.begin(Rc::clone(&archiver).copy_all(shard, archiving.interval));
+        }
+        process.archiver = Some(archiver);
+        self.go_on(node);
+    }
+
+    /// Starts a shard's archive operation. Any other operation is returned, for the disk.
+    pub(crate) fn ask_archive(&mut self, node: usize, shard: u32, op: DiskOp) -> Option<DiskOp> {
+        let Some(process) = &mut self.nodes[node].process else { return Some(op) };
+        let Some(archiver) = process.archiver.clone() else { return Some(op) };
+        match op {
+            DiskOp::ArchiveRead(ask) => {
+                self.counters.reach(Reached::ArchiveRead);
+                process.tasks.begin(archiver.read(shard, ask));
+            }
+            DiskOp::ArchiveCompare(ask) => process.tasks.begin(archiver.compare(shard, ask)),
+            DiskOp::ArchiveForget(ask) => process.tasks.begin(archiver.forget(shard, ask)),
+            op => return Some(op),
+        }
+        self.go_on(node);
+        None
+    }
+
+    /// Delivers the answer to a task's request, if its process still lives.
+    pub(crate) fn task(&mut self, (node, life): (usize, u32), number: u64, answer: TaskReply) {
+        let (now, until) = (self.now(), self.nodes[node].paused_until);
+        if self.nodes[node].life != life {
+            return;
+        }
+        if now < until {
+            return self.queue.plan(until, Event::Task { node, life, number, answer });
+        }
+        let Some(process) = &mut self.nodes[node].process else { return };
+        process.tasks.answer(number, answer);
+        self.go_on(node);
+    }
+
+    /// Handles a request that arrives at the store, even if the process that sent it has ended.
+    pub(crate) fn visit_store(
+        &mut self,
+        (node, life): (usize, u32),
+        number: u64,
+        asked: crate::machines::archive_store::Asked,
+    ) {
+        let reply = self.archive_store.take(asked, &mut self.counters);
+        let at = self.now() + self.archive_store.way();
+        self.queue.plan(at, Event::Task { node, life, number, answer: TaskReply::Store(reply) });
+    }
+
+    /// Runs the tasks of a node as far as they can go, and starts what they request.
+    fn go_on(&mut self, node: usize) {
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let (requests, words) = Tasks::go_on(&mut process.tasks);
+        let (now, life) = (self.now(), self.nodes[node].life);
+        for (shard, word) in words {
+            let input = match word {
+                Word::Done(completion) => Input::Disk(completion),
+                Word::Evict(order) => Input::Evict(order),
+            };
+            self.input(node, shard, input);
+        }
+        for (number, request) in requests {
+            match request {
+                TaskRequest::Sleep(micros) => {
+                    let at = now + self.nodes[node].clock.lasts(micros);
+                    let answer = TaskReply::Slept;
+                    self.queue.plan(at, Event::Task { node, life, number, answer });
+                }
+                TaskRequest::Store(asked) => {
+                    let at = now + self.archive_store.way();
+                    self.queue.plan(at, Event::Store { node, life, number, asked });
+                }
+                TaskRequest::Excess => {
+                    let answer = TaskReply::Excess(self.excess(node));
+                    self.queue.plan(now + 1, Event::Task { node, life, number, answer });
+                }
+                TaskRequest::Shard(shard, request) => {
+                    self.next_name += 1;
+                    let ticket = Ticket(self.next_name);
+                    let caller = Caller { client: ARCHIVER, number };
+                    if let Some(process) = &mut self.nodes[node].process {
+                        process.tickets.insert(ticket, caller);
+                    }
+                    self.input(node, shard, Input::Client(ToShard::Ask { ticket, ask: request }));
+                }
+            }
+        }
+    }
+
+    /// Bytes by which a node's disks exceed their limit. While another archive is in place, nothing is evicted: events
+    /// that leave the disks for that archive could not be read once the first one is back.
+    fn excess(&self, node: usize) -> u64 {
+        let bytes: u64 =
+            self.nodes[node].disks.iter().map(crate::machines::disk::Disk::file_bytes).sum();
+        let most = self.options.archive.as_ref().map_or(u64::MAX, |it| it.disk_bytes_max);
+        if self.archive_store.is_first() { bytes.saturating_sub(most) } else { 0 }
+    }
+
+    /// Counts the evictions of a process that ends.
+    pub(crate) fn count_evictions(&mut self, node: usize) {
+        let Some(process) = &self.nodes[node].process else { return };
+        for running in &process.shards {
+            let facts = running.shard.facts();
+            self.counters.reach_times(Reached::EvictedBytes, facts.evicted_bytes);
+            self.counters.reach_times(Reached::ErasedBytes, facts.erased_bytes);
+            self.counters.reach_times(Reached::EvictionRefused, facts.evictions_refused);
+        }
+    }
+
+    /// Starts a fault of the store, for a while.
+    pub(crate) fn befall(&mut self, plight: Plight, lasts: u64) {
+        let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
+        // A store without conditional writes lets late requests overwrite anything, even the archive's id, so it is
+        // never exchanged.
+        if plight == Plight::Exchanged && !keeps_conditions {
+            return;
+        }
+        match plight {
+            Plight::Away => self.archive_store.is_away = true,
+            Plight::Losses(permille) => self.archive_store.losses = permille,
+            Plight::Slow(micros) => self.archive_store.micros_max = micros,
+            Plight::Exchanged => {
+                self.counters.count(Fault::ArchiveExchanged);
+                self.archive_store.exchange();
+            }
+        }
+        let mend = match plight {
+            Plight::Exchanged => Mend::ArchiveBack,
+            _ => Mend::Archive,
+        };
+        self.queue.plan(self.now() + lasts, Event::Mend(mend));
+    }
+
+    /// Checks the archive when all faults have ended and no client appends: it must receive the missing events, and
+    /// hold each event as clients see it.
+    pub(crate) fn audit_archive(&mut self, logs: &[Option<Vec<Stored>>]) {
+        let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
+        let bound = self.now() + TIMEOUT;
+        let mut lacks = Vec::new();
+        loop {
+            lacks.clear();
+            for (session, log) in logs.iter().enumerate() {
+                let Some(log) = log else { continue };
+                let last = log.len() as u64;
+                // Without conditional writes, the last object is only written when it is complete.
+                let whole = last / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS;
+                let owed = if keeps_conditions { last } else { whole };
+                match self.archived(session) {
+                    Ok(events) => {
+                        let same = events.iter().zip(log).take_while(|(one, other)| one == other);
+                        let same = same.count() as u64;
+                        if same < events.len() as u64 {
+                            let text = format!(
+                                "session {session}: the archive has another event {}",
+                                same + 1
+                            );
+                            return self.findings.add(Kind::ReplicasDiffer, text);
+                        }
+                        if same < owed {
+                            lacks.push((session, same, owed));
+                        }
+                    }
+                    Err(what) => return self.findings.add(Kind::ReplicasDiffer, what),
+                }
+            }
+            if lacks.is_empty() {
+                return;
+            }
+            if bound < self.now() {
+                break;
+            }
+            self.run_until(self.now() + 100 * MILLI);
+        }
+        let pending = self.describe_pending();
+        let text = format!("the archive lacks events (session, has, owed): {lacks:?}{pending}");
+        self.findings.add(Kind::NotCaughtUp, text);
+    }
+
+    /// The archived events of a session, from the first one without a gap.
+    fn archived(&self, session: usize) -> Result<Vec<Stored>, String> {
+        let mut events: Vec<Stored> = Vec::new();
+        loop {
+            let start = keys::object_start(Seq(events.len() as u64 + 1));
+            let key = keys::events(&self.ground.names[session], start);
+            let Some(body) = self.archive_store.first(&key) else { return Ok(events) };
+            let lines = chunk::parse(&key, body).map_err(|trouble| trouble.to_string())?;
+            for line in lines {
+                if line.seq.0 != events.len() as u64 + 1 {
+                    return Err(format!("object {key} has a hole before event {}", line.seq));
+                }
+                events.push(stored(line.seq.0, &line.json));
+            }
+            if !(events.len() as u64).is_multiple_of(ARCHIVE_OBJECT_EVENTS) || events.is_empty() {
+                return Ok(events);
+            }
+        }
+    }
+
+    /// What the archive lacks according to the shards, for a report.
+    fn describe_pending(&mut self) -> String {
+        let mut text = String::new();
+        for node in 0..self.nodes.len() {
+            for _ in 0..self.nodes[node].shards {
+                let ask = Unarchived { archive: self.first_archive(), limit: 10 };
+                let reply = self.ask_one(node, Query::Unarchived(ask));
+                if let Some(Reply::Unarchived(page)) = reply {
+                    let rows = page.rows.iter().map(|row| {
+                        (row.row.id.as_str().to_owned(), row.archived_seq, row.elsewhere)
+                    });
+                    text += &format!("\n    node {node}: {:?}", rows.collect::<Vec<_>>());
+                }
+            }
+        }
+        text
+    }
+
+    fn first_archive(&self) -> ArchiveId {
+        let text =
+            self.archive_store.first(keys::ARCHIVE).map(|body| String::from_utf8_lossy(body));
+        let id = text.as_deref().and_then(|text| text.split('"').rev().nth(1));
+        ArchiveId(id.and_then(|id| u64::from_str_radix(id, 16).ok()).unwrap_or(0))
+    }
+}

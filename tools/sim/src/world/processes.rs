@@ -1,0 +1,183 @@
+//! Starts and ends processes.
+
+use histories::verdict::Kind;
+use shard::cluster::Cluster;
+use shard::timing::Timing;
+
+use crate::base::count::{Fault, Reached};
+use crate::base::queue::MILLI;
+use crate::machines::disk::End;
+use crate::machines::node::{
+    Caller, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
+};
+use crate::options::TICK;
+use crate::world::World;
+use crate::world::archiving::ARCHIVER;
+use crate::world::event::Event;
+
+impl World {
+    fn frame(&self, node: usize) -> Frame {
+        let options = &self.options;
+        let cluster = Cluster {
+            own: self.nodes[node].id(),
+            founders: self.founders.clone(),
+            founding_factor: options.factor,
+            write: self.data_nodes(),
+            factor: options.factor,
+            timing: Timing {
+                tick_micros: TICK,
+                election_ticks: options.election_ticks,
+                heartbeat_ticks: 2,
+                quiet_ticks: 20,
+                pulse_micros: 100 * MILLI,
+                spare_pulses: options.spare_pulses,
+            },
+            is_copy: self.nodes[node].is_copy,
+        };
+        let (groups, segment_bytes) = (options.groups, options.segment_bytes);
+        let (hot_bytes_max, log_kept_bytes) = (options.hot_bytes_max, options.log_kept_bytes);
+        Frame {
+            groups,
+            segment_bytes,
+            hot_bytes_max,
+            log_kept_bytes,
+            life: self.nodes[node].life,
+            cluster,
+            log_id: self.nodes[node].log_id,
+            has_archive: self.options.archive.is_some(),
+            #[cfg(feature = "sabotage")]
+            sabotage: options.sabotage,
+        }
+    }
+
+    /// Starts a process on its disks. If that fails, the node stays down until it gets another disk.
+    pub(crate) fn start(&mut self, node: usize) {
+        if self.nodes[node].is_up() || self.nodes[node].broken.is_some() {
+            return;
+        }
+        let frame = self.frame(node);
+        let count = self.nodes[node].shards;
+        let mut shards = Vec::new();
+        let mut found = Vec::new();
+        for shard in 0..count {
+            let options = frame.options(count, shard);
+            match open(options, &mut self.nodes[node].disks[shard as usize]) {
+                Ok((shard, what)) => {
+                    shards.push(shard);
+                    found.push(what);
+                }
+                Err(what) => return self.cannot_open(node, what),
+            }
+        }
+        for what in found {
+            self.tell_found(node, what);
+        }
+        let this = &mut self.nodes[node];
+        this.life += 1;
+        this.config = self.config;
+        this.paused_until = crate::base::queue::Time(0);
+        this.stalled_until.fill(crate::base::queue::Time(0));
+        this.process = Some(Process::new(shards));
+        let (life, now) = (this.life, self.now());
+        for shard in 0..count {
+            self.plan_turn(node, shard, 0);
+            let at = now + 1 + self.turns.below(TICK);
+            self.queue.plan(at, Event::Tick { node, shard, life });
+        }
+        self.queue.plan(now + 3 * MILLI, Event::LandLate { node });
+        self.begin_archiving(node);
+        if 0 < self.intent {
+            self.queue.plan(now + 2 * MILLI, Event::Intent { node });
+        }
+    }
+
+    fn tell_found(&mut self, node: usize, found: FoundLogs) {
+        let id = self.nodes[node].id();
+        self.counters.reach_times(Reached::TornTailCut, u64::from(found.cut));
+        let honest = !self.nodes[node].scarred;
+        for (group, log) in found.groups {
+            self.checker.reopened(group, id, log, honest);
+        }
+    }
+
+    /// Handles a failed start. It is an error only if the disk was not damaged.
+    fn cannot_open(&mut self, node: usize, what: String) {
+        if !self.nodes[node].scarred {
+            self.findings.add(Kind::CannotOpen, format!("node {node}: {what}"));
+        }
+        self.counters.reach(Reached::ReopenRefused);
+        self.damage.found_out(node);
+        self.nodes[node].broken = Some(what);
+        // The operator replaces the disk.
+        let at = self.now() + 500 * MILLI + self.turns.below(500 * MILLI);
+        let operation = crate::faults::nemesis::Operation::Empty { node, down: 100 * MILLI };
+        self.queue.plan(at, Event::Operation(operation));
+    }
+
+    /// Ends a process. It restarts after `down` microseconds, if that is given.
+    pub(crate) fn end(&mut self, node: usize, end: End, down: Option<u64>) {
+        let now = self.now();
+        self.count_evictions(node);
+        let Some(process) = self.nodes[node].process.take() else { return };
+        for disk in &mut self.nodes[node].disks {
+            disk.end(end, &mut self.counters);
+        }
+        let waiting = process.tickets.values().chain(process.tails.values().map(|(at, _)| at));
+        let is_client = |caller: &Caller| caller.client != ARCHIVER;
+        let waiting: Vec<Caller> = waiting.copied().filter(is_client).collect();
+        for caller in waiting {
+            // Some connections are reset at once, others are silent for a while.
+            let at = now + if self.turns.permille(800) { 500 } else { 300 * MILLI };
+            self.queue.plan(at, Event::CutOff(caller));
+        }
+        self.links.ended(node);
+        self.dial();
+        if let Some(down) = down {
+            self.queue.plan(now + down, Event::Start { node });
+        }
+        if self.nodes.iter().all(|node| !node.is_up()) {
+            self.counters.reach(Reached::AllDownAtOnce);
+        }
+    }
+
+    /// Gives a node an empty disk, and so a new member id.
+    pub(crate) fn replace(&mut self, node: usize) {
+        assert!(!self.nodes[node].is_up(), "only a disk that no process uses is changed");
+        self.counters.count(Fault::EmptiedDisk);
+        let this = &mut self.nodes[node];
+        this.incarnation += 1;
+        this.log_id = log_id(this.id());
+        this.broken = None;
+        (this.scarred, this.rotten, this.is_copy) = (false, false, false);
+        this.was_restored = false;
+        this.disks.iter_mut().for_each(crate::machines::disk::Disk::empty);
+    }
+
+    /// Gives a node disks with an older copy of its data. If the copy is marked as a backup, the node becomes another
+    /// member, unless it is the only member of all its groups.
+    pub(crate) fn restore(&mut self, node: usize, copy: NodeCopy) {
+        assert!(!self.nodes[node].is_up(), "only disks that no process uses are changed");
+        let NodeCopy { incarnation, log_id, marked, disks } = copy;
+        self.counters.count(if marked { Fault::RestoredDisk } else { Fault::CopiedDisk });
+        let this = &mut self.nodes[node];
+        (this.log_id, this.is_copy) = (log_id, !marked);
+        this.was_restored = true;
+        for (disk, copy) in this.disks.iter_mut().zip(disks) {
+            disk.restore(copy);
+        }
+        let newest = std::mem::replace(&mut this.incarnation, incarnation);
+        let (frame, count) = (self.frame(node), self.nodes[node].shards);
+        let names_others = (0..count).any(|shard| {
+            let disk = &self.nodes[node].disks[shard as usize];
+            names_others(frame.options(count, shard), disk).expect("a good disk was copied")
+        });
+        let this = &mut self.nodes[node];
+        let is_successor = marked && names_others;
+        if is_successor {
+            this.incarnation = newest + 1;
+        }
+        this.broken = None;
+        // The same member has lost data.
+        (this.scarred, this.rotten, this.hurt_in) = (!is_successor, false, this.life);
+    }
+}
