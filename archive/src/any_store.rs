@@ -16,13 +16,13 @@ use objects::store::{Identity, Sessions, Store, Stored, Trouble};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
-use crate::s3::S3Bucket;
+use crate::s3::{Credentials, S3Bucket};
 
 /// One of the archives that can be configured.
 #[derive(Debug)]
 pub(crate) enum AnyStore {
     Local(Box<Objects<Directory>>),
-    S3(Box<Objects<S3Bucket>>),
+    S3(Box<Objects<S3Bucket>>, Credentials),
     Postgres(Box<Postgres>),
 }
 
@@ -36,8 +36,10 @@ impl AnyStore {
             }
             Adapter::None => Err("no archive is configured".to_owned()),
             Adapter::S3(settings) => {
-                let tries = settings.write_retries;
-                Ok(AnyStore::S3(Box::new(Objects::new(S3Bucket::new(settings)?, tries))))
+                let bucket = S3Bucket::new(settings)?;
+                let credentials = bucket.credentials().clone();
+                let objects = Objects::new(bucket, settings.write_retries);
+                Ok(AnyStore::S3(Box::new(objects), credentials))
             }
             Adapter::Postgres(settings) => {
                 Ok(AnyStore::Postgres(Box::new(Postgres::new(settings)?)))
@@ -51,7 +53,7 @@ macro_rules! dispatch {
     ($any:expr, $store:ident => $call:expr) => {
         match $any {
             AnyStore::Local($store) => $call,
-            AnyStore::S3($store) => $call,
+            AnyStore::S3($store, _) => $call,
             AnyStore::Postgres($store) => $call,
         }
     };
@@ -61,8 +63,16 @@ impl AnyStore {
     /// Advice to the operator about a working archive.
     pub(crate) fn advice(&self) -> Option<String> {
         match self {
-            AnyStore::Local(_) | AnyStore::S3(_) => None,
+            AnyStore::Local(_) | AnyStore::S3(..) => None,
             AnyStore::Postgres(store) => store.advice(),
+        }
+    }
+
+    /// The credentials of an S3 archive.
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        match self {
+            AnyStore::Local(_) | AnyStore::Postgres(_) => None,
+            AnyStore::S3(_, credentials) => Some(credentials.clone()),
         }
     }
 
@@ -71,7 +81,7 @@ impl AnyStore {
     pub(crate) fn recheck(&self) -> Duration {
         match self {
             AnyStore::Local(_) | AnyStore::Postgres(_) => Duration::ZERO,
-            AnyStore::S3(_) => Duration::from_secs(10),
+            AnyStore::S3(..) => Duration::from_secs(10),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, thread};
 
-use model::config::ArchiveSettings;
+use model::config::{Adapter, ArchiveSettings};
 use model::ending::NumberedLife;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use rustix::process::nice;
@@ -52,9 +52,13 @@ impl Archiver {
     /// If no archive is configured, or its settings are invalid.
     pub fn start(settings: &ArchiveSettings) -> Result<Archiver, String> {
         let store = AnyStore::new(&settings.adapter)?;
+        if let Adapter::S3(s3) = &settings.adapter {
+            let (source, reason) = (&s3.credentials, &s3.credentials_reason);
+            tracing::info!(%source, %reason, "source of S3 credentials chosen");
+        }
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot start the archiver: {error}"))?;
-        let board = Arc::new(StatusBoard::new(&settings.adapter));
+        let board = Arc::new(StatusBoard::new(&settings.adapter, store.credentials()));
         let (queue, received) = unbounded_channel();
         let load = Arc::new(Mutex::new(Load::default()));
         let archiver = Archiver { queue, load: Arc::clone(&load), board: Arc::clone(&board) };

@@ -1,27 +1,27 @@
 //! A bucket of an S3 store.
 //!
 //! Rusoto signs requests and parses lists. It is no longer maintained, so its use is limited: it
-//! opens no connections, since `wire` does that with current crates, and it only gets the
-//! configured credentials. It does not build without one of its old TLS libraries, which is never
-//! called.
+//! opens no connections, since `wire` does that with current crates, and it looks for no keys,
+//! since `credentials` does that.
 
 mod answer;
+mod credentials;
 #[cfg(test)]
 mod tests;
 mod wire;
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use answer::{BUSY, S3Response};
+use answer::S3Response;
 use bytes::Bytes;
+pub(crate) use credentials::Credentials;
 use model::config::S3Settings;
 use model::metric::Metric;
 use objects::store::Trouble;
-use rusoto_core::request::HttpResponse;
 use rusoto_core::signature::SignedRequest;
 use rusoto_core::{Client, Region, RusotoError};
-use rusoto_credential::StaticProvider;
 use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 use wire::Wire;
 
@@ -33,8 +33,8 @@ const TRIES: u32 = 3;
 
 /// A bucket, and the common prefix of all its object names.
 pub(crate) struct S3Bucket {
-    client: Client,
-    lists: S3Client,
+    wire: Wire,
+    credentials: Credentials,
     region: Region,
     /// The bucket's name, if it is part of the path.
     in_path: String,
@@ -50,7 +50,8 @@ impl std::fmt::Debug for S3Bucket {
 
 impl S3Bucket {
     /// # Errors
-    /// If the endpoint needs TLS and the system has no CA certificates, or a secret is not text.
+    /// If the endpoint needs TLS and the system has no CA certificates, or a file with
+    /// credentials cannot be used.
     pub(crate) fn new(settings: &S3Settings) -> Result<S3Bucket, String> {
         let amazon = || {
             let china = if settings.region.starts_with("cn-") { ".cn" } else { "" };
@@ -63,20 +64,12 @@ impl S3Bucket {
         } else {
             (format!("{}.{host}", settings.bucket), String::new())
         };
-        let text =
-            |secret: &[u8]| String::from_utf8(secret.to_vec()).map_err(|_| "a key is no text");
-        let credentials = StaticProvider::new(
-            settings.access_key_id.to_string(),
-            text(settings.secret_access_key.expose())?,
-            settings.session_token.as_ref().map(|token| text(token.expose())).transpose()?,
-            None,
-        );
+        let credentials = Credentials::new(&settings.credentials)?;
         let region = Region::Custom {
             name: settings.region.to_string(),
             endpoint: format!("{scheme}://{host}"),
         };
-        let client = Client::new_with(credentials, Wire::new(scheme == "https", &host)?);
-        let lists = S3Client::new_with_client(client.clone(), region.clone());
+        let wire = Wire::new(scheme == "https", &host)?;
         let place = Place {
             endpoint: endpoint.clone(),
             bucket: settings.bucket.to_string(),
@@ -86,7 +79,11 @@ impl S3Bucket {
             "" => String::new(),
             prefix => format!("{prefix}/"),
         };
-        Ok(S3Bucket { client, lists, region, in_path, prefix, place })
+        Ok(S3Bucket { wire, credentials, region, in_path, prefix, place })
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
     }
 
     fn request(&self, method: &str, key: &str) -> SignedRequest {
@@ -100,50 +97,68 @@ impl S3Bucket {
         operation: &'static str,
         request: impl Fn() -> SignedRequest,
     ) -> Result<S3Response, Trouble> {
-        let mut failed = 0;
-        loop {
-            let answer: Result<HttpResponse, _> = self.client.sign_and_dispatch(request()).await;
-            let answer = match answer {
-                Ok(response) => S3Response::read(response).await,
-                Err(error) => {
-                    let error = RusotoError::<Infallible>::from(error);
-                    Err(Trouble::Passing(format!("S3 cannot be reached: {error}")))
-                }
-            };
-            count(operation, answer.as_ref().ok().map(|answer| answer.status));
-            failed += 1;
-            if failed == TRIES || !answer.as_ref().is_ok_and(S3Response::is_busy) {
-                return answer;
+        let attempt = async |client: Client| match client.sign_and_dispatch(request()).await {
+            Ok(response) => S3Response::read(response).await,
+            Err(error) => {
+                let error = RusotoError::<Infallible>::from(error);
+                Err(Trouble::Passing(format!("S3 cannot be reached: {error}")))
             }
-            retry::pause(failed).await;
-        }
+        };
+        self.attempts(operation, attempt).await
     }
 
     async fn send_list(
         &self,
         request: &ListObjectsV2Request,
     ) -> Result<ListObjectsV2Output, Trouble> {
-        let mut failed = 0;
-        let found = loop {
-            let found = self.lists.list_objects_v2(request.clone()).await;
-            let status = match &found {
-                Ok(_) => Some(200),
-                Err(RusotoError::Unknown(response)) => Some(response.status.as_u16()),
-                Err(_) => None,
-            };
-            count("list", status);
-            failed += 1;
-            if failed == TRIES || status != Some(BUSY) {
-                break found;
+        // Rusoto returns a successful response only as a parsed page.
+        let page = Cell::new(None);
+        let attempt = async |client: Client| {
+            let lists = S3Client::new_with_client(client, self.region.clone());
+            match lists.list_objects_v2(request.clone()).await {
+                Ok(found) => {
+                    page.set(Some(found));
+                    Ok(S3Response::new(200, None, Bytes::new()))
+                }
+                Err(RusotoError::Unknown(response)) => {
+                    Ok(S3Response::new(response.status.as_u16(), None, response.body))
+                }
+                Err(other) => Err(Trouble::Passing(format!("S3 cannot list objects: {other}"))),
             }
-            retry::pause(failed).await;
         };
-        found.map_err(|error| match error {
-            RusotoError::Unknown(response) => {
-                S3Response::new(response.status.as_u16(), None, response.body).trouble()
+        let response = self.attempts("list", attempt).await?;
+        page.take().ok_or_else(|| response.trouble())
+    }
+
+    /// Sends a request again if the store is busy, or refuses keys that can be replaced. In both
+    /// cases the store has not carried out the request.
+    async fn attempts(
+        &self,
+        operation: &'static str,
+        attempt: impl AsyncFn(Client) -> Result<S3Response, Trouble>,
+    ) -> Result<S3Response, Trouble> {
+        let mut keys = self.credentials.keys().await?;
+        let (mut busy, mut are_keys_replaced) = (0, false);
+        loop {
+            let response = attempt(Client::new_with(keys.provider(), self.wire.clone())).await;
+            count(operation, response.as_ref().ok().map(|response| response.status));
+            let response = response?.with_message(&keys);
+            if response.refuses_keys() && !are_keys_replaced {
+                let Some(others) = self.credentials.replace(&keys).await else {
+                    return match self.credentials.failure() {
+                        Some(why) => Err(Trouble::Passing(format!("{}; {why}", response.text()))),
+                        None => Ok(response),
+                    };
+                };
+                (keys, are_keys_replaced) = (others, true);
+                continue;
             }
-            other => Trouble::Passing(format!("S3 cannot list objects: {other}")),
-        })
+            busy += 1;
+            if busy == TRIES || !response.is_busy() {
+                return Ok(response);
+            }
+            retry::pause(busy).await;
+        }
     }
 
     /// Sends a write, and detects whether the store throttles this one object. Some stores answer

@@ -11,6 +11,8 @@ use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 use model::metric::Metric;
 use objects::store::Identity;
 
+use crate::s3::Credentials;
+
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
 /// writes of one object in five minutes.
 const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
@@ -43,6 +45,8 @@ pub(crate) struct StatusBoard(Mutex<Inner>);
 #[derive(Debug)]
 struct Inner {
     status: Status,
+    /// Those of an S3 archive.
+    credentials: Option<Credentials>,
     /// The last error of each operation, if its last attempt failed.
     errors: BTreeMap<ArchiveOperation, String>,
     /// If all writes are throttled: since when, and the time of the last refusal.
@@ -66,7 +70,7 @@ pub(crate) enum ArchiveOperation {
 }
 
 impl StatusBoard {
-    pub(crate) fn new(adapter: &Adapter) -> StatusBoard {
+    pub(crate) fn new(adapter: &Adapter, credentials: Option<Credentials>) -> StatusBoard {
         let status = Status {
             kind: adapter.name(),
             place: adapter.to_string(),
@@ -81,6 +85,7 @@ impl StatusBoard {
         let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
         StatusBoard(Mutex::new(Inner {
             status,
+            credentials,
             errors,
             throttled: None,
             is_throttling_logged: false,
@@ -92,10 +97,20 @@ impl StatusBoard {
 
     pub(crate) fn status(&self) -> Status {
         let inner = self.inner();
+        let renewal = inner.credentials.as_ref().and_then(Credentials::failure);
         Status {
             error: inner.errors.values().next().cloned(),
+            advice: renewal.or_else(|| inner.status.advice.clone()),
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
+        }
+    }
+
+    /// Updates the metric that says whether S3 credentials can be renewed.
+    pub(crate) fn measure_renewal(&self) {
+        if let Some(credentials) = &self.inner().credentials {
+            let is_failing = credentials.failure().is_some();
+            metrics::gauge!(Metric::ArchiveRenewalFailing.name()).set(u8::from(is_failing));
         }
     }
 

@@ -93,6 +93,7 @@ impl Worker {
         loop {
             // The attempt itself logs failures.
             let _ = self.attempts(ArchiveOperation::Identify, async |_| Ok(())).await;
+            self.board.measure_renewal();
             tokio::time::sleep(self.store.recheck().max(Duration::from_secs(5))).await;
         }
     }

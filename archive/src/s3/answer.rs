@@ -5,24 +5,27 @@ use futures_util::StreamExt;
 use objects::store::Trouble;
 use rusoto_core::request::HttpResponse;
 
+use super::credentials::Keys;
 use crate::bucket::Tag;
 
 /// The longest error message of a store that is repeated, in characters.
-const WORDS_MAX: usize = 300;
+pub(super) const WORDS_MAX: usize = 300;
 
 /// The status of an overloaded store.
-pub(super) const BUSY: u16 = 503;
+const BUSY: u16 = 503;
 
 #[derive(Debug)]
 pub(super) struct S3Response {
     pub(super) status: u16,
     tag: Option<String>,
     pub(super) body: Bytes,
+    /// The message of an error, without secrets.
+    message: Option<String>,
 }
 
 impl S3Response {
     pub(super) fn new(status: u16, tag: Option<String>, body: Bytes) -> S3Response {
-        S3Response { status, tag, body }
+        S3Response { status, tag, body, message: None }
     }
 
     /// # Errors
@@ -65,9 +68,22 @@ impl S3Response {
         self.status == BUSY
     }
 
+    /// Whether other keys might be accepted. Stores name keys that have expired or were revoked in
+    /// many ways, some just as `AccessDenied`.
+    pub(super) fn refuses_keys(&self) -> bool {
+        let is_about_token = || self.element("Code").is_some_and(|code| code.contains("Token"));
+        matches!(self.status, 401 | 403) || self.status == 400 && is_about_token()
+    }
+
+    /// Reads the message of an error, which may repeat the session token of the request's keys.
+    pub(super) fn with_message(self, keys: &Keys) -> S3Response {
+        let message = if self.status < 300 { None } else { self.element("Message") };
+        S3Response { message: message.map(|message| keys.redact(message)), ..self }
+    }
+
     pub(super) fn text(&self) -> String {
         let code = self.element("Code").unwrap_or("without a code");
-        let message = self.element("Message").unwrap_or("");
+        let message = self.message.as_deref().unwrap_or("");
         let message: String = message.chars().take(WORDS_MAX).collect();
         format!("S3 answered {} {code}: {message}", self.status)
     }
@@ -86,8 +102,18 @@ impl S3Response {
 
     /// The text of an element of the error's XML.
     fn element(&self, name: &str) -> Option<&str> {
-        let text = std::str::from_utf8(&self.body).ok()?;
-        let (_, rest) = text.split_once(&format!("<{name}>"))?;
-        rest.split('<').next()
+        element(std::str::from_utf8(&self.body).ok()?, name)
     }
+}
+
+/// The text of the first element with this name.
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split('<').next()
+}
+
+/// Removes secrets from a text that a service sent.
+pub(super) fn redact(text: &str, secrets: &[&str]) -> String {
+    let secrets = secrets.iter().filter(|secret| !secret.is_empty());
+    secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "(not shown)"))
 }

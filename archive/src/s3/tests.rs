@@ -1,7 +1,5 @@
 //! Stores whose rules differ from Amazon's. Archiving must work with all of them.
 
-mod store;
-
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -12,7 +10,7 @@ use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
-use store::{Conditions, Lists, MemoryStore, Rate, Rules};
+use services::{Conditions, Lists, MemoryStore, Rate, Rules};
 
 use crate::{Archiver, Browser, Job, JobOutcome};
 
@@ -25,7 +23,7 @@ fn settings(store: &MemoryStore, bucket: &str) -> ArchiveSettings {
     let environment: Environment = [
         ("STARCITE_ARCHIVE_ADAPTER", "s3"),
         ("STARCITE_S3_BUCKET", bucket),
-        ("STARCITE_S3_ENDPOINT", &format!("http://127.0.0.1:{}", store.port)),
+        ("STARCITE_S3_ENDPOINT", &store.url()),
         ("STARCITE_S3_ACCESS_KEY_ID", "key"),
         ("STARCITE_S3_SECRET_ACCESS_KEY", "secret"),
     ]

@@ -35,7 +35,7 @@ const IDLE_MAX: usize = 32;
 
 type Sender = SendRequest<Full<Bytes>>;
 
-/// Sends signed requests to one host.
+/// Sends requests to one host.
 #[derive(Clone)]
 pub(super) struct Wire(Arc<Inner>);
 
@@ -64,6 +64,18 @@ impl Wire {
         };
         Ok(Wire(Arc::new(Inner { host, port, tls, idle: Mutex::default() })))
     }
+
+    /// Sends a request as it is, and reads a response of at most this size.
+    ///
+    /// # Errors
+    /// If no complete response arrives.
+    pub(super) async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, String> {
+        self.0.send(request, bytes_max).await.map_err(|error| describe(&*error))
+    }
 }
 
 impl DispatchSignedRequest for Wire {
@@ -74,11 +86,10 @@ impl DispatchSignedRequest for Wire {
     ) -> DispatchSignedRequestFuture {
         let inner = Arc::clone(&self.0);
         Box::pin(async move {
-            let answered = match translate(request) {
-                Ok(request) => inner.ask(request).await,
-                Err(error) => Err(error),
+            let response = async {
+                translate_response(inner.send(translate(request)?, ANSWER_BYTES_MAX).await?)
             };
-            answered.map_err(|error| HttpDispatchError::new(describe(&*error)))
+            response.await.map_err(|error| HttpDispatchError::new(describe(&*error)))
         })
     }
 }
@@ -86,7 +97,11 @@ impl DispatchSignedRequest for Wire {
 type Failure = Box<dyn Error + Send + Sync>;
 
 impl Inner {
-    async fn ask(&self, request: Request<Full<Bytes>>) -> Result<HttpResponse, Failure> {
+    async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, Failure> {
         let sent = request.body().size_hint().exact().unwrap_or(0);
         let limit = TIMEOUT + Duration::from_secs(sent / BYTES_PER_SECOND);
         let (mut sender, response) = loop {
@@ -106,20 +121,15 @@ impl Inner {
                 Err(error) => return Err(error),
             }
         };
-        let (status, headers) = (response.status().as_u16(), headers(&response));
-        let body = read(response.into_body()).await?;
+        let (head, body) = response.into_parts();
+        let body = read(body, bytes_max).await?;
         if sender.ready().await.is_ok() {
             let mut idle = self.idle.lock().expect("a panic would have ended the process");
             if idle.len() < IDLE_MAX {
                 idle.push(sender);
             }
         }
-        let body = futures_util::stream::iter([Ok::<Bytes, io::Error>(body)]);
-        Ok(HttpResponse {
-            status: status.try_into()?,
-            headers: (&headers).try_into()?,
-            body: ByteStream::new(body),
-        })
+        Ok(Response::from_parts(head, body))
     }
 
     async fn connect(&self) -> Result<Sender, Failure> {
@@ -152,20 +162,31 @@ async fn in_time<T>(
 }
 
 /// Reads a response, with a timeout for each part.
-async fn read(mut body: Incoming) -> Result<Bytes, Failure> {
+async fn read(mut body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
     let mut all = BytesMut::new();
     while let Some(frame) = in_time(TIMEOUT, async { Ok(body.frame().await) }).await? {
         let Ok(data) = frame?.into_data() else { continue };
-        if ANSWER_BYTES_MAX < all.len() + data.len() {
-            return Err(format!("an answer has more than {ANSWER_BYTES_MAX} bytes").into());
+        if bytes_max < all.len() + data.len() {
+            return Err(format!("a response has more than {bytes_max} bytes").into());
         }
         all.extend_from_slice(&data);
     }
     Ok(all.freeze())
 }
 
-/// The headers that are needed, in the types of the old crates.
-fn headers(response: &Response<Incoming>) -> HashMap<String, String> {
+/// A response in the types of the old crates.
+fn translate_response(response: Response<Bytes>) -> Result<HttpResponse, Failure> {
+    let (status, headers) = (response.status().as_u16(), headers(&response));
+    let body = futures_util::stream::iter([Ok::<Bytes, io::Error>(response.into_body())]);
+    Ok(HttpResponse {
+        status: status.try_into()?,
+        headers: (&headers).try_into()?,
+        body: ByteStream::new(body),
+    })
+}
+
+/// The headers that are needed.
+fn headers(response: &Response<Bytes>) -> HashMap<String, String> {
     let names = ["etag", "content-type"];
     let value = |name: &str| response.headers().get(name)?.to_str().ok().map(str::to_owned);
     names.iter().filter_map(|name| Some(((*name).to_owned(), value(name)?))).collect()

@@ -9,6 +9,8 @@ mod legacy;
 mod memory;
 mod near_miss;
 mod parse;
+mod s3_credentials;
+mod service_url;
 mod tls;
 mod variables;
 mod webhooks;
@@ -34,6 +36,11 @@ pub use database::{
 pub use legacy::translate;
 pub use memory::event_store_default;
 pub use parse::size;
+pub use s3_credentials::{
+    ContainerAuthorization, ContainerCredentials, CredentialsFile, FixedKeys, S3Credentials,
+    WebIdentity,
+};
+pub use service_url::ServiceUrl;
 pub use tls::{ServerTlsFiles, TlsFiles};
 pub use variables::*;
 pub use webhooks::WebhookAllow;

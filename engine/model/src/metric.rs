@@ -266,6 +266,8 @@ metrics! {
     // Archive.
     ArchiveUp "starcite_archive_up" Gauge, Count, [],
         "1 while the archive can be used, else 0.";
+    ArchiveRenewalFailing "starcite_archive_renewal_failing" Gauge, Count, [],
+        "1 while the node cannot renew its S3 credentials, else 0.";
     ArchiveConflicts "starcite_archive_conflicts" Gauge, Count, [],
         "Sessions that aren't archived because the archive holds other events of them, up to 100.";
     ArchivePendingSessions "starcite_archive_pending_sessions" Gauge, Count, ["core"],

@@ -108,6 +108,10 @@ fn summary(config: &ServeConfig) -> Vec<String> {
     } else {
         format!("each event on {} of the nodes {}", cluster.factor, names.join(", "))
     };
+    let keys = match &config.archive.adapter {
+        Adapter::S3(s3) => Some(format!("{}, because {}", s3.credentials, s3.credentials_reason)),
+        Adapter::None | Adapter::Local { .. } | Adapter::Postgres(_) => None,
+    };
     [
         ("node", cluster.own.to_string()),
         ("clients", format!("at {}{tls}{health}", config.listen)),
@@ -117,8 +121,10 @@ fn summary(config: &ServeConfig) -> Vec<String> {
         ("copies", nodes),
         ("archive", format!("{}, because {}", config.archive.adapter, config.archive.reason)),
     ]
+    .into_iter()
+    .chain(keys.map(|text| ("s3 keys", text)))
     .map(|(what, text)| format!("{what:<9}{text}"))
-    .into()
+    .collect()
 }
 
 /// The settings that are set and used, each with its parsed value and its meaning.

@@ -6,8 +6,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::cluster::Secret;
 use super::database::Database;
+use super::s3_credentials::S3Credentials;
 use super::variables::*;
 use super::{Environment, Problem, Reader, parse};
 use crate::limits::EVENT_STORE_BYTES_DEFAULT;
@@ -74,10 +74,9 @@ pub struct S3Settings {
     pub region: Box<str>,
     /// `http(s)://host[:port]` of a store that isn't Amazon's.
     pub endpoint: Option<Box<str>>,
-    pub access_key_id: Box<str>,
-    pub secret_access_key: Secret,
-    /// The session token of temporary credentials.
-    pub session_token: Option<Secret>,
+    pub credentials: S3Credentials,
+    /// Why this source of credentials was chosen, as text for the log.
+    pub credentials_reason: Box<str>,
     /// The prefix of all keys, without slashes around it.
     pub prefix: Box<str>,
     /// Whether the bucket's name is in the path of URLs, not in the host name.
@@ -162,7 +161,8 @@ struct Choice {
 impl Reader<'_> {
     pub(super) fn archive(&self) -> Result<ArchiveSettings, Problem> {
         let Choice { adapter, reason } = self.archive_choice()?;
-        let needed = Needed { reader: self, adapter, reason: &reason };
+        let subject = format!("the archive is {adapter}");
+        let needed = Needed { reader: self, subject, reason: &reason };
         let adapter = match adapter {
             "local" => Adapter::Local { dir: needed.text(&[ARCHIVE_DIR])?.1.into() },
             "s3" => Adapter::S3(Box::new(needed.s3()?)),
@@ -268,6 +268,14 @@ impl Reader<'_> {
         let mut warnings = of("local", &[ARCHIVE_DIR]);
         warnings.extend(of("s3", S3_VARIABLES));
         warnings.extend(of("postgres", POSTGRES_VARIABLES));
+        if let Adapter::S3(s3) = adapter
+            && !matches!(s3.credentials, S3Credentials::Keys(_))
+        {
+            let keys = [S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN];
+            let set = keys.iter().filter(|variable| self.get(variable).is_some());
+            let reason = &s3.credentials_reason;
+            warnings.extend(set.map(|key| format!("{} has no effect: {reason}.", key.name)));
+        }
         if let Adapter::Postgres(postgres) = adapter {
             let variable = postgres.url_variable;
             warnings.extend(postgres.other_options.iter().map(|option| {
@@ -285,6 +293,7 @@ const S3_VARIABLES: &[Variable] = &[
     S3_BUCKET,
     S3_REGION,
     S3_ENDPOINT,
+    S3_CREDENTIALS,
     S3_ACCESS_KEY_ID,
     S3_SECRET_ACCESS_KEY,
     S3_SESSION_TOKEN,
@@ -307,16 +316,17 @@ fn permille(fraction: f64) -> u32 {
     (10..990).find(|permille| fraction * 1000.0 < f64::from(*permille) + 0.5).unwrap_or(990)
 }
 
-/// Reads settings that the chosen adapter requires.
-struct Needed<'a> {
-    reader: &'a Reader<'a>,
-    adapter: &'static str,
-    reason: &'a str,
+/// Reads settings that a choice requires.
+pub(super) struct Needed<'a> {
+    pub(super) reader: &'a Reader<'a>,
+    /// What was chosen, such as "the archive is s3".
+    pub(super) subject: String,
+    pub(super) reason: &'a str,
 }
 
 impl<'a> Needed<'a> {
     /// The first of some variables that is set, and its value.
-    fn text(&self, variables: &[Variable]) -> Result<(&'static str, &'a str), Problem> {
+    pub(super) fn text(&self, variables: &[Variable]) -> Result<(&'static str, &'a str), Problem> {
         for variable in variables {
             if let Some(value) = self.reader.get(variable) {
                 return Ok((variable.name, value.trim()));
@@ -324,32 +334,29 @@ impl<'a> Needed<'a> {
         }
         let names: Vec<&str> = variables.iter().map(|variable| variable.name).collect();
         Err(Problem::new(format!(
-            "the archive is {} because {}, but {} is not set",
-            self.adapter,
+            "{} because {}, but {} is not set",
+            self.subject,
             self.reason,
             names.join(" or ")
         )))
     }
 
-    fn optional(&self, variables: &[Variable]) -> Option<&'a str> {
+    pub(super) fn optional(&self, variables: &[Variable]) -> Option<&'a str> {
         variables.iter().find_map(|variable| self.reader.get(variable)).map(str::trim)
     }
 
     fn s3(&self) -> Result<S3Settings, Problem> {
-        let own_keys = self.reader.get(&S3_ACCESS_KEY_ID).is_some();
-        let token =
-            if own_keys { &[S3_SESSION_TOKEN][..] } else { &[S3_SESSION_TOKEN, AWS_SESSION_TOKEN] };
-        let (_, secret) = self.text(&[S3_SECRET_ACCESS_KEY, AWS_SECRET_ACCESS_KEY])?;
+        let bucket = self.text(&[S3_BUCKET])?.1.into();
+        let (credentials, credentials_reason) = self.s3_credentials()?;
         let prefix = self.optional(&[S3_PREFIX]).unwrap_or(S3_PREFIX_DEFAULT);
         let retries = self.reader.bounded(&S3_MAX_WRITE_RETRIES, 1, S3_WRITE_RETRIES_MAX)?;
         let path_style = self.reader.get(&S3_PATH_STYLE);
         Ok(S3Settings {
-            bucket: self.text(&[S3_BUCKET])?.1.into(),
+            bucket,
             region: self.optional(&[S3_REGION, AWS_REGION]).unwrap_or(S3_REGION_DEFAULT).into(),
             endpoint: self.reader.get(&S3_ENDPOINT).map(endpoint).transpose()?,
-            access_key_id: self.text(&[S3_ACCESS_KEY_ID, AWS_ACCESS_KEY_ID])?.1.into(),
-            secret_access_key: Secret::new(secret.as_bytes()),
-            session_token: self.optional(token).map(|token| Secret::new(token.as_bytes())),
+            credentials,
+            credentials_reason,
             prefix: prefix.trim_matches('/').into(),
             path_style: path_style
                 .map_or(Ok(true), |value| parse::boolean(&S3_PATH_STYLE, value))?,

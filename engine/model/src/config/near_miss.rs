@@ -2,14 +2,14 @@
 //! its cluster.
 
 use super::OWN_PREFIXES;
-use super::variables::{used, variables};
+use super::variables::{AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS, used, variables};
 
 /// Shorter names are similar to names that mean something else.
 const LETTERS_MIN: usize = 7;
 
 /// The setting that an unknown name is probably meant to be.
 pub(super) fn meant(name: &str) -> Option<&'static str> {
-    if variables().any(|variable| variable.name == name) {
+    if variables().any(|variable| variable.name == name) || is_endpoint_of_another_service(name) {
         return None;
     }
     let letters = plain(name);
@@ -21,6 +21,11 @@ pub(super) fn meant(name: &str) -> Option<&'static str> {
         let is_long = LETTERS_MIN <= letters.len();
         names().find(|known| is_long && is_one_slip(&plain(known), &letters))
     })
+}
+
+/// Amazon's tools have such a variable for each service, and SQS is no misspelling of STS.
+fn is_endpoint_of_another_service(name: &str) -> bool {
+    name.starts_with(AWS_ENDPOINT_URL.name) && name.len() == AWS_ENDPOINT_URL_STS.name.len()
 }
 
 fn plain(name: &str) -> String {

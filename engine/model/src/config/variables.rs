@@ -279,12 +279,42 @@ settings! {
         "Region that requests are signed for; some stores want `auto`.";
     S3_ENDPOINT "STARCITE_S3_ENDPOINT" "s3-endpoint" Text, "Amazon S3 in that region"
         "`http(s)://HOST[:PORT]` of another store.";
+    S3_CREDENTIALS "STARCITE_S3_CREDENTIALS" "" Word(&["auto", "keys", "web-identity", "file", "container", "instance"]), "`auto`"
+        "Source of the keys that sign requests. `auto` takes the first whose variables are set, but never `instance`.";
     S3_ACCESS_KEY_ID "STARCITE_S3_ACCESS_KEY_ID" "" Text, "that of `AWS_ACCESS_KEY_ID`"
         "Name of the key that signs requests.";
     S3_SECRET_ACCESS_KEY "STARCITE_S3_SECRET_ACCESS_KEY" "" Secret, "that of `AWS_SECRET_ACCESS_KEY`"
         "The key that signs requests.";
     S3_SESSION_TOKEN "STARCITE_S3_SESSION_TOKEN" "" Secret, "that of `AWS_SESSION_TOKEN`, if the key is Amazon's variable too"
         "Token that belongs to a key that expires.";
+    AWS_WEB_IDENTITY_TOKEN_FILE "AWS_WEB_IDENTITY_TOKEN_FILE" "" Text, "none"
+        "File with the token that `web-identity` exchanges for the keys of a role.";
+    AWS_ROLE_ARN "AWS_ROLE_ARN" "" Text, "must be given to `web-identity`"
+        "The role that `web-identity` assumes.";
+    AWS_ROLE_SESSION_NAME "AWS_ROLE_SESSION_NAME" "" Text, "`starcite`"
+        "Name under which Amazon logs the use of that role.";
+    AWS_ENDPOINT_URL_STS "AWS_ENDPOINT_URL_STS" "" Text, "Amazon's STS in the region"
+        "URL of the STS that `web-identity` calls.";
+    AWS_STS_REGIONAL_ENDPOINTS "AWS_STS_REGIONAL_ENDPOINTS" "" Text, "`regional`"
+        "`legacy` means Amazon's global STS instead of the region's.";
+    AWS_SHARED_CREDENTIALS_FILE "AWS_SHARED_CREDENTIALS_FILE" "" Text, "`.aws/credentials` in the home directory"
+        "The credentials file of the source `file`.";
+    AWS_PROFILE "AWS_PROFILE" "" Text, "`default`"
+        "The profile in that file.";
+    AWS_CONTAINER_CREDENTIALS_RELATIVE_URI "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI" "" Secret, "none"
+        "Path of the keys of `container` at the credentials service of ECS.";
+    AWS_CONTAINER_CREDENTIALS_FULL_URI "AWS_CONTAINER_CREDENTIALS_FULL_URI" "" Secret, "none"
+        "URL of the keys of `container`, where no relative URI is set.";
+    AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE" "" Text, "none"
+        "File with the `Authorization` header for that service.";
+    AWS_CONTAINER_AUTHORIZATION_TOKEN "AWS_CONTAINER_AUTHORIZATION_TOKEN" "" Secret, "none"
+        "That header, where no file is set.";
+    AWS_EC2_METADATA_SERVICE_ENDPOINT "AWS_EC2_METADATA_SERVICE_ENDPOINT" "" Text, "the metadata service of EC2"
+        "`http(s)://HOST[:PORT]` of the service that `instance` calls.";
+    AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE" "" Text, "`IPv4`"
+        "`IPv6` means the IPv6 address of EC2's metadata service.";
+    AWS_EC2_METADATA_DISABLED "AWS_EC2_METADATA_DISABLED" "" Text, "`false`"
+        "`true` forbids the source `instance`.";
     S3_PREFIX "STARCITE_S3_PREFIX" "s3-prefix" Text, "`starcite`"
         "What the names of all objects begin with.";
     S3_PATH_STYLE "STARCITE_S3_PATH_STYLE" "" Text, "`true`"
@@ -324,6 +354,7 @@ other_names! {
     AWS_ACCESS_KEY_ID "AWS_ACCESS_KEY_ID" for S3_ACCESS_KEY_ID, Text, "Used as `STARCITE_S3_ACCESS_KEY_ID` where that is not set.";
     AWS_SECRET_ACCESS_KEY "AWS_SECRET_ACCESS_KEY" for S3_SECRET_ACCESS_KEY, Secret, "Used as `STARCITE_S3_SECRET_ACCESS_KEY` where that is not set.";
     AWS_SESSION_TOKEN "AWS_SESSION_TOKEN" for S3_SESSION_TOKEN, Secret, "Used as `STARCITE_S3_SESSION_TOKEN` where neither that nor `STARCITE_S3_ACCESS_KEY_ID` is set.";
+    AWS_ENDPOINT_URL "AWS_ENDPOINT_URL" for AWS_ENDPOINT_URL_STS, Text, "Used as `AWS_ENDPOINT_URL_STS` where that is not set; it does not name the store.";
     POSTGRES_URL "STARCITE_POSTGRES_URL" for DATABASE_URL, Secret, "Used as `DATABASE_URL` where that is not set.";
     FASTPACA_ARCHIVER_ENABLED "FASTPACA_ARCHIVER_ENABLED" for ARCHIVER_ENABLED, Text, "An older name of `STARCITE_ARCHIVER_ENABLED`.";
     FASTPACA_POSTGRES_URL "FASTPACA_POSTGRES_URL" for DATABASE_URL, Secret, "An older name of `STARCITE_POSTGRES_URL`.";

@@ -12,6 +12,7 @@ mod archive;
 mod cluster;
 mod database;
 mod legacy;
+mod s3_credentials;
 
 /// An environment that starts, and these variables.
 fn environment(variables: &[(&str, &str)]) -> Environment {

@@ -173,6 +173,8 @@ mod runs;
 #[cfg(test)]
 mod runs_drill;
 #[cfg(test)]
+mod s3_credentials;
+#[cfg(test)]
 mod server;
 #[cfg(test)]
 mod session;

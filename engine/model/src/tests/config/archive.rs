@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use super::{environment, reads, refuses, refuses_with, warnings};
-use crate::config::{Adapter, ArchiveSettings, PostgresSettings, S3Settings};
+use crate::config::{
+    Adapter, ArchiveSettings, FixedKeys, PostgresSettings, S3Credentials, S3Settings,
+};
 
 const SECRET: &str = "hunter2";
 
@@ -16,6 +18,13 @@ fn s3(variables: &[(&str, &str)]) -> S3Settings {
     match reads(variables).archive.adapter {
         Adapter::S3(settings) => *settings,
         other => panic!("{variables:?}: {other}"),
+    }
+}
+
+fn keys(settings: S3Settings) -> FixedKeys {
+    match settings.credentials {
+        S3Credentials::Keys(keys) => keys,
+        other => panic!("{other}"),
     }
 }
 
@@ -74,20 +83,21 @@ fn a_bucket() {
     let defaults = s3(&BUCKET);
     assert_eq!((&*defaults.region, &*defaults.prefix), ("us-east-1", "starcite"));
     assert_eq!((defaults.path_style, defaults.write_retries), (true, 4));
-    assert_eq!((defaults.endpoint, defaults.session_token), (None, None));
+    assert_eq!(defaults.endpoint, None);
+    assert_eq!(keys(defaults).session_token, None);
     let with = |variables: &[(&'static str, &'static str)]| {
         s3(&BUCKET.into_iter().chain(variables.iter().copied()).collect::<Vec<_>>())
     };
     assert_eq!(&*with(&[("STARCITE_S3_PREFIX", "/a/b/")]).prefix, "a/b");
     assert_eq!(&*with(&[("AWS_REGION", "eu-west-1")]).region, "eu-west-1");
-    assert_eq!(with(&[("AWS_SESSION_TOKEN", "of another key")]).session_token, None);
+    assert_eq!(keys(with(&[("AWS_SESSION_TOKEN", "of another key")])).session_token, None);
     assert!(!with(&[("STARCITE_S3_PATH_STYLE", "off")]).path_style);
-    let of_amazon = s3(&[
+    let of_amazon = keys(s3(&[
         ("STARCITE_S3_BUCKET", "events"),
         ("AWS_ACCESS_KEY_ID", "key"),
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_SESSION_TOKEN", SECRET),
-    ]);
+    ]));
     assert_eq!(of_amazon.secret_access_key.expose(), SECRET.as_bytes());
     assert!(of_amazon.session_token.is_some());
 }

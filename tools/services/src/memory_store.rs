@@ -1,15 +1,16 @@
-//! An S3 store in memory, with the rules of hosted ones. It does not check signatures.
+//! A mock of an S3 store, with the rules of hosted ones. It can check the key's id and the session
+//! token of each request, but not the signature itself.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use crate::KeyIssuer;
+use crate::http::{self, Request, Response};
 
 /// How it treats conditional writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Conditions {
+pub enum Conditions {
     Kept,
     Ignored,
     /// It answers 501.
@@ -18,7 +19,7 @@ pub(super) enum Conditions {
 
 /// How it divides lists into pages of two names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lists {
+pub enum Lists {
     Plain,
     /// Two empty pages come before each page with names.
     Sparse,
@@ -28,26 +29,26 @@ pub(super) enum Lists {
 
 /// The most writes of one object in a time, and the response to further ones.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rate {
-    pub(super) writes: usize,
-    pub(super) seconds: u64,
-    pub(super) answer: &'static str,
+pub struct Rate {
+    pub writes: usize,
+    pub seconds: u64,
+    pub answer: &'static str,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rules {
-    pub(super) conditions: Conditions,
-    pub(super) lists: Lists,
-    pub(super) rate: Option<Rate>,
+pub struct Rules {
+    pub conditions: Conditions,
+    pub lists: Lists,
+    pub rate: Option<Rate>,
     /// Whether a write needs a checksum.
-    pub(super) wants_checksum: bool,
+    pub wants_checksum: bool,
     /// One of this many requests is answered with 503.
-    pub(super) busy: Option<usize>,
+    pub busy: Option<usize>,
 }
 
 impl Rules {
     /// The rules of a store without limits.
-    pub(super) const PLAIN: Rules = Rules {
+    pub const PLAIN: Rules = Rules {
         conditions: Conditions::Kept,
         lists: Lists::Plain,
         rate: None,
@@ -62,55 +63,63 @@ struct Inner {
     writes: HashMap<String, Vec<Instant>>,
     /// Methods and paths.
     requests: Vec<String>,
+    /// Requests whose keys were refused.
+    refusals: usize,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct MemoryStore {
-    pub(super) port: u16,
+pub struct MemoryStore {
+    port: u16,
     rules: Rules,
+    /// The issuer of the only keys that it accepts.
+    issuer: Option<KeyIssuer>,
     inner: Arc<Mutex<Inner>>,
 }
 
-struct Request {
-    line: String,
-    headers: HashMap<String, String>,
-    body: Vec<u8>,
-}
-
 impl MemoryStore {
-    pub(super) fn start(rules: Rules) -> MemoryStore {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let store = MemoryStore { port, rules, inner: Arc::default() };
+    /// Accepts any keys.
+    pub fn start(rules: Rules) -> MemoryStore {
+        MemoryStore::listen(rules, None)
+    }
+
+    /// Accepts only the keys of an issuer.
+    pub fn start_for(issuer: &KeyIssuer) -> MemoryStore {
+        MemoryStore::listen(Rules::PLAIN, Some(issuer.clone()))
+    }
+
+    fn listen(rules: Rules, issuer: Option<KeyIssuer>) -> MemoryStore {
+        let store = MemoryStore { port: 0, rules, issuer, inner: Arc::default() };
         let shared = store.clone();
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let store = shared.clone();
-                // A client may disconnect at any time.
-                thread::spawn(move || drop(store.serve(&client)));
-            }
-        });
-        store
+        MemoryStore { port: http::listen(move |request| shared.respond(request)), ..store }
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
+    /// How many requests it has refused for their keys.
+    pub fn refusals(&self) -> usize {
+        self.inner().refusals
     }
 
     /// How many requests had this in their method or path since the last call.
-    pub(super) fn take_requests(&self, with: &str) -> usize {
-        let requests = std::mem::take(&mut self.inner.lock().unwrap().requests);
+    pub fn take_requests(&self, with: &str) -> usize {
+        let requests = std::mem::take(&mut self.inner().requests);
         requests.iter().filter(|request| request.contains(with)).count()
     }
 
-    pub(super) fn insert(&self, path: &str, text: &str) {
-        self.inner.lock().unwrap().objects.insert(path.to_owned(), (text.into(), 0));
+    pub fn insert(&self, path: &str, text: &str) {
+        self.inner().objects.insert(path.to_owned(), (text.into(), 0));
     }
 
     /// The paths of the objects that have this in their path.
-    pub(super) fn keys(&self, with: &str) -> Vec<String> {
-        let inner = self.inner.lock().unwrap();
+    pub fn keys(&self, with: &str) -> Vec<String> {
+        let inner = self.inner();
         inner.objects.keys().filter(|key| key.contains(with)).cloned().collect()
     }
 
-    pub(super) fn copy(&self, from: &str, to: &str) {
-        let mut inner = self.inner.lock().unwrap();
+    pub fn copy(&self, from: &str, to: &str) {
+        let mut inner = self.inner();
         let copies: Vec<_> = inner
             .objects
             .iter()
@@ -120,21 +129,13 @@ impl MemoryStore {
         inner.objects.extend(copies);
     }
 
-    fn serve(&self, client: &TcpStream) -> io::Result<()> {
-        let mut reader = BufReader::new(client);
-        while let Some(request) = read(&mut reader)? {
-            let (status, tag, body) = self.answer(&request);
-            let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n", body.len());
-            let tag = tag.map_or_else(String::new, |tag| format!("etag: \"{tag}\"\r\n"));
-            let mut client = client;
-            client.write_all(&[head.as_bytes(), tag.as_bytes(), b"\r\n", &body].concat())?;
-        }
-        Ok(())
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("no test has failed")
     }
 
     fn list(&self, inner: &Inner, bucket: &str, target: &str) -> String {
         let parameter = |name: &str| {
-            let value = target.split(['?', '&', ' ']).find_map(|pair| pair.strip_prefix(name));
+            let value = target.split(['?', '&']).find_map(|pair| pair.strip_prefix(name));
             value.unwrap_or_default().replace("%2F", "/")
         };
         let page = |names: &str, token: Option<&str>| {
@@ -160,15 +161,21 @@ impl MemoryStore {
         page(&names, keys.next().map(|_| "more"))
     }
 
-    /// Status, tag and body.
-    fn answer(&self, request: &Request) -> (&'static str, Option<u64>, Vec<u8>) {
+    fn respond(&self, request: &Request) -> Response {
         let refused = |status: &'static str| {
-            let code = status.split_once(' ').unwrap().1;
-            (status, None, format!("<Error><Code>{code}</Code></Error>").into_bytes())
+            let (_, code) = status.split_once(' ').expect("a status has a name");
+            // Errors may repeat a secret of the request.
+            let token = request.header("x-amz-security-token").unwrap_or_default();
+            let error = format!("<Error><Code>{code}</Code><Message>{token}</Message></Error>");
+            Response::new(status, error)
         };
-        let mut inner = self.inner.lock().unwrap();
-        let (method, rest) = request.line.split_once(' ').unwrap();
-        let key = rest.split([' ', '?']).next().unwrap().to_owned();
+        let mut inner = self.inner();
+        if let Some(Err(status)) = self.issuer.as_ref().map(|issuer| issuer.check(request)) {
+            inner.refusals += 1;
+            return refused(status);
+        }
+        let (method, rest) = (request.method.as_str(), request.target.as_str());
+        let key = rest.split_once('?').map_or(rest, |(path, _)| path).to_owned();
         inner.requests.push(format!("{method} {key}"));
         let number = inner.requests.len();
         if self.rules.busy.is_some_and(|busy| number.is_multiple_of(busy)) {
@@ -177,15 +184,15 @@ impl MemoryStore {
         let there = inner.objects.get(&key).cloned();
         match method {
             "GET" if rest.contains("list-type=2") => {
-                ("200 OK", None, self.list(&inner, &key, rest).into_bytes())
+                Response::new("200 OK", self.list(&inner, &key, rest))
             }
             "GET" => match there {
-                Some((body, tag)) => ("200 OK", Some(tag), body),
+                Some((body, tag)) => Response { status: "200 OK", tag: Some(tag), body },
                 None => refused("404 NoSuchKey"),
             },
             "DELETE" => {
                 inner.objects.remove(&key);
-                ("204 NoContent", None, Vec::new())
+                Response::new("204 NoContent", "")
             }
             "PUT" => {
                 // Base64 of 16 bytes.
@@ -215,28 +222,9 @@ impl MemoryStore {
                 }
                 let tag = number as u64;
                 inner.objects.insert(key, (request.body.clone(), tag));
-                ("200 OK", Some(tag), Vec::new())
+                Response { status: "200 OK", tag: Some(tag), body: Vec::new() }
             }
             _ => refused("501 NotImplemented"),
         }
     }
-}
-
-/// The next request of a connection; `None` at its end.
-fn read(reader: &mut BufReader<&TcpStream>) -> io::Result<Option<Request>> {
-    let mut line = String::new();
-    if reader.read_line(&mut line)? == 0 {
-        return Ok(None);
-    }
-    let mut headers = HashMap::new();
-    loop {
-        let mut header = String::new();
-        reader.read_line(&mut header)?;
-        let Some((name, value)) = header.trim_end().split_once(": ") else { break };
-        headers.insert(name.to_ascii_lowercase(), value.to_owned());
-    }
-    let length = headers.get("content-length").map_or(0, |length| length.parse().unwrap());
-    let mut body = vec![0; length];
-    reader.read_exact(&mut body)?;
-    Ok(Some(Request { line, headers, body }))
 }

@@ -1,0 +1,117 @@
+//! Requests to a service that issues credentials. They use no proxy and follow no redirect, so a
+//! token reaches only the configured host.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Request, Response};
+use model::config::ServiceUrl;
+use serde_json::Value;
+
+use crate::retry;
+use crate::s3::answer::{WORDS_MAX, element, redact};
+use crate::s3::wire::Wire;
+
+/// Attempts of a request that fails in a way that may pass. Commands do not retry otherwise.
+const TRIES: u32 = 3;
+/// The time for one attempt.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Credentials have some kilobytes.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+
+pub(super) struct Service {
+    url: ServiceUrl,
+    wire: Wire,
+}
+
+/// A request to a service.
+#[derive(Default)]
+pub(super) struct Call<'a> {
+    pub(super) method: &'a str,
+    /// What follows the path of the service's URL.
+    pub(super) path: &'a str,
+    pub(super) header: Option<(&'a str, &'a str)>,
+    pub(super) body: &'a str,
+    /// What must not appear in an error, should the service repeat it.
+    pub(super) secrets: &'a [&'a str],
+}
+
+impl Service {
+    /// # Errors
+    /// If the URL needs TLS and the system has no CA certificates.
+    pub(super) fn new(url: &ServiceUrl) -> Result<Service, String> {
+        Ok(Service { url: url.clone(), wire: Wire::new(url.secure, &url.authority)? })
+    }
+
+    /// The body of a successful response.
+    ///
+    /// # Errors
+    /// The cause, in one line without secrets.
+    pub(super) async fn call(&self, call: Call<'_>) -> Result<String, String> {
+        let mut failed = 0;
+        let response = loop {
+            let response = self.attempt(&call).await;
+            let status = response.as_ref().map(|response| response.status().as_u16());
+            failed += 1;
+            if failed == TRIES || !matches!(status, Ok(429 | 500..) | Err(_)) {
+                break response.map_err(|error| format!("{self} cannot be reached: {error}"))?;
+            }
+            retry::pause(failed).await;
+        };
+        let text = String::from_utf8_lossy(response.body());
+        let status = response.status().as_u16();
+        let (code, message) = error_of(&text);
+        // An instance's service reports some errors with the status 200.
+        if status == 200 && code.as_deref().is_none_or(|code| code == "Success") {
+            return Ok(text.into_owned());
+        }
+        let cause: Vec<String> = code.into_iter().chain(message).collect();
+        let path = Some(&*self.url.path).filter(|path| *path != "/");
+        let cause = redact(&redact(&cause.join(": "), call.secrets), path.as_slice());
+        let cause: String = cause.replace(char::is_control, " ").chars().take(WORDS_MAX).collect();
+        Err(format!("{self} responded {status} {cause}").trim_end().to_owned())
+    }
+
+    async fn attempt(&self, call: &Call<'_>) -> Result<Response<Bytes>, String> {
+        let mut request = Request::builder()
+            .method(call.method)
+            .uri(format!("{}{}", self.url.path, call.path))
+            .header("host", &*self.url.authority)
+            // The next request comes too late for an idle connection to survive.
+            .header("connection", "close");
+        if call.method != "GET" {
+            request = request.header("content-length", call.body.len());
+        }
+        if let Some((name, value)) = call.header {
+            request = request.header(name, value);
+        }
+        let body = Full::new(Bytes::copy_from_slice(call.body.as_bytes()));
+        let request = request.body(body).map_err(|error| error.to_string())?;
+        let response = tokio::time::timeout(TIMEOUT, self.wire.send(request, RESPONSE_BYTES_MAX));
+        response.await.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.url, f)
+    }
+}
+
+/// The code and the message of an error in XML, JSON or plain text. Other fields may hold keys.
+fn error_of(text: &str) -> (Option<String>, Option<String>) {
+    let text = text.trim();
+    if text.starts_with('<') {
+        let field = |name| element(text, name).map(str::to_owned);
+        return (field("Code"), field("Message"));
+    }
+    if text.starts_with('{') {
+        let json: Value = serde_json::from_str(text).unwrap_or_default();
+        let field = |names: [&str; 2]| names.iter().find_map(|name| json[*name].as_str());
+        let (code, message) = (field(["Code", "code"]), field(["Message", "message"]));
+        return (code.map(str::to_owned), message.map(str::to_owned));
+    }
+    (None, text.lines().next().map(str::to_owned))
+}
