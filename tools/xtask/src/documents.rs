@@ -10,7 +10,9 @@ use model::metric::{self, Metric};
 
 use crate::{monitoring, package};
 
-const NOTE: &str = "<!-- Written by `cargo xtask docs` from the tables of `engine/model`. -->";
+/// Marks a page as generated.
+pub(crate) const NOTE: &str =
+    "<!-- Written by `cargo xtask docs` from the tables of `engine/model`. -->";
 
 /// Every generated document: its path and its text.
 pub(crate) fn all() -> Vec<(&'static str, String)> {

@@ -7,15 +7,19 @@ pub(crate) struct Source {
     pub(crate) code: Vec<String>,
     /// String literals as written, each with its first line.
     pub(crate) strings: Vec<(usize, String)>,
+    /// Line comments with their `//`, each with its line.
+    pub(crate) comments: Vec<(usize, String)>,
 }
 
 impl Source {
     pub(crate) fn parse(text: &str) -> Source {
-        let mut source = Source { code: vec![String::new()], strings: Vec::new() };
+        let mut source = Source { code: vec![String::new()], ..Source::default() };
         let mut rest = text;
         while let Some(first) = rest.chars().next() {
             let length = if rest.starts_with("//") {
-                rest.find('\n').unwrap_or(rest.len())
+                let length = rest.find('\n').unwrap_or(rest.len());
+                source.comments.push((source.code.len(), rest[..length].to_owned()));
+                length
             } else if rest.starts_with("/*") {
                 block_comment(rest)
             } else if let Some(delimiter) = Delimiter::begins(rest) {

@@ -1,5 +1,9 @@
-//! Code rules that neither the compiler nor clippy checks. Each rule looks at one file, except for
-//! the dependencies between crates. A finding names file, line and rule.
+//! Code rules that neither the compiler nor clippy checks. A finding names file, line and rule.
+
+mod links;
+mod markdown;
+mod order;
+mod width;
 
 use std::fmt;
 
@@ -80,8 +84,12 @@ pub(crate) fn check(files: &[File]) -> Vec<Finding> {
         any_file(file, &mut findings);
         if file.path.ends_with(".rs") {
             rust_file(file, &mut findings);
+        } else if file.path.ends_with(".md") {
+            width::check_page(file, &mut findings);
         }
     }
+    order::check_sizes(files, &mut findings);
+    links::check(files, &mut findings);
     edges(files, &mut findings);
     findings.0
 }
@@ -143,6 +151,8 @@ fn rust_file(file: &File, findings: &mut Findings) {
         literals(file, &source, findings);
     }
     forbids_unsafe(file, &source, findings);
+    order::check_imports(file, &source, findings);
+    width::check_comments(file, &source, findings);
 }
 
 fn code(file: &File, source: &Source, findings: &mut Findings) {

@@ -1,3 +1,7 @@
+mod links;
+mod order;
+mod width;
+
 use crate::tidy;
 use crate::tree::File;
 
@@ -7,7 +11,11 @@ fn file(path: &str, text: &str) -> File {
 
 /// The findings for one file, as lines.
 fn findings(path: &str, text: &str) -> Vec<String> {
-    tidy::check(&[file(path, text)]).iter().map(ToString::to_string).collect()
+    findings_of(&[file(path, text)])
+}
+
+fn findings_of(files: &[File]) -> Vec<String> {
+    tidy::check(files).iter().map(ToString::to_string).collect()
 }
 
 #[track_caller]
