@@ -6,7 +6,8 @@ pub(crate) mod api;
 pub(crate) mod body;
 pub(crate) mod compress;
 pub(crate) mod first_request;
-mod http2;
+pub(crate) mod forwarded;
+pub(crate) mod http2;
 pub(crate) mod link;
 pub(crate) mod list_turns;
 pub(crate) mod origin;
@@ -30,6 +31,7 @@ use std::time::{Duration, Instant};
 
 use api::{Connection, Listener};
 use bytes::Bytes;
+use http2::preface;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use link::{Link, Overdue};
@@ -181,6 +183,9 @@ async fn refuse(shared: Rc<Shared>, stream: TcpStream, listener: Listener) {
             let head = runtime::rt::timeout(FIRST_REQUEST, first_head(&socket)).await;
             let problem = Shared::full(listener).into();
             let reply = match head {
+                Some(head) if preface::begins(&head) => {
+                    return send_last(&socket, preface::REFUSAL).await;
+                }
                 Some(head) if sse::is_wanted_by(&head) => reply::stream_problem(&problem),
                 _ => reply::problem(&problem),
             };
@@ -210,8 +215,11 @@ async fn first_head(socket: &Socket) -> Vec<u8> {
 
 /// Sends a response without reading a request, and closes the connection.
 async fn tell(socket: &Socket, reply: Reply) {
-    let whole = reply::last(reply, true);
-    if poll_fn(|cx| socket.poll_put(cx, &whole)).await.is_ok() {
+    send_last(socket, &reply::last(reply, true)).await;
+}
+
+async fn send_last(socket: &Socket, bytes: &[u8]) {
+    if poll_fn(|cx| socket.poll_put(cx, bytes)).await.is_ok() {
         linger(socket).await;
     }
 }
@@ -321,7 +329,11 @@ async fn serve(shared: Rc<Shared>, mut stream: TcpStream, listener: Listener, ma
         listener,
         upgrade: RefCell::default(),
     });
-    let ended = if socket.speaks_http2() {
+    let speaks_http2 = match tls {
+        Some(_) => socket.speaks_http2(),
+        None => preface::is_sent(&connection, &socket).await,
+    };
+    let ended = if speaks_http2 {
         // Boxed, so that a connection with HTTP/1.1 keeps no room for it.
         Box::pin(http2::serve(&connection, &socket)).await
     } else {

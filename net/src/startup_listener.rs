@@ -20,6 +20,7 @@ use runtime::rt::listen_blocking;
 use serde_json::json;
 
 use crate::http::api::{TOKEN, detail, live, ready};
+use crate::http::http2::preface;
 use crate::http::reply;
 use crate::operator::{mode, start, starting_overview};
 use crate::server_tls::ServerTls;
@@ -191,6 +192,9 @@ fn speak(client: &mut (impl Read + Write), node: &StartingNode) -> io::Result<()
 
 /// The complete response to the head of a request.
 fn respond(head: &[u8], node: &StartingNode) -> Vec<u8> {
+    if preface::begins(head) {
+        return preface::REFUSAL.to_vec();
+    }
     let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
     let line = String::from_utf8_lossy(line);
     let mut words = line.split(' ');

@@ -33,14 +33,13 @@ use crate::auth::Scope;
 use crate::http::api::{ClientConnection, delete_session, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
-use crate::http::{Shared, body};
+use crate::http::{Shared, body, forwarded};
 use crate::params::percent_decode;
 use crate::problem::Problem;
 
 const NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
 const UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
 const CLOSED: HeaderName = HeaderName::from_static("stream-closed");
-const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
@@ -266,9 +265,9 @@ fn tell_end(reply: &mut Reply, offsets: Offsets, last: Seq, closed: bool) {
 
 /// The scheme and host by which a client has reached this server.
 fn origin(headers: &HeaderMap, shared: &Shared) -> String {
-    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    let scheme = text(X_FORWARDED_PROTO).unwrap_or(shared.scheme());
-    format!("{scheme}://{}", text(HOST).unwrap_or("localhost"))
+    let scheme = forwarded::scheme(headers).unwrap_or(shared.scheme());
+    let host = headers.get(HOST).and_then(|value| value.to_str().ok());
+    format!("{scheme}://{}", host.unwrap_or("localhost"))
 }
 
 /// A text of digits and the like.

@@ -1,10 +1,12 @@
-//! HTTP/2, which clients choose in the TLS handshake. The crate `h2` implements the protocol. This module drives it
+//! HTTP/2, which clients choose in the TLS handshake or by their first bytes ([`preface`]). The crate
+//! `h2` implements the protocol. This module drives it
 //! for one connection and starts a task for each stream; `stream` answers one request there, with the handlers of
 //! HTTP/1.1 and a [`Link`] of its own. A stream counts as a connection, since it costs as much memory.
 //!
 //! Absences: no WebSocket over HTTP/2 (RFC 8441), since browsers open a connection with HTTP/1.1 for each. No timer:
 //! the sweep over the links finds idle connections and stalled streams.
 
+pub(crate) mod preface;
 mod stream;
 
 use std::cell::Cell;

@@ -99,7 +99,8 @@ impl Socket {
             self.0.link.has_read();
             let taken = most.min(early.len());
             let outcome = take(&early[..taken]);
-            early.drain(..taken);
+            // An idle connection keeps no buffer.
+            *early = early.split_off(taken);
             return Poll::Ready(Ok(outcome));
         }
         let mut scratch = self.0.scratch.0.borrow_mut();
@@ -111,6 +112,23 @@ impl Socket {
             self.0.link.has_read();
         }
         Poll::Ready(Ok(take(&scratch[..read])))
+    }
+
+    /// Reads the bytes that are available, and keeps them for [`Socket::poll_take`]. Returns their
+    /// number; 0 at the end of the stream.
+    pub(super) fn poll_peek_more(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut scratch = self.0.scratch.0.borrow_mut();
+        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch))?;
+        if 0 < read {
+            self.0.link.has_read();
+            self.0.early.borrow_mut().extend_from_slice(&scratch[..read]);
+        }
+        Poll::Ready(Ok(read))
+    }
+
+    /// Shows the bytes that were read and not yet taken.
+    pub(super) fn peeked<T>(&self, inspect: impl FnOnce(&[u8]) -> T) -> T {
+        inspect(&self.0.early.borrow())
     }
 
     /// Detects that the client closes its sending half. hyper reads nothing while it sends a
@@ -241,7 +259,7 @@ impl Socket {
         self.0.wire.borrow_mut().poll_close(cx)
     }
 
-    /// Whether the client has chosen HTTP/2.
+    /// Whether the client has chosen HTTP/2 in its TLS handshake.
     pub(super) fn speaks_http2(&self) -> bool {
         self.0.wire.borrow().speaks_http2()
     }

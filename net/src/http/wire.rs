@@ -45,7 +45,7 @@ impl Wire {
         }
     }
 
-    /// Whether the client has chosen HTTP/2, which it can in TLS alone.
+    /// Whether the client has chosen HTTP/2 in its TLS handshake.
     pub(crate) fn speaks_http2(&self) -> bool {
         match self {
             Wire::Plain(_) => false,

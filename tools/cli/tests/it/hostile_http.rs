@@ -129,7 +129,7 @@ fn what_could_be_two_requests_is_refused_and_the_connection_ends() {
 fn what_is_spoken_elsewhere_ends_the_connection() {
     let server = Server::shared();
     let greetings: [&[u8]; 4] = [
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+        b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n",
         b"SSH-2.0-OpenSSH_9.6\r\n",
         b"*1\r\n$4\r\nPING\r\n",
         b"\x00\x00\x00\x08\x04\xd2\x16\x2f",

@@ -1,5 +1,7 @@
 //! HTTP/2: curl, a client with many streams on one connection, and a browser with more streams than HTTP/1.1 allows.
 
+mod plain;
+
 use std::future::Future;
 use std::path::PathBuf;
 use std::process::Command;
