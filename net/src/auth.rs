@@ -168,6 +168,15 @@ impl Caller {
         self.rate.as_ref().map_or(Ok(()), Rate::take)
     }
 
+    /// The kind of its token, as audit lines name it; `None` without a token.
+    pub(crate) fn token_kind(&self) -> Option<&'static str> {
+        match self.source {
+            Source::Anybody => None,
+            Source::Issuer => Some("jwt"),
+            Source::Server => Some("issued_token"),
+        }
+    }
+
     /// The one session that the token is limited to, if there is one.
     pub(crate) fn lock(&self) -> Option<&SessionId> {
         if let [only] = &self.only[..] { Some(only) } else { None }

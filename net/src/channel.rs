@@ -28,6 +28,7 @@ use model::limits::{
     CHANNEL_TOPICS_MAX,
 };
 
+use crate::audit::{self, Actor, Entry};
 use crate::auth::{Caller, Scope};
 use crate::context::Permit;
 use crate::http::Shared;
@@ -180,7 +181,10 @@ impl Socket {
                 return self.refuse(names, &message.topic, "too_many_topics");
             }
             Ok(subject) => subject,
-            Err(reason) => return self.refuse(names, &message.topic, reason),
+            Err(reason) => {
+                self.audit_join(&message.topic, Err(reason));
+                return self.refuse(names, &message.topic, reason);
+            }
         };
         let id = self.next;
         self.next += 1;
@@ -196,6 +200,17 @@ impl Socket {
         };
         self.names.insert(topic.name.clone(), id);
         self.topics.insert(id, topic);
+    }
+
+    /// Writes the audit line of a join, which was accepted or refused for a reason.
+    fn audit_join(&self, topic: &str, joined: Result<(), &str>) {
+        let outcome = joined.map_err(|reason| match reason {
+            EXPIRED => Code::Unauthorized,
+            _ => *Code::ALL.iter().find(|code| code.name() == reason).unwrap_or(&Code::NotFound),
+        });
+        audit::answered(outcome, || {
+            (Actor::caller(&self.shared, &self.link, &self.caller), Entry::of_topic(topic))
+        });
     }
 
     fn messages(&self, kind: Kind, id: &str) -> Result<Subject, &'static str> {
@@ -247,12 +262,14 @@ impl Socket {
             TopicOutput::Joined => {
                 let (join_ref, reference) = (topic.join_ref.clone(), topic.reference.clone());
                 let name = topic.name.clone();
+                self.audit_join(&name, Ok(()));
                 self.say((&join_ref, &reference), &name, "phx_reply", OK);
             }
             TopicOutput::Refused(reason) => {
                 let topic = self.topics.remove(&id).expect("it is there");
                 self.names.remove(&topic.name);
                 self.waiting.remove(&id);
+                self.audit_join(&topic.name, Err(reason));
                 self.refuse((&topic.join_ref, &topic.reference), &topic.name, reason);
             }
             TopicOutput::Push(event, payload) => {

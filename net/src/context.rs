@@ -31,6 +31,7 @@ use model::json::surrogates::replace_unpaired;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
 use serde_json::Value;
 
+use crate::audit::{self, Actor, Entry};
 use crate::http::api::input::{self, Input};
 use crate::http::api::websocket::Handshake;
 use crate::http::api::{ClientConnection, Connection, takes_json, unexpected};
@@ -86,8 +87,20 @@ async fn try_serve(
     if !takes_json(request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
-    let connection = client.connection;
-    let api = Api { client, kind, id };
+    let (api, method) = (Api { client, kind, id }, request.method().clone());
+    let reply = handle(&api, operation, request).await;
+    audit::answered(audit::outcome(&reply), || {
+        (Actor::of(&api.client), Entry::of_context(&method, Some(api.id.as_str())))
+    });
+    reply
+}
+
+async fn handle(
+    api: &Api<'_>,
+    operation: ContextOperation,
+    request: Request<RequestBody>,
+) -> Result<Reply, Problem> {
+    let (connection, kind) = (api.client.connection, api.kind);
     match operation {
         ContextOperation::Get => api.record(ContextQuery::Record(kind, api.id.clone())).await,
         ContextOperation::Delete => api.delete().await,
@@ -175,7 +188,7 @@ impl Api<'_> {
         }
     }
 
-    /// Logs a change for an audit trail, without the contents of messages.
+    /// Logs a change at the level `debug`, without the contents of messages.
     fn log_change(&self, change: &str, seq: u64, version: u64) {
         let id = self.id.as_str();
         match self.kind {
@@ -199,7 +212,11 @@ impl Api<'_> {
     }
 
     async fn delete(&self) -> Result<Reply, Problem> {
-        if let ContextReply::Record(record) = self.change(Action::Tombstone).await? {
+        let entry = Entry::new(audit::Action::ContextDelete, Some(self.id.as_str()));
+        let audited = entry.begin(Actor::of(&self.client));
+        let deleted = self.change(Action::Tombstone).await;
+        audited.end(audit::outcome(&deleted));
+        if let ContextReply::Record(record) = deleted? {
             let change = match self.kind {
                 Kind::Context => "context.tombstoned",
                 Kind::Conversation => "conversation.tombstoned",

@@ -3,6 +3,7 @@
 //!
 //! In reading order: [`CoreListeners`] are those of one core; `http` serves connections, with TLS if
 //! a [`ServerTls`] is configured; `http::api` handles requests; `auth` authenticates callers;
+//! `audit` logs what they delete and what they are refused;
 //! `json_fields` and `params` parse what clients send, `event` and `session` validate it; `render`
 //! writes responses; `context` serves the two older APIs and `tokens` counts tokens for them;
 //! `tail` streams one session over `ws`, `channel` streams many; [`Exposition`] renders the
@@ -35,6 +36,7 @@
 //! glommio.
 #![forbid(unsafe_code)]
 
+mod audit;
 mod auth;
 mod changes_stream;
 mod channel;
@@ -98,7 +100,7 @@ pub use expiry::certificates_end;
 pub use exposition::{Exposition, ExpositionError};
 pub use meters::AppendMeters;
 pub use operator::{
-    ArchiveBacklog, ArchiveState, ArchiveWatch, Notices, Operator, OperatorConfig, Startup,
+    ArchiveBacklog, ArchiveState, ArchiveWatch, Bounds, Notices, Operator, OperatorConfig, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use server_tls::{Announce, ServerTls};
@@ -211,6 +213,7 @@ impl CoreListeners {
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
             spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
+            spawn_local(operator::follow_other_archive(gateway.clone(), operator.clone()));
             spawn_local(operator::follow(gateway.clone(), operator));
         }
         if gateway.core() == 0 {

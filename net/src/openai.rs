@@ -20,6 +20,7 @@ use model::ids::SessionId;
 use model::limits::BATCH_EVENTS_MAX;
 use serde_json::{Value, json};
 
+use crate::audit::{self, Action, Actor, Entry};
 use crate::auth::Scope;
 use crate::event;
 use crate::http::api::input::{self, Input};
@@ -69,17 +70,30 @@ pub(crate) async fn serve(
     let method =
         if *request.method() == Method::HEAD { Method::GET } else { request.method().clone() };
     let path = request.uri().path().to_owned();
+    let reply = handle(&client, &method, &path, request).await;
+    audit::answered(audit::outcome(&reply), || {
+        (Actor::of(&client), Entry::of_openai(&method, &path))
+    });
+    reply
+}
+
+async fn handle(
+    client: &ClientConnection<'_>,
+    method: &Method,
+    path: &str,
+    request: Request<RequestBody>,
+) -> Result<Reply, Problem> {
     let segments: Vec<&str> = path.split('/').filter(|it| !it.is_empty()).skip(2).collect();
     let ["conversations", below @ ..] = &segments[..] else { return Err(Code::NotFound.into()) };
     let Some((id, below)) = below.split_first() else {
-        return match method {
-            Method::POST => create(&client, request).await,
+        return match *method {
+            Method::POST => create(client, request).await,
             _ => Err(Code::MethodNotAllowed.into()),
         };
     };
     let session = route::session(id)?;
-    let conversation = Conversation { client: &client, session };
-    match (&method, below) {
+    let conversation = Conversation { client, session };
+    match (method, below) {
         (&Method::GET, []) => conversation.read().await,
         (&Method::POST, []) => conversation.change(request).await,
         (&Method::DELETE, []) => conversation.delete().await,
@@ -280,11 +294,20 @@ impl Conversation<'_> {
         // The answer is the conversation.
         self.may(Scope::Read)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
-        let deletion = item::deletion(&self.existing(&row, id).await?);
+        let item = self.existing(&row, id).await?;
+        let deletion = item::deletion(&item);
         let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
+        let entry = Entry {
+            item: Some(item.id),
+            tenant: Some(row.creator.tenant_id.to_string()),
+            created_at: Some(row.created_at.to_string()),
+            ..Entry::new(Action::ItemDelete, Some(self.session.as_str()))
+        };
+        let change = entry.begin(Actor::of(self.client));
         // In a later session with this id, the seq would name another item.
-        append_batch(self.client, events, Some(row.created_at)).await?;
-        Ok(shown(&row))
+        let appended = append_batch(self.client, events, Some(row.created_at)).await;
+        change.end(audit::outcome(&appended));
+        appended.map(|_| shown(&row))
     }
 }
 

@@ -2,16 +2,20 @@
 //! commands. `commands` carries out commands, `follow` replicates them to each node, `members` shows
 //! which nodes hold which groups, `archive` the state of the archive, `notices` further warnings;
 //! `import` imports sessions, `tenants` moves them to other tenants, `zone` records where the node stands,
-//! `doubling` doubles the groups, `upgrade` records that all nodes are upgraded.
+//! `doubling` doubles the groups, `upgrade` records that all nodes are upgraded. `problems` finds
+//! what is wrong, for `overview` and for the alerts' `gauges`.
 
 mod archive;
 mod commands;
 pub(crate) mod doubling;
 mod follow;
+mod gauges;
 mod import;
 mod members;
 mod notices;
 mod overview;
+mod problems;
+mod session_store;
 mod start;
 mod tenants;
 mod upgrade;
@@ -25,6 +29,7 @@ use model::api::GroupRow;
 use model::cluster::{MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
 use model::error::Code;
+use model::health::Cause;
 use model::ids::{GroupId, Seq};
 use model::life::Life;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
@@ -36,14 +41,16 @@ use crate::peer::Links;
 pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
 pub(crate) use commands::{add, drain, prefer, release, remove, undrain};
 pub(crate) use follow::follow;
+use gauges::OtherArchive;
+pub(crate) use gauges::{follow_other_archive, measure};
 pub(crate) use import::{ArchivedEnd, Imported, import, parse as parse_import};
 pub(crate) use members::members;
 #[cfg(test)]
 pub(crate) use members::shares;
 pub use notices::Notices;
-#[cfg(test)]
-pub(crate) use overview::{Verdict, judge};
 pub(crate) use overview::{overview, reason, report, says_ready};
+#[cfg(test)]
+pub(crate) use problems::judge;
 pub(crate) use start::{start, starting_overview};
 pub(crate) use tenants::move_sessions;
 pub(crate) use upgrade::record_upgrade;
@@ -98,6 +105,15 @@ pub struct OperatorConfig {
     pub keeper: Option<SettingsFile>,
 }
 
+/// The bounds that decide when operators are warned.
+#[derive(Debug, Clone, Copy)]
+pub struct Bounds {
+    /// Bytes that sessions may hold in memory, on the whole node.
+    pub session_store_bytes: u64,
+    /// Whether eviction lets the data directory fill the disk up to the level of the warning.
+    pub fills_disk: bool,
+}
+
 /// The operators' interface of a node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Operator {
@@ -105,17 +121,21 @@ pub struct Operator {
     /// `None` for a node without an archive.
     archive: Option<ArchiveWatch>,
     pub(crate) archived_end: Option<ArchivedEnd>,
-    notices: Vec<Notices>,
+    notices: Vec<(Cause, Notices)>,
+    bounds: Bounds,
+    other_archive: OtherArchive,
 }
 
 impl Operator {
-    /// Without an archive and further warnings.
+    /// Without an archive, bounds and further warnings.
     pub fn new(config: OperatorConfig) -> Operator {
         Operator {
             config: Arc::new(config),
             archive: None,
             archived_end: None,
             notices: Vec::new(),
+            bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
+            other_archive: OtherArchive::default(),
         }
     }
 
@@ -135,10 +155,15 @@ impl Operator {
         Operator { archived_end: find.map(ArchivedEnd::new), ..self }
     }
 
-    /// Adds further warnings for operators.
     #[must_use]
-    pub fn with_notices(mut self, notices: Notices) -> Operator {
-        self.notices.push(notices);
+    pub fn with_bounds(self, bounds: Bounds) -> Operator {
+        Operator { bounds, ..self }
+    }
+
+    /// Adds further warnings for operators, which all have one cause.
+    #[must_use]
+    pub fn with_notices(mut self, cause: Cause, notices: Notices) -> Operator {
+        self.notices.push((cause, notices));
         self
     }
 

@@ -29,6 +29,7 @@ use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
 
 use self::offset::Offsets;
+use crate::audit::{self, Actor, Entry};
 use crate::auth::Scope;
 use crate::http::api::{ClientConnection, delete_session, unexpected};
 use crate::http::reply::{self, Reply};
@@ -117,16 +118,22 @@ pub(crate) async fn serve(
         method @ (Method::GET | Method::HEAD) => (Scope::Read, method),
         _ => return Err(Code::MethodNotAllowed.into()),
     };
-    client.caller.may(scope, Some(&session))?;
     let stream = Stream { client: &client, session };
-    match method {
+    let describe = || (Actor::of(&client), Entry::of_stream(&method, Some(&stream.session)));
+    if let Err(problem) = client.caller.may(scope, Some(&stream.session)) {
+        audit::answered(Err(problem.code()), describe);
+        return Err(problem);
+    }
+    let reply = match method {
         Method::POST => stream.append(request).await,
         // Boxed, so that an append keeps no room for them.
         Method::PUT => Box::pin(stream.create(*request)).await,
         Method::DELETE => Box::pin(stream.delete()).await,
         Method::HEAD => Box::pin(stream.head()).await,
         _ => Box::pin(stream.read(&request)).await,
-    }
+    };
+    audit::answered(audit::outcome(&reply), describe);
+    reply
 }
 
 /// One stream, as a request reaches it.

@@ -1,49 +1,200 @@
-# Written by `cargo xtask docs` from the table of metrics.
+# Written by `cargo xtask docs`. docs/operating/alerts.md explains each rule.
 groups:
   - name: starcite
     rules:
-      - alert: StarciteNotReady
-        expr: "sum by (instance) (starcite_groups_not_ready) > 0"
-        for: 5m
-        annotations:
-          summary: "Groups cannot commit or are behind on this node; `starcite status` shows which nodes are down."
-      - alert: StarciteDiskFull
-        expr: "sum by (instance) (starcite_no_space) > 0"
+      - alert: StarciteNoLeader
+        expr: "starcite_problem{cause='no_leader'} > 0"
         for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Groups have no leader, so their sessions take no appends; start the missing nodes."
+      - alert: StarciteClusterDivided
+        expr: "starcite_problem{cause='divided'} > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node takes no writes: most of its configured nodes belong to other clusters."
+      - alert: StarciteNodeDown
+        expr: "starcite_problem{cause='node_down'} > 0"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "This node cannot reach another node; `starcite status` names it."
+      - alert: StarciteNodeElsewhere
+        expr: "starcite_problem{cause='node_elsewhere'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A configured node belongs to another cluster; `starcite status` names it."
+      - alert: StarciteNotReady
+        expr: "sum by (instance) (starcite_groups_not_ready) > 0 or on (instance) starcite_problem{cause='node_not_ready'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node is not ready; `starcite status` shows why, and which nodes are down."
+      - alert: StarciteStartedOnCopy
+        expr: "starcite_problem{cause='started_on_copy'} > 0"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node started on a copy of its data and does not vote yet; start all other nodes."
+      - alert: StarciteAuthModesDiffer
+        expr: "starcite_problem{cause='other_auth_mode'} > 0"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Another node has another authentication mode; give all nodes the same."
+      - alert: StarciteShortOfCpu
+        expr: "sum by (instance) (starcite_slow) > 0 or on (instance) starcite_problem{cause='short_of_cpu'} > 0"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A core gets too little CPU time, so the node transfers leaderships to other nodes."
+      - alert: StarciteDiskFull
+        expr: "sum by (instance) (starcite_no_space) > 0 or on (instance) starcite_problem{cause='disk_full'} > 0"
+        for: 1m
+        labels:
+          severity: critical
         annotations:
           summary: "Appends are refused because the disk is full; free some space."
+      - alert: StarciteDiskLow
+        expr: "starcite_problem{cause='disk_low'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Less than 10 % of the disk is free; free space or enlarge the disk."
+      - alert: StarciteDiskFilling
+        expr: "starcite_problem{cause='disk_filling'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk is 80 % full; free space or enlarge the disk."
+      - alert: StarciteSessionStoreFull
+        expr: "starcite_problem{cause='session_store_full'} > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "New sessions are refused; delete sessions, give them more memory or add nodes."
+      - alert: StarciteSessionStoreFilling
+        expr: "starcite_problem{cause='session_store_filling'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Sessions use 80 % of their memory; delete some, give them more or add nodes."
+      - alert: StarciteErasureBlocked
+        expr: "starcite_problem{cause='erasure_blocked'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Deleted sessions cannot be erased; `starcite status` names the obstacle."
+      - alert: StarciteArchiveDown
+        expr: "starcite_problem{cause='archive_down'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node cannot use its archive; `starcite status` shows the store's error."
+      - alert: StarciteArchiveConflict
+        expr: "starcite_problem{cause='archive_conflict'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive holds other events of some sessions; `starcite status` names them."
+      - alert: StarciteArchivesDiffer
+        expr: "starcite_problem{cause='archives_differ'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Nodes use different archives; give all nodes the same archive settings."
+      - alert: StarciteCertificateExpires
+        expr: "(starcite_tls_certificate_expiry_timestamp_seconds > 0) < time() + 14 * 86400 or on (instance) starcite_problem{cause='certificate_expires'} > 0"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate expires within two weeks; check its renewal."
+      - alert: StarciteIssuerKeysMissing
+        expr: "starcite_problem{cause='issuer_keys_missing'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node cannot fetch the token issuer's keys; `starcite status` shows the error."
+      - alert: StarciteSubscriptionsFail
+        expr: "starcite_problem{cause='subscriptions_fail'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A subscription's worker cannot be notified; `starcite status` names it."
+      - alert: StarciteUnreachable
+        expr: "up == 0 and on (job, instance) max_over_time(starcite_build_info[7d])"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus cannot scrape the node; check whether its process runs."
+      - alert: StarciteDiskOverBound
+        expr: "starcite_disk_excess_bytes > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The data directory stays above its bound; eviction to the archive frees too little."
       - alert: StarciteBackpressure
         expr: "sum by (instance) (rate(starcite_event_store_backpressure_total[5m])) > 0"
         for: 10m
+        labels:
+          severity: warning
         annotations:
           summary: "Requests are refused (backpressure): memory, log or disk is full."
-      - alert: StarciteShortOfCpu
-        expr: "sum by (instance) (starcite_slow) > 0"
-        for: 10m
-        annotations:
-          summary: "A core gets too little CPU time, so the node transfers leaderships to other nodes."
       - alert: StarciteSlowDisk
         expr: "histogram_quantile(0.5, sum by (instance, le) (rate(starcite_log_sync_seconds_bucket[5m]))) > 0.005"
         for: 10m
+        labels:
+          severity: warning
         annotations:
           summary: "The median log sync takes more than 5 ms; `starcite doctor` measures the drive."
       - alert: StarciteDamagedBlocks
         expr: "sum by (instance) (rate(starcite_chunk_read_failures_total[5m])) > 0"
         for: 0m
+        labels:
+          severity: critical
         annotations:
           summary: "Stored blocks are damaged or can't be read; replace the drive."
       - alert: StarciteErasureFails
         expr: "sum by (instance) (rate(starcite_erasures_failed_total[5m])) > 0"
         for: 0m
+        labels:
+          severity: warning
         annotations:
           summary: "Events of deleted sessions cannot be overwritten; the server's log names the file."
       - alert: StarciteConnectionsRefused
         expr: "sum by (instance) (rate(starcite_connections_refused_total[5m])) > 0"
         for: 5m
+        labels:
+          severity: warning
         annotations:
           summary: "Too many connections are open; raise the limit on open files."
-      - alert: StarciteCertificateExpires
-        expr: "(starcite_tls_certificate_expiry_timestamp_seconds > 0) < time() + 14 * 86400"
-        for: 1h
+      - alert: StarciteAuditLinesDropped
+        expr: "sum by (instance) (rate(starcite_audit_lines_dropped_total{class!='unauthenticated'}[5m])) > 0"
+        for: 0m
+        labels:
+          severity: warning
         annotations:
-          summary: "The certificate for clients expires within two weeks; check its renewal."
+          summary: "Audit lines were dropped; check the log's reader, and look for a flood of refusals."

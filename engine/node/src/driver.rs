@@ -20,6 +20,7 @@ use crate::routing::hub::Hub;
 use crate::routing::peers::PeerQueues;
 use crate::status::meters::{Levels, ShardMeters};
 use crate::status::node_status::ShardStatus;
+use crate::status::session_refusals::SessionRefusals;
 use crate::status::stop::Stopper;
 use crate::storage::disk::ShardDisk;
 
@@ -137,6 +138,7 @@ impl Driver {
         let mut shown: Option<(Instant, bool)> = None;
         let mut drain_until: Option<Instant> = None;
         let mut warned = Warned::default();
+        let mut refusals = SessionRefusals::default();
         loop {
             self.gather(&mut inputs).await;
             if ending() {
@@ -154,8 +156,8 @@ impl Driver {
             };
             if shown.is_none_or(is_due) {
                 shown = Some((at, is_ready));
-                self.show(&meters);
-                self.warn(at, &mut warned);
+                self.show(&meters, &mut refusals);
+                self.warn(at, &refusals, &mut warned);
             }
             if self.stopper.listeners_closed() {
                 self.inbox.finish();
@@ -165,7 +167,7 @@ impl Driver {
                 }
             }
         }
-        self.show(&meters);
+        self.show(&meters, &mut refusals);
         // The inbox is closed first: other nodes continue to send, and the log would never become idle.
         self.inbox.close();
         self.await_disk(&mut inputs).await;
@@ -223,13 +225,15 @@ impl Driver {
         self.disk.begin(rt::runnable() == 0 && !self.inbox.waiting() && !self.shard.has_work());
     }
 
-    fn show(&self, meters: &ShardMeters) {
+    fn show(&self, meters: &ShardMeters, refusals: &mut SessionRefusals) {
         let levels = Levels {
             shard: self.shard.gauges(),
             requests: self.inbox.outstanding(),
             request_bytes: self.inbox.outstanding_bytes(),
         };
-        meters.count(&self.shard.facts());
+        let facts = self.shard.facts();
+        refusals.update(facts.session_backpressure, levels.shard.session_bytes, Instant::now());
+        meters.count(&facts);
         meters.show(&levels);
         let status = self.stopper.status();
         status.report(
@@ -239,6 +243,7 @@ impl Driver {
                 failing: self.shard.failing(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
+                refuses_sessions: refusals.are_current(),
             },
         );
         // Every shard has the same view of the other nodes, so one report is enough.
@@ -248,7 +253,7 @@ impl Driver {
     }
 
     /// Logs what an operator should know at once.
-    fn warn(&self, at: Instant, warned: &mut Warned) {
+    fn warn(&self, at: Instant, refusals: &SessionRefusals, warned: &mut Warned) {
         let shard = self.id.0;
         if self.shard.no_space() {
             if warned.no_space.replace(at).is_none() {
@@ -269,16 +274,16 @@ impl Driver {
                 tracing::info!(shard, "the log can be read again");
             }
         }
-        let is_over = self.shard.sessions_exceed_budget();
-        if std::mem::replace(&mut warned.sessions_exceed_budget, is_over) != is_over {
-            if is_over {
+        let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();
+        if std::mem::replace(&mut warned.session_store_is_full, is_full) != is_full {
+            if is_full {
                 tracing::warn!(
                     shard,
-                    "sessions hold more memory than {} allows: no new ones are taken",
+                    "sessions hold all the memory that {} allows: new ones are refused",
                     SESSION_STORE_MAX_SIZE.name
                 );
             } else {
-                tracing::info!(shard, "sessions are within their memory again");
+                tracing::info!(shard, "new sessions are no longer refused");
             }
         }
         let is_slow = self.shard.is_slow();
@@ -336,8 +341,7 @@ struct Warned {
     no_space: Option<Instant>,
     /// Whether a part of the log cannot be read back.
     log_read_fails: bool,
-    /// Whether sessions use more memory than their budget.
-    sessions_exceed_budget: bool,
+    session_store_is_full: bool,
     /// Whether the shard is short of CPU.
     is_slow: bool,
     /// How often groups have begun to throttle appends for a learner.

@@ -4,5 +4,6 @@ pub(crate) mod majority;
 pub(crate) mod meters;
 pub(crate) mod node_status;
 pub(crate) mod resources;
+pub(crate) mod session_refusals;
 pub(crate) mod start_progress;
 pub(crate) mod stop;

@@ -12,6 +12,7 @@ pub(crate) use ops::{TOKEN, detail, live, ready};
 mod runs;
 mod sessions;
 mod tail;
+mod token;
 pub(crate) mod websocket;
 pub(crate) use copy::{SessionBeginning, begin, inserted_at};
 pub(crate) use create::new_session;
@@ -37,6 +38,7 @@ use model::route::Operation;
 use node::Tail;
 use runtime::rt;
 
+use crate::audit::{self, Actor, Entry};
 use crate::auth::{Caller, Head};
 use crate::changes_stream::ChangesStream;
 use crate::http::link::Link;
@@ -130,6 +132,7 @@ async fn serve(
     content: &mut Content,
 ) -> Result<Reply, Problem> {
     if connection.shared.local_only && !origin::is_local(request.headers()) {
+        audit::rejected(connection, &request, Code::ForbiddenOrigin);
         return Err(Code::ForbiddenOrigin.into());
     }
     if !names_one_host(&request) {
@@ -178,14 +181,23 @@ async fn serve(
         Err(_) if is(&route, Operation::OpenSocket) => return Ok(websocket::refused()),
         admitted => admitted?,
     };
-    let route = route?;
-    if let Some((scope, session)) = route.needs() {
-        caller.may(scope, session)?;
+    let (route, client) = (route?, ClientConnection { connection, caller });
+    let describe = || (Actor::of(&client), Entry::of_route(&route));
+    if let Some((scope, session)) = route.needs()
+        && let Err(problem) = client.caller.may(scope, session)
+    {
+        audit::answered(Err(problem.code()), describe);
+        return Err(problem);
     }
     if !takes_answer(&route, request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
-    handle(&ClientConnection { connection, caller }, &route, request, content).await
+    let reply = handle(&client, &route, request, content).await;
+    // That handler writes its own audit line, since the ids are in the body.
+    if route.operation != Operation::CreateSession {
+        audit::answered(audit::outcome(&reply), describe);
+    }
+    reply
 }
 
 /// Answers one of OpenAI's clients, which read refusals in a form of their own.
@@ -226,13 +238,14 @@ pub(crate) async fn caller(
 ) -> Result<Rc<Caller>, Problem> {
     let Shared { gate, contexts, .. } = &*connection.shared;
     let key = contexts.api_key.as_ref();
+    let rejected = |problem: &Problem| audit::rejected(connection, request, problem.code());
     if !gate.takes_tokens() || is_older {
-        context::check_key(key, request)?;
+        context::check_key(key, request).inspect_err(rejected)?;
     }
     if gate.takes_tokens() && is_older && key.is_some() {
         return Ok(gate.key_holder());
     }
-    gate.admit(&Head::of(request)).await
+    gate.admit(&Head::of(request)).await.inspect_err(rejected)
 }
 
 fn is(route: &Result<Route, Problem>, operation: Operation) -> bool {
@@ -281,11 +294,7 @@ async fn handle(
             let permit = connection.shared.context_sockets.admit()?;
             websocket::channels(client, &request, Some(permit))
         }
-        O::IssueToken => {
-            let input = Box::pin(Input::read(connection, *request)).await?;
-            let issued = connection.shared.gate.issue(&client.caller, input.body())?;
-            Ok(reply::json(StatusCode::OK, Bytes::from(issued.to_string())))
-        }
+        O::IssueToken => Box::pin(token::issue(client, *request)).await,
         // Health, and operators' routes, are answered before a client is asked for.
         O::Live | O::Ready | O::Metrics | O::Description | O::Page | O::Status => not_served(),
         O::Script | O::Demo | O::DemoFile => not_served(),

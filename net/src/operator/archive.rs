@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::health::Cause;
 use model::ids::{ArchiveId, SessionId};
 use serde_json::{Value, json};
 
@@ -84,14 +85,14 @@ impl fmt::Debug for ArchiveWatch {
 }
 
 /// Warnings about one node's archive; each text follows the node's name.
-pub(super) fn troubles(archive: &Value) -> Vec<String> {
+pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
     let mut troubles = Vec::new();
     if let Some(error) = archive["error"].as_str() {
         let waiting = match archive["pending_events"].as_u64() {
             Some(events) => format!("{events} events wait"),
             None => "new events wait".to_owned(),
         };
-        troubles.push(format!("cannot use its archive, {waiting}: {error}"));
+        troubles.push((Cause::ArchiveDown, format!("cannot use its archive, {waiting}: {error}")));
     }
     let refused = archive["refused_sessions"].as_u64().unwrap_or(0);
     if 0 < refused {
@@ -100,10 +101,11 @@ pub(super) fn troubles(archive: &Value) -> Vec<String> {
         let sessions =
             if refused == 1 { "a session".to_owned() } else { format!("{refused} sessions") };
         let more = if (named.len() as u64) < refused { ", ..." } else { "" };
-        troubles.push(format!(
+        let text = format!(
             "does not archive {sessions} of which the archive holds other events: {}{more}",
             named.join(", ")
-        ));
+        );
+        troubles.push((Cause::ArchiveConflict, text));
     }
     troubles
 }

@@ -30,6 +30,15 @@ pub(crate) enum ImportRequest {
     Restore(Restore),
 }
 
+impl ImportRequest {
+    pub(crate) fn session(&self) -> &SessionId {
+        match self {
+            ImportRequest::Earlier(with) => &with.part.session,
+            ImportRequest::Restore(restore) => restore.session(),
+        }
+    }
+}
+
 /// Parses the body of a request, which has the form of a command in the Raft log.
 ///
 /// # Errors

@@ -5,40 +5,19 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName};
+use model::health::Cause;
 use node::storage::data_dir::provenance::Provenance;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
 use serde_json::{Value, json};
 
 use crate::history::History;
 
-use super::archive::{archives, disagreement, troubles};
+use super::archive::archives;
 use super::members::{Share, place, shares};
+use super::problems::judge;
+use super::session_store::SessionStore;
 use super::start::start;
-use super::{Notices, Operator, name_of};
-
-/// Free disk space below this percentage gives a warning.
-const DISK_FREE_PERCENT_MIN: u64 = 10;
-
-/// The health of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
-    /// Nothing needs an operator.
-    Healthy,
-    /// All sessions accept appends, but something needs an operator.
-    Degraded,
-    /// Some sessions accept no appends.
-    Unavailable,
-}
-
-impl Verdict {
-    fn name(self) -> &'static str {
-        match self {
-            Verdict::Healthy => "healthy",
-            Verdict::Degraded => "degraded",
-            Verdict::Unavailable => "unavailable",
-        }
-    }
-}
+use super::{Operator, name_of};
 
 /// Why a node accepts no requests, as readiness checks name it; `None` if it does.
 pub(crate) fn reason(readiness: Readiness) -> Option<&'static str> {
@@ -62,9 +41,16 @@ pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
     });
 }
 
-fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) -> Value {
+/// A node's report. Nodes of other versions read it, so fields are only ever added.
+pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) -> Value {
     let resources = Resources::look(&operator.config.data_dir);
     let shards: Vec<_> = status.shards().flatten().collect();
+    let session_store = SessionStore::of(status, operator.bounds.session_store_bytes);
+    // Nodes of 0.2.0 take every notice for a problem, so their verdict is right too.
+    let mut notices: Vec<(Cause, String)> = session_store.notice().into_iter().collect();
+    for (cause, texts) in &operator.notices {
+        notices.extend(texts.get().into_iter().map(|text| (*cause, text)));
+    }
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "uptime_seconds": status.uptime().as_secs(),
@@ -80,12 +66,16 @@ fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) ->
         "sessions": shards.iter().map(|shard| shard.gauges.sessions).sum::<u64>(),
         "tails": shards.iter().map(|shard| shard.gauges.tails).sum::<u64>(),
         "disk_free_bytes": resources.disk_free_bytes,
+        "disk_used_bytes": resources.disk_used_bytes,
+        "disk_is_filled_by_design": operator.bounds.fills_disk,
+        "session_store_percent": session_store.percent,
         "disk_bytes": resources.disk_bytes,
         "memory_bytes": resources.memory_bytes,
         "archive": operator.archive(),
         "io": runtime::io_path::summary(),
-        "notices": operator.notices.iter().flat_map(Notices::get).collect::<Vec<String>>(),
-        "advice": operator.notices.iter().filter_map(|it| it.advice).collect::<Vec<&str>>(),
+        "notices": notices.iter().map(|(_, text)| text.as_str()).collect::<Vec<&str>>(),
+        "notice_causes": notices.iter().map(|(cause, _)| cause.name()).collect::<Vec<&str>>(),
+        "advice": operator.notices.iter().filter_map(|(_, it)| it.advice).collect::<Vec<&str>>(),
     })
 }
 
@@ -125,20 +115,11 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
         let tag = name.tag();
         let Share { votes, leads, .. } = shares.get(&tag).copied().unwrap_or_default();
         let report = reports.get(&tag).cloned().unwrap_or_default();
-        let liveness = match status.liveness(tag) {
-            _ if *name == cluster.own => None,
-            _ if elsewhere.contains(&tag) => Some("elsewhere"),
-            NodeLiveness::Alive { .. } => None,
-            NodeLiveness::Suspect => Some("suspect"),
-            NodeLiveness::Lost => Some("lost"),
-        };
-        let draining = status.is_draining(tag).then_some("draining");
-        let starting = report["reason"].as_str().map(|_| "starting");
         json!({
             "node": name.as_str(),
             "address": place(cluster, &intent, name).map(|at| format!("{}:{}", at.host, at.port)),
             "zone": intent.zone(name),
-            "state": liveness.or(draining).or(starting).unwrap_or("ready"),
+            "state": state(status, &elsewhere, tag, &report),
             "data": write.contains(name),
             "groups": votes,
             "leads": leads,
@@ -167,6 +148,25 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
     })
 }
 
+/// A node's state as this node sees it. `elsewhere` has the nodes of other clusters.
+pub(super) fn state(
+    status: &NodeStatus,
+    elsewhere: &[NameTag],
+    node: NameTag,
+    report: &Value,
+) -> &'static str {
+    let liveness = match status.liveness(node) {
+        _ if node == status.own() => None,
+        _ if elsewhere.contains(&node) => Some("elsewhere"),
+        NodeLiveness::Alive { .. } => None,
+        NodeLiveness::Suspect => Some("suspect"),
+        NodeLiveness::Lost => Some("lost"),
+    };
+    let draining = status.is_draining(node).then_some("draining");
+    let starting = report["reason"].as_str().map(|_| "starting");
+    liveness.or(draining).or(starting).unwrap_or("ready")
+}
+
 /// How many groups would have no majority if one zone failed.
 fn lost_with_a_zone(rows: &[Option<GroupRow>], data: &[DataNode]) -> usize {
     let zone = |voter: &MemberId| data.iter().find(|node| node.name == voter.tag())?.zone;
@@ -193,94 +193,4 @@ fn lags(rows: &[Option<GroupRow>]) -> BTreeMap<NameTag, u64> {
         }
     }
     lags
-}
-
-/// The health of the cluster and the warnings, worst first. `groups` is the number of groups
-/// without a leader, and of all groups.
-pub(crate) fn judge(nodes: &[Value], groups: (usize, usize)) -> (Verdict, Vec<String>) {
-    let mut problems = Vec::new();
-    let (leaderless, all) = groups;
-    if 0 < leaderless {
-        let text =
-            format!("{leaderless} of {all} groups have no leader: their sessions take no appends");
-        problems.push((Verdict::Unavailable, text));
-    }
-    for node in nodes {
-        let report = &node["report"];
-        let name = node["node"].as_str().unwrap_or_default();
-        let is_divided = report["divided"] == Value::Bool(true);
-        if is_divided {
-            let text = format!(
-                "{name} takes no writes: most of the nodes that should hold data belong to other clusters; \
-                 docs/operating/cluster.md says how to make one of them"
-            );
-            problems.push((Verdict::Unavailable, text));
-        }
-        let mut add = |text: String| problems.push((Verdict::Degraded, format!("{name} {text}")));
-        match node["state"].as_str().unwrap_or_default() {
-            "lost" => add("has given no sign of life for two minutes".to_owned()),
-            "suspect" => add("gives no sign of life".to_owned()),
-            "elsewhere" => add("belongs to another cluster".to_owned()),
-            "starting" if !is_divided => {
-                let reason = report["reason"].as_str().unwrap_or_default();
-                let behind = report["groups_not_ready"].as_u64().filter(|groups| 0 < *groups);
-                let behind =
-                    behind.map(|groups| format!(", {groups} groups are not caught up there"));
-                let percent = report["start"]["percent"].as_u64();
-                let start =
-                    percent.map(|percent| format!("; {percent} % of its log is applied again"));
-                add(format!(
-                    "is not ready: {reason}{}{}",
-                    behind.unwrap_or_default(),
-                    start.unwrap_or_default()
-                ));
-            }
-            _ => {}
-        }
-        match report["started_on"].as_str() {
-            Some("backup") => add("started on a backup: it does not vote until the other nodes have brought it up to date, \
-                 and most nodes must be there without it"
-                .to_owned()),
-            Some(_) => add("started on a copy of its data directory: it does not vote until all other nodes have \
-                 answered or a leader has brought it up to date"
-                .to_owned()),
-            None => {}
-        }
-        let bytes = |key: &str| report[key].as_u64().unwrap_or(0);
-        let (free, disk) = (bytes("disk_free_bytes"), bytes("disk_bytes"));
-        if report["no_space"] == Value::Bool(true) {
-            add("finds no room on its disk and refuses what needs some".to_owned());
-        } else if free < disk / 100 * DISK_FREE_PERCENT_MIN {
-            add(format!("has {} % of its disk left", free * 100 / disk));
-        }
-        if node["other_auth_mode"] == Value::Bool(true) {
-            add("has another STARCITE_AUTH_MODE: no requests go to it or come from it".to_owned());
-        }
-        if report["slow"] == Value::Bool(true) {
-            add("is short of CPU and leaves leading to others".to_owned());
-        }
-        if let Some(obstacle) = report["erasure_obstacle"].as_str() {
-            add(format!("cannot erase deleted sessions: {obstacle}"));
-        }
-        troubles(&report["archive"]).into_iter().for_each(&mut add);
-        let notices = report["notices"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        notices.for_each(|notice| add(notice.to_owned()));
-    }
-    problems.extend(disagreement(nodes).map(|text| (Verdict::Degraded, text)));
-    problems.extend(advice(nodes).map(|text| (Verdict::Healthy, text)));
-    problems.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
-    let verdict = problems.first().map_or(Verdict::Healthy, |(verdict, _)| *verdict);
-    (verdict, problems.into_iter().map(|(_, text)| text).collect())
-}
-
-/// The warnings about settings, each once, with the nodes that have it.
-fn advice(nodes: &[Value]) -> impl Iterator<Item = String> {
-    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for node in nodes {
-        let texts = node["report"]["advice"].as_array().into_iter().flatten();
-        for text in texts.filter_map(Value::as_str) {
-            names.entry(text).or_default().push(node["node"].as_str().unwrap_or_default());
-        }
-    }
-    names.into_iter().map(|(text, names)| format!("warning on {}: {text}", names.join(", ")))
 }

@@ -17,6 +17,7 @@ use super::head::{self, Lifetime, describe};
 use super::message::{self, Kind, common, events};
 use super::offset::{self, Offset, Position};
 use super::{Found, Stream, content_type, now, origin};
+use crate::audit::{self, Action, Actor, Entry};
 use crate::auth::Scope;
 use crate::events_page::{PageRequest, Place};
 use crate::http::api::{SessionBeginning, begin};
@@ -213,6 +214,10 @@ impl Stream<'_> {
         self.client.caller.may(Scope::Read, Some(source))?;
         let stream = Stream { client: self.client, session: source.clone() };
         let row = stream.row().await.map_err(conflict)?;
+        audit::answered(Ok(()), || {
+            let entry = Entry::new(Action::SessionFork, Some(self.session.as_str()));
+            (Actor::of(self.client), Entry { fork_of: Some(source.to_string()), ..entry })
+        });
         let wrong = |cause: &str| Problem::because(Code::InvalidParameter, cause);
         let offset = offset.map_or(Ok(Some(row.last_seq)), |offset| offset.within(&row))?;
         let offset =

@@ -47,6 +47,7 @@ use self::store::{Record, Store, session, tail};
 use self::webhook::Guard;
 use super::offset::{self, Offset, Offsets, Position};
 use super::{ROOTS, control_path, now, origin};
+use crate::audit::{self, Action, Actor, Entry};
 use crate::auth::Scope;
 use crate::http::api::{ClientConnection, Connection, SessionBeginning, begin, caller};
 use crate::http::body;
@@ -138,36 +139,50 @@ impl<'a> Control<'a> {
             return self.report(&id, action, request).await;
         }
         let caller = caller(self.connection, &request, false).await?;
-        caller.may_subscribe()?;
         let client = ClientConnection { connection: self.connection, caller };
-        match (method, action) {
-            (Method::PUT, "") => self.create(&client, &id, request).await,
+        let reply = self.handle(&client, &id, action, request).await;
+        audit::answered(reply.as_ref().map(drop).map_err(Refusal::code), || {
+            (Actor::of(&client), Entry::of_subscription(&method, &path))
+        });
+        reply
+    }
+
+    async fn handle(
+        &self,
+        client: &ClientConnection<'_>,
+        id: &str,
+        action: &str,
+        request: Request<RequestBody>,
+    ) -> Result<Reply, Refusal> {
+        client.caller.may_subscribe()?;
+        match (request.method().clone(), action) {
+            (Method::PUT, "") => self.create(client, id, request).await,
             (Method::GET, "") => {
                 client.caller.may(Scope::Read, None)?;
-                let record = self.seen(&client, &id).await?;
+                let record = self.seen(client, id).await?;
                 Ok(reply::json(StatusCode::OK, self.shown(&record).await?))
             }
-            (Method::DELETE, "") => self.delete(&client, &id).await,
-            (Method::POST, "claim") => self.claim(&client, &id, request).await,
+            (Method::DELETE, "") => self.delete(client, id).await,
+            (Method::POST, "claim") => self.claim(client, id, request).await,
             (Method::POST, "streams") => {
                 client.caller.may(Scope::Create, None)?;
-                self.seen(&client, &id).await?;
+                self.seen(client, id).await?;
                 let paths = settings::streams(&self.body(request).await?)?;
                 let paths = paths.ok_or_else(|| invalid("`streams` must be a list of paths"))?;
                 // Messages that wait already, since the pattern matches, go on waiting.
-                let subscription = self.store.read(&id).await?.subscription;
+                let subscription = self.store.read(id).await?.subscription;
                 let matching = paths.iter().filter(|path| subscription.matches(path));
                 let matching = matching.map(|path| (path.clone(), u64::MAX)).collect();
                 let found = self.store.find(&subscription, &matching).await?;
-                self.store.apply(&id, &Event::Link { paths, found }).await?;
+                self.store.apply(id, &Event::Link { paths, found }).await?;
                 Ok(reply::nothing())
             }
             (Method::DELETE, action) if action.starts_with("streams/") => {
                 client.caller.may(Scope::Create, None)?;
-                self.seen(&client, &id).await?;
+                self.seen(client, id).await?;
                 let path = percent_decode(&action["streams/".len()..]);
                 let path = settings::path(&path.unwrap_or_default())?;
-                self.store.apply(&id, &Event::Unlink { path }).await?;
+                self.store.apply(id, &Event::Unlink { path }).await?;
                 Ok(reply::nothing())
             }
             (_, "" | "claim" | "streams" | "callback" | "ack" | "release") => Err(other_method()),
@@ -269,7 +284,7 @@ impl<'a> Control<'a> {
             Err(problem)
                 if [Code::ForbiddenTenant, Code::ForbiddenSession].contains(&problem.code()) =>
             {
-                Err(exists())
+                Err(exists().masking(problem.code()))
             }
             Ok(_) => Err(Problem::from(Code::InternalError).into()),
             Err(problem) => Err(problem.into()),
@@ -356,7 +371,11 @@ impl<'a> Control<'a> {
     async fn delete(&self, client: &ClientConnection<'_>, id: &str) -> Result<Reply, Refusal> {
         client.caller.may(Scope::Delete, None)?;
         let delete = Delete { session: session(id), created_at: None, life: 0, at: 0 };
-        match client.ask(delete).await {
+        let entry = Entry::new(Action::SubscriptionDelete, None);
+        let change = Entry { subscription: Some(id.to_owned()), ..entry }.begin(Actor::of(client));
+        let deleted = client.ask(delete).await;
+        change.end(audit::outcome(&deleted));
+        match deleted {
             Err(problem) if problem.code() != Code::SessionNotFound => Err(problem.into()),
             _ => Ok(reply::nothing()),
         }
@@ -407,8 +426,10 @@ impl<'a> Control<'a> {
         let token = bearer(request.headers()).map(str::to_owned);
         let signer = self.signer().await?;
         let proven = token.and_then(|token| signer.read_token(&token, id));
-        let refused =
-            || Refusal::new(401, "TOKEN_INVALID", "It needs the token that came with the wake");
+        let refused = || {
+            audit::rejected(self.connection, &request, Code::Unauthorized);
+            Refusal::new(401, "TOKEN_INVALID", "It needs the token that came with the wake")
+        };
         let proven = proven.ok_or_else(refused)?;
         let body = self.body(request).await?;
         let named = (body.get("wake_id").and_then(Value::as_str), body.get("generation"));

@@ -1,8 +1,9 @@
 //! Tests the order of warnings in the overview.
 
+use model::health::Verdict;
 use serde_json::{Value, json};
 
-use crate::operator::{Verdict, judge, says_ready};
+use crate::operator::{judge, says_ready};
 
 fn node(state: &str, report: Value) -> Value {
     json!({"node": "a", "state": state, "report": report})
@@ -17,7 +18,31 @@ fn the_worst_comes_first_and_decides() {
     let starting = json!({"reason": "raft_sync", "groups_not_ready": 7, "start": start});
     let started_on = |what: &str| json!({"started_on": what});
     let divided = json!({"reason": "raft_sync", "divided": true});
+    let used = |used: u64, is_by_design: bool, error: Option<&str>| {
+        json!({
+            "disk_used_bytes": used, "disk_free_bytes": 1000 - used, "disk_bytes": 1050,
+            "disk_is_filled_by_design": is_by_design, "archive": {"error": error},
+        })
+    };
+    let sessions = |percent: u64| json!({"session_store_percent": percent});
+    let notice = |causes: Value| json!({"notices": ["is ill"], "notice_causes": causes});
     let cases = [
+        (vec![node("ready", used(799, false, None))], 0, Verdict::Healthy, None),
+        (
+            vec![node("ready", used(800, false, None))],
+            0,
+            Verdict::Healthy,
+            Some("20 % of its disk"),
+        ),
+        (vec![node("ready", used(850, true, None))], 0, Verdict::Healthy, None),
+        (vec![node("ready", used(950, true, None))], 0, Verdict::Degraded, Some("of its disk")),
+        (vec![node("ready", used(10, true, Some("403")))], 0, Verdict::Degraded, Some("archive")),
+        (vec![node("ready", sessions(79))], 0, Verdict::Healthy, None),
+        (vec![node("ready", sessions(80))], 0, Verdict::Healthy, Some("80 % of its memory")),
+        // Notices of this version, of 0.2.0, and of a later version.
+        (vec![node("", notice(json!(["session_store_full"])))], 0, Verdict::Degraded, Some("ill")),
+        (vec![node("", notice(Value::Null))], 0, Verdict::Degraded, Some("a is ill")),
+        (vec![node("", notice(json!(["unheard_of"])))], 0, Verdict::Degraded, Some("a is ill")),
         (vec![node("ready", disk(500))], 0, Verdict::Healthy, None),
         (vec![node("draining", disk(500))], 0, Verdict::Healthy, None),
         // A node of an older version reports nothing about itself.

@@ -3,6 +3,7 @@
 //! A separate thread writes the lines. If the disk is full or the reader stalls, lines are lost,
 //! but the server continues. Before the process ends, [`finish`] waits for the last lines.
 
+mod class;
 mod queue;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -12,7 +13,8 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 use std::{env, panic, process, thread};
 
-use model::config::{LogFormat, LogLevel};
+use model::audit::{self, AuditClass};
+use model::config::{Audit, LogFormat, LogLevel};
 #[cfg(test)]
 pub(crate) use queue::write;
 use tracing_subscriber::EnvFilter;
@@ -22,6 +24,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::failure::Failure;
+pub(crate) use class::{Class, register_metrics};
 pub(crate) use queue::{Line, Queue};
 
 /// How long the process waits for its last lines before it ends.
@@ -34,7 +37,7 @@ static QUEUE: Queue = Queue::new();
 ///
 /// # Errors
 /// If the system has no free descriptor or thread.
-pub(crate) fn start(format: LogFormat, level: LogLevel) -> Result<(), Failure> {
+pub(crate) fn start(format: LogFormat, level: LogLevel, audit: Audit) -> Result<(), Failure> {
     let refused = |error| Failure::failed(format!("cannot start the log: {error}"));
     // A descriptor without the lock of `io::stderr`, so that a stalled write blocks no other
     // thread.
@@ -42,14 +45,14 @@ pub(crate) fn start(format: LogFormat, level: LogLevel) -> Result<(), Failure> {
     let write = move || QUEUE.write_to(&mut out);
     thread::Builder::new().name("log".to_owned()).spawn(write).map_err(refused)?;
     let terminal = io::stderr().is_terminal();
-    let builder = fmt().with_writer(Lines).with_env_filter(EnvFilter::new(directives(level)));
-    match format {
-        LogFormat::Json => builder.json().flatten_event(true).init(),
-        LogFormat::Auto if !terminal => builder.json().flatten_event(true).init(),
-        LogFormat::Auto | LogFormat::Text => {
-            let colour = terminal && env::var_os("NO_COLOR").is_none();
-            builder.fmt_fields(EscapedFields).with_ansi(colour).with_target(false).init();
-        }
+    let filter = EnvFilter::new(format!("{},{}", directives(level), audit_directives(audit)));
+    let is_json = format == LogFormat::Json || (format == LogFormat::Auto && !terminal);
+    let builder = fmt().with_writer(Lines { is_json }).with_env_filter(filter);
+    if is_json {
+        builder.json().flatten_event(true).init();
+    } else {
+        let colour = terminal && env::var_os("NO_COLOR").is_none();
+        builder.fmt_fields(EscapedFields).with_ansi(colour).with_target(false).init();
     }
     runtime::fatal::before_exit(finish);
     panic::set_hook(Box::new(|panic| {
@@ -81,17 +84,28 @@ impl<'a> FormatFields<'a> for EscapedFields {
 }
 
 /// The subscriber's writer.
-struct Lines;
+struct Lines {
+    is_json: bool,
+}
 
 impl<'a> MakeWriter<'a> for Lines {
     type Writer = Line<'static>;
 
     fn make_writer(&'a self) -> Line<'static> {
-        Line::new(&QUEUE, false)
+        Line::new(&QUEUE, Class::General, self.is_json)
     }
 
     fn make_writer_for(&'a self, event: &tracing::Metadata<'_>) -> Line<'static> {
-        Line::new(&QUEUE, queue::is_notice(event))
+        Line::new(&QUEUE, Class::of(event.target()), self.is_json)
+    }
+}
+
+/// The filter for audit lines, which do not depend on the level.
+fn audit_directives(audit: Audit) -> String {
+    match audit {
+        Audit::Off => format!("{}=off", audit::TARGET),
+        Audit::On => format!("{}=info,{}=off", audit::TARGET, AuditClass::Read.target()),
+        Audit::Reads => format!("{}=info", audit::TARGET),
     }
 }
 

@@ -16,12 +16,14 @@ use clap::Args;
 use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
 use model::doubling::groups_default;
 use model::error::Fatal;
+use model::health::Cause;
 use model::ids::{ArchiveId, ShardId};
 use model::intent::Intent;
 use model::limits::{ERASE_PASSES, SEGMENT_BYTES};
 use model::metric::Metric;
 use net::{
-    Auth, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener, Webhooks,
+    Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener,
+    Webhooks,
 };
 use node::storage::open;
 use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
@@ -89,7 +91,7 @@ fn run(
     when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let Understood { config, warnings, harmless, .. } = settings::understand(environment, NAMED)?;
-    logging::start(config.log_format, config.log_level)?;
+    logging::start(config.log_format, config.log_level, config.audit)?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -190,9 +192,13 @@ fn serve_configured(
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
         .with_archived_end(history::archived_end_of(&config.archive))
-        .with_notices(notices)
-        .with_notices(auth.notices())
-        .with_notices(webhooks.notices());
+        .with_bounds(Bounds {
+            session_store_bytes: config.session_store_bytes,
+            fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
+        })
+        .with_notices(Cause::CertificateExpires, notices)
+        .with_notices(Cause::IssuerKeys, auth.notices())
+        .with_notices(Cause::Subscriptions, webhooks.notices());
     let services = Services { tls, auth, exposition, operator, links, archiving, webhooks };
     let (task, opened, serving) = listeners::of(&config, audience, cores, services);
     let task = match backlog {
@@ -313,6 +319,7 @@ fn record_constants(config: &ServeConfig, cores: u32) {
     metrics::gauge!(Metric::EventStoreLimitBytes.name()).set(bytes);
     let bytes = config.session_store_bytes as f64;
     metrics::gauge!(Metric::SessionStoreLimitBytes.name()).set(bytes);
+    logging::register_metrics();
     metrics::gauge!(Metric::Cores.name()).set(f64::from(cores));
     let version = env!("CARGO_PKG_VERSION");
     metrics::gauge!(Metric::BuildInfo.name(), "version" => version).set(1.0);

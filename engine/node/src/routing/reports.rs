@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query, What};
-use model::cluster::NameTag;
+use model::cluster::{MemberId, NameTag};
 use model::ids::{Seq, SessionId};
 use model::intent::REPORT_SESSION;
 use runtime::rt;
@@ -17,16 +17,25 @@ impl Gateway {
     /// Each node's status report, a JSON object. Nodes of an older version are missing.
     pub async fn reports(&self) -> Vec<(NameTag, Bytes)> {
         let mut reports = vec![(tag(self.hub().cluster.own), self.own_report())];
-        let session = SessionId::new(REPORT_SESSION).expect("a name that is not empty");
-        let page = EventsPage { session, cursor: Seq(0), limit: 1 };
         for member in self.hub().clients.members() {
-            let asked = self.call_member(member, Query::Events(page.clone()));
-            let answer = rt::timeout(GROUPS_TIMEOUT, asked).await;
-            if let Some(Ok(Reply::Events { events, .. })) = answer {
-                reports.extend(events.into_iter().map(|event| (member.tag(), event.json)));
-            }
+            reports.extend(self.member_report(member).await.map(|report| (member.tag(), report)));
         }
         reports
+    }
+
+    /// The status report of one other node; `None` if it is not connected or does not respond.
+    pub async fn report_of(&self, node: NameTag) -> Option<Bytes> {
+        let member = self.hub().clients.members().into_iter().find(|it| it.tag() == node)?;
+        self.member_report(member).await
+    }
+
+    async fn member_report(&self, member: MemberId) -> Option<Bytes> {
+        let session = SessionId::new(REPORT_SESSION).expect("a name that is not empty");
+        let page = EventsPage { session, cursor: Seq(0), limit: 1 };
+        match rt::timeout(GROUPS_TIMEOUT, self.call_member(member, Query::Events(page))).await? {
+            Ok(Reply::Events { events, .. }) => events.into_iter().next().map(|event| event.json),
+            Ok(_) | Err(_) => None,
+        }
     }
 
     /// This node's status report if another node's request asks for it; `None` for any other request.

@@ -97,6 +97,8 @@ pub struct ShardStatus {
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
+    /// Whether the shard has recently refused a session for lack of memory, and has no more room now.
+    pub refuses_sessions: bool,
 }
 
 /// How this node sees another one.

@@ -10,6 +10,8 @@ use rustix::fs::statvfs;
 pub struct Resources {
     /// Bytes that the server may still write; 0 if unknown.
     pub disk_free_bytes: u64,
+    /// Bytes in use on the file system; 0 if unknown.
+    pub disk_used_bytes: u64,
     /// Size of the file system in bytes; 0 if unknown.
     pub disk_bytes: u64,
     /// Resident memory of the process in bytes; 0 if unknown.
@@ -20,12 +22,17 @@ impl Resources {
     /// Reads counters that the kernel has in memory, so it waits for no device.
     pub fn look(data_dir: &Path) -> Resources {
         let disk = statvfs(data_dir);
-        let bytes = |blocks: u64, size: u64| blocks.saturating_mul(size);
-        let (free, all) = disk.map_or((0, 0), |disk| {
-            (bytes(disk.f_bavail, disk.f_frsize), bytes(disk.f_blocks, disk.f_frsize))
+        let [free, used, all] = disk.map_or([0; 3], |disk| {
+            let used = disk.f_blocks.saturating_sub(disk.f_bfree);
+            [disk.f_bavail, used, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize))
         });
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        Resources { disk_free_bytes: free, disk_bytes: all, memory_bytes: resident(&status) }
+        Resources {
+            disk_free_bytes: free,
+            disk_used_bytes: used,
+            disk_bytes: all,
+            memory_bytes: resident(&status),
+        }
     }
 }
 

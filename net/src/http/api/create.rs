@@ -10,6 +10,7 @@ use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 
+use crate::audit::{self, Action, Actor, Entry};
 use crate::http::api::fork::{self, Beginning};
 use crate::http::api::{ClientConnection, Read, copy};
 use crate::http::reply::{self, Reply};
@@ -29,7 +30,8 @@ struct Creation {
 }
 
 pub(super) async fn session(client: &ClientConnection<'_>, input: Read) -> Result<Reply, Problem> {
-    let outcome = try_create(client, input).await;
+    let outcome = try_create(client, &input).await;
+    audit::answered(audit::outcome(&outcome), || (Actor::of(client), audit_entry(&input)));
     let meters = client.connection.shared.meters.of(&client.caller);
     meters.ingested(Operation::CreateSession, &outcome);
     if outcome.as_ref().is_ok_and(|reply| reply.status() == StatusCode::CREATED) {
@@ -38,8 +40,17 @@ pub(super) async fn session(client: &ClientConnection<'_>, input: Read) -> Resul
     outcome
 }
 
-async fn try_create(client: &ClientConnection<'_>, input: Read) -> Result<Reply, Problem> {
-    let input = input?;
+/// The sessions that a request names.
+fn audit_entry(input: &Read) -> Entry {
+    let members = input.as_ref().ok().and_then(|input| input.members().ok()).unwrap_or_default();
+    let id = given(members.id).and_then(|id| string(id).ok().flatten());
+    let fork_of = Beginning::read(&members).ok().flatten().map(|from| from.session.to_string());
+    let action = if fork_of.is_some() { Action::SessionFork } else { Action::SessionCreate };
+    Entry { fork_of, ..Entry::new(action, id.as_deref()) }
+}
+
+async fn try_create(client: &ClientConnection<'_>, input: &Read) -> Result<Reply, Problem> {
+    let input = input.as_ref().map_err(Problem::clone)?;
     let members = input.members()?;
     let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
     let mut outcome = creation.send(client, &members).await;

@@ -11,6 +11,7 @@ use model::error::Code;
 use model::ids::{Micros, SessionId};
 use model::life::Life;
 
+use crate::audit::{self, Action, Actor, Entry};
 use crate::auth::Scope;
 use crate::http::api::copy::holder;
 use crate::http::api::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
@@ -49,7 +50,7 @@ pub(super) async fn delete(
         // The last ones first, so that a repetition finds those that are left.
         let forks = forks_to_delete(client, &session, created_at, reach).await?;
         for KeepingFork { life, .. } in forks.into_iter().rev() {
-            delete_session(client, life.session, Some(life.created_at)).await?;
+            delete_one(client, life.session, Some(life.created_at), Some(&session)).await?;
         }
     }
     let deletion = delete_session(client, session, created_at).await?;
@@ -66,6 +67,16 @@ pub(crate) async fn delete_session(
     session: SessionId,
     created_at: Option<Micros>,
 ) -> Result<Box<Deletion>, Problem> {
+    delete_one(client, session, created_at, None).await
+}
+
+/// `with` is the session that the request names, if this one is deleted as its fork.
+async fn delete_one(
+    client: &ClientConnection<'_>,
+    session: SessionId,
+    created_at: Option<Micros>,
+    with: Option<&SessionId>,
+) -> Result<Box<Deletion>, Problem> {
     let fork = holder(client, &session).await?.filter(|row| {
         let is_it = created_at.is_none_or(|at| at == row.created_at);
         is_it && row.forked_from.is_some() && client.caller.reaches(&row.creator)
@@ -77,7 +88,16 @@ pub(crate) async fn delete_session(
         tracing::warn!(session, cause, "receipts of this fork's origin may miss its copied forks");
     }
     let created_at = created_at.map(|time| time.0);
-    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await?;
+    let entry = Entry::new(Action::SessionDelete, Some(session.as_str()));
+    let mut change =
+        Entry { deleted_with: with.map(SessionId::to_string), ..entry }.begin(Actor::of(client));
+    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await;
+    if let Ok(deletion) = &deletion {
+        change.entry.tenant = Some(deletion.creator.tenant_id.to_string());
+        change.entry.created_at = Some(deletion.created_at.to_string());
+    }
+    change.end(audit::outcome(&deletion));
+    let deletion = deletion?;
     if let Some(fork) = &fork {
         // A bridge that stays holds no text.
         let _ = bridge::prune(client, fork).await;

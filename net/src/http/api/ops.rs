@@ -14,6 +14,7 @@ use node::{Readiness, ShardStatus, StartStep};
 use serde_json::{Value, json};
 use shard::effect::Lack;
 
+use crate::audit::{self, Action, Actor, Entry};
 use crate::events_page::AsksShards;
 use crate::http::api::{Connection, input, unexpected};
 use crate::http::body;
@@ -21,6 +22,7 @@ use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::route::Route;
 use crate::operator::{self, Imported, Operator, Startup, mode};
+use crate::params::Params;
 use crate::problem::Problem;
 use crate::{page, render, session};
 
@@ -58,6 +60,9 @@ pub(super) async fn serve(
             Ok(ready(readiness, status.is_router(), detail.as_ref()))
         }
         Operation::Metrics => {
+            if let Some(operator) = &connection.shared.operator {
+                operator::measure(operator, &connection.shared.gateway);
+            }
             let text = connection.shared.exposition.render().await.ok_or(Code::InternalError)?;
             Ok(reply::text(StatusCode::OK, Bytes::from(text)))
         }
@@ -79,8 +84,22 @@ async fn asked(
     let operator = connection.shared.operator.as_ref().ok_or(Code::NotFound)?;
     let token = request.headers().get(TOKEN).map(HeaderValue::as_bytes);
     if !token.is_some_and(|token| operator.admits(token)) {
+        audit::rejected(connection, &request, Code::Unauthorized);
         return Err(Code::Unauthorized.into());
     }
+    let reply = handle(connection, operator, route, request).await;
+    audit::answered(audit::outcome(&reply), || {
+        (Actor::operator(connection), Entry::of_route(route))
+    });
+    reply
+}
+
+async fn handle(
+    connection: &Connection,
+    operator: &Operator,
+    route: &Route,
+    request: Request<RequestBody>,
+) -> Result<Reply, Problem> {
     let stopper = connection.shared.gateway.stopper();
     let (status, own) = (stopper.status(), stopper.readiness());
     let answer = match route.operation {
@@ -100,7 +119,7 @@ async fn asked(
         Operation::Overview => operator::overview(operator, &connection.shared.gateway).await,
         Operation::Members => operator::members(operator, &connection.shared.gateway).await,
         Operation::Import => import(connection, operator, request).await?,
-        operation => change(connection, operator, operation, &request).await?,
+        operation => command(connection, operator, operation, &input::query(&request)?).await?,
     };
     let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
     if route.operation == Operation::Overview {
@@ -151,20 +170,44 @@ async fn import(
     let part = operator::parse_import(&body).map_err(Box::new)?;
     drop(body);
     let archive = operator.archived_end.as_ref();
-    let imported =
-        operator::import(&shared.gateway, archive, part, takes_deleted).await.map_err(Box::new)?;
+    let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
+    let change = entry.begin(Actor::operator(connection));
+    let imported = operator::import(&shared.gateway, archive, part, takes_deleted).await;
+    change.end(match &imported {
+        // The import skips a session that was deleted.
+        Ok(Imported::Deleted) => Err(Code::SessionNotFound),
+        Ok(Imported::New | Imported::Known) => Ok(()),
+        Err(refusal) => Err(refusal.code),
+    });
+    let imported = imported.map_err(Box::new)?;
     let is = |what| imported == what;
     Ok(json!({"imported": is(Imported::New), "deleted": is(Imported::Deleted)}))
 }
 
-/// Carries out an operator's command that changes the cluster.
+/// Carries out an operator's command that changes the cluster, and writes its audit line.
+async fn command(
+    connection: &Connection,
+    operator: &Operator,
+    operation: Operation,
+    params: &Params,
+) -> Result<Value, Problem> {
+    let param = |name: &str| params.get(name).and_then(Value::as_str).map(str::to_owned);
+    let [session, node, group, from, to] = ["session", "node", "group", "from", "to"].map(param);
+    let action = Action::of_operation(operation);
+    let entry = Entry { action, session, node, group, from, to, ..Entry::default() };
+    let audited = entry.begin(Actor::operator(connection));
+    let changed = change(connection, operator, operation, params).await;
+    audited.end(audit::outcome(&changed));
+    changed
+}
+
 async fn change(
     connection: &Connection,
     operator: &Operator,
     operation: Operation,
-    request: &Request<RequestBody>,
+    params: &Params,
 ) -> Result<Value, Problem> {
-    let (params, gateway) = (input::query(request)?, &connection.shared.gateway);
+    let gateway = &connection.shared.gateway;
     let param = |name: &str| params.get(name).and_then(Value::as_str);
     let node = param("node");
     let group = || operator.group(gateway.stopper().status(), param("group").unwrap_or_default());
@@ -182,7 +225,7 @@ async fn change(
         Operation::DoubleGroups => {
             operator::doubling::double(operator, gateway, param("from")).await
         }
-        Operation::MoveSessions => operator::move_sessions(gateway, &params).await,
+        Operation::MoveSessions => operator::move_sessions(gateway, params).await,
         // Answered before, here or by the handlers for clients.
         Operation::Live
         | Operation::Ready

@@ -7,9 +7,10 @@ use model::api;
 use model::ask::{Ask, Query};
 use model::command::{Command, SetHidden};
 use model::ending::Close;
-use model::expiry::PatchExpiry;
+use model::expiry::{Expiry, PatchExpiry};
 use model::ids::SessionId;
 
+use crate::audit::{self, Action, Actor, Entry};
 use crate::http::api::{ClientConnection, Read, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
@@ -37,15 +38,31 @@ pub(super) async fn patch(
         let expiry = expiry.map_err(|problem| input.explain(problem))?;
         let patch = session::patch(session, &members, expiry.is_some());
         let patch = patch.map_err(|problem| input.explain(problem))?;
+        // An expiry deletes the session later, and no request is there to be logged then.
+        let change = expiry
+            .flatten()
+            .map(|expiry| expiry_entry(&patch.session, expiry).begin(Actor::of(client)));
         let command = match expiry {
             Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
             None => Command::Patch(patch),
         };
-        row(client, command, StatusCode::OK).await
+        let reply = row(client, command, StatusCode::OK).await;
+        if let Some(change) = change {
+            change.end(audit::outcome(&reply));
+        }
+        reply
     }
     .await;
     client.connection.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
     outcome
+}
+
+fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
+    let entry = Entry::new(Action::SessionSetExpiry, Some(session.as_str()));
+    match expiry {
+        Expiry::After(seconds) => Entry { ttl_seconds: Some(seconds), ..entry },
+        Expiry::At(time) => Entry { expires_at: Some(time.to_string()), ..entry },
+    }
 }
 
 /// Hides a session from lists, or shows it again. The body is ignored, but must be valid.

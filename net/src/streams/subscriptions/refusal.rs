@@ -17,6 +17,8 @@ pub(super) enum Refusal {
     Own { status: u16, error: Value },
     /// As any other request would be.
     Problem(Problem),
+    /// For lack of rights. The client gets another refusal, which reveals less.
+    Masked { code: Code, shown: Box<Refusal> },
 }
 
 impl Refusal {
@@ -28,9 +30,24 @@ impl Refusal {
         Refusal::new(404, "SUBSCRIPTION_NOT_FOUND", "There is no such subscription")
     }
 
+    pub(super) fn masking(self, code: Code) -> Refusal {
+        Refusal::Masked { code, shown: Box::new(self) }
+    }
+
+    /// The code for the audit line.
+    pub(super) fn code(&self) -> Code {
+        match self {
+            Refusal::Own { status: 404, .. } => Code::NotFound,
+            Refusal::Own { .. } => Code::InvalidParameter,
+            Refusal::Problem(problem) => problem.code(),
+            Refusal::Masked { code, .. } => *code,
+        }
+    }
+
     /// The answer to the client.
     pub(super) fn answer(&self) -> Reply {
         let (mut reply, error) = match self {
+            Refusal::Masked { shown, .. } => return shown.answer(),
             Refusal::Own { status, error } => {
                 (reply::json(reply::status(*status), Bytes::new()), error.clone())
             }
@@ -49,6 +66,7 @@ impl Refusal {
         match self {
             Refusal::Own { error, .. } => error["message"].to_string(),
             Refusal::Problem(problem) => problem.refusal().message.into(),
+            Refusal::Masked { shown, .. } => shown.message(),
         }
     }
 }
@@ -56,9 +74,10 @@ impl Refusal {
 impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Refusal {
         match problem.code() {
+            Code::SessionNotFound => Refusal::not_found(),
             // A subscription of another tenant is as good as none.
-            Code::SessionNotFound | Code::ForbiddenTenant | Code::ForbiddenSession => {
-                Refusal::not_found()
+            code @ (Code::ForbiddenTenant | Code::ForbiddenSession) => {
+                Refusal::not_found().masking(code)
             }
             _ => Refusal::Problem(problem),
         }

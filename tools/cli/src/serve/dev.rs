@@ -50,6 +50,7 @@ impl Dev {
             (config::BIND, "127.0.0.1"),
             (config::DATA_DIR, data_dir),
             (config::AUTH_MODE, "none"),
+            (config::AUDIT, "off"),
             (config::LOG_FORMAT, "text"),
             (config::LOG_LEVEL, self.log_level.as_str()),
         ]

@@ -1,11 +1,12 @@
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use model::audit::AuditClass;
 use model::limits::LOG_QUEUE_BYTES;
 
-use crate::logging::{Line, Queue, write};
+use crate::logging::{Class, Line, Queue, write};
 
 #[test]
 fn a_line_that_was_cut_is_ended_before_the_next() {
@@ -21,6 +22,27 @@ fn a_line_that_was_cut_is_ended_before_the_next() {
 }
 
 #[test]
+fn a_flood_of_one_class_displaces_no_line_of_another() {
+    static QUEUE: Queue = Queue::new();
+    let log = |class, line: &[u8]| Line::new(&QUEUE, class, true).write_all(line).unwrap();
+    let long = [&[b'x'; 4095][..], b"\n"].concat();
+    for flooded in [AuditClass::Unauthenticated, AuditClass::Refusal, AuditClass::Read] {
+        (0..1_000).for_each(|_| log(Class::Audit(flooded), &long));
+    }
+    log(Class::General, b"general\n");
+    (0..1_000).for_each(|_| log(Class::General, &long));
+    log(Class::Audit(AuditClass::Change), b"deletion\n");
+    // The writer starts only now, like one whose reader has stalled.
+    let (mut writes, reads) = UnixStream::pair().unwrap();
+    thread::spawn(move || QUEUE.write_to(&mut writes));
+    reads.set_read_timeout(Some(Duration::from_mins(1))).unwrap();
+    let lines = BufReader::new(reads).lines().map(Result::unwrap);
+    let before: Vec<String> = lines.take_while(|line| line != "deletion").collect();
+    assert!(before.iter().any(|line| line == "general"));
+    assert_eq!(before.len(), 4 * LOG_QUEUE_BYTES / long.len());
+}
+
+#[test]
 fn logging_does_not_wait_for_a_stalled_reader() {
     static QUEUE: Queue = Queue::new();
     let (mut writes, mut reads) = UnixStream::pair().unwrap();
@@ -29,7 +51,7 @@ fn logging_does_not_wait_for_a_stalled_reader() {
     let lines = 4 * LOG_QUEUE_BYTES / line.len();
     let began = Instant::now();
     for _ in 0..lines {
-        Line::new(&QUEUE, false).write_all(&line).unwrap();
+        Line::new(&QUEUE, Class::General, false).write_all(&line).unwrap();
     }
     QUEUE.finish(Duration::from_millis(50));
     assert!(began.elapsed() < Duration::from_secs(30), "all came back");

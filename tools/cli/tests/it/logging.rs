@@ -1,5 +1,7 @@
 //! A log that cannot be written: lines are lost, but the server continues.
 
+mod audit;
+
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,5 +1,8 @@
 //! The operator's view while nodes crash: the table, its exit status, and the page in a browser.
 
+mod alerts;
+mod promtool;
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;

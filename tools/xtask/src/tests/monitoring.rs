@@ -1,33 +1,39 @@
-//! Checks the alert rules with Prometheus itself.
+//! Checks that the alert rules are complete and documented. The black-box tests run them.
 
-use std::path::PathBuf;
-use std::process::Command;
-use std::{env, fs};
+use std::fs;
 
-use services::apt;
+use model::health::Cause;
 
 use crate::monitoring::rules;
 
 #[test]
-fn prometheus_takes_the_alert_rules() {
-    services::needs("promtool");
-    let folder = env::temp_dir().join(format!("starcite-rules-{}", std::process::id()));
-    fs::create_dir_all(&folder).expect("a folder for the test");
-    let mut promtool = PathBuf::from("promtool");
-    if Command::new(&promtool).arg("--version").output().is_err() {
-        // Unpacked, not installed: the package would start a server.
-        let fetched = apt(&folder, &["download", "prometheus"], || false);
-        fetched.expect("promtool is there, or can be fetched");
-        let unpack = ["-c", "dpkg -x prometheus_*.deb ."];
-        let unpacked = Command::new("sh").args(unpack).current_dir(&folder).status();
-        assert!(unpacked.is_ok_and(|status| status.success()), "dpkg unpacks it");
-        promtool = folder.join("usr/bin/promtool");
+fn each_cause_of_a_problem_has_a_rule() {
+    for cause in Cause::ALL {
+        assert_eq!(
+            rules().matches(&format!("{{cause='{}'}}", cause.name())).count(),
+            1,
+            "{cause:?}"
+        );
     }
-    let file = folder.join("alerts.yaml");
-    fs::write(&file, rules()).expect("the folder is the test's own");
-    let checked = Command::new(&promtool).args(["check", "rules"]).arg(&file).output();
-    let checked = checked.expect("promtool runs");
-    let said = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
-    let _ = fs::remove_dir_all(&folder);
-    assert!(checked.status.success() && said.contains("9 rules found"), "{said}");
+}
+
+#[test]
+fn the_manual_explains_exactly_the_rules_there_are() {
+    let page = crate::root().expect("there is a root").join("docs/operating/alerts.md");
+    let (page, rules) = (fs::read_to_string(page).expect("it is there"), rules());
+    let mut explained: Vec<String> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `Starcite"))
+        .map(|row| row.split(" | ").take(3).collect::<Vec<_>>().join(" ").replace('`', ""))
+        .collect();
+    let describe = |rule: &str| {
+        let field = |name: &str| rule.lines().find_map(|line| line.trim().strip_prefix(name));
+        Some(format!("{} {} {}", rule.lines().next()?, field("severity: ")?, field("for: ")?))
+    };
+    let mut shipped: Vec<String> =
+        rules.split("- alert: Starcite").skip(1).filter_map(describe).collect();
+    explained.sort();
+    shipped.sort();
+    assert!(Cause::ALL.len() < shipped.len());
+    assert_eq!(explained, shipped);
 }

@@ -1,0 +1,134 @@
+//! The alert rules: one for each cause of a problem that `status` reports, and some that need the
+//! history of a series.
+
+use std::fmt::Write as _;
+
+use model::audit::AuditClass;
+use model::health::Cause;
+use model::metric::Metric;
+
+/// Needs an operator now.
+const CRITICAL: &str = "critical";
+/// Needs an operator soon.
+const WARNING: &str = "warning";
+
+/// An alert's name, severity, how long its condition must hold, and what to do.
+type Alert = (&'static str, &'static str, &'static str, &'static str);
+
+/// The file for Prometheus.
+pub(crate) fn rules() -> String {
+    let mut text = String::from(
+        "# Written by `cargo xtask docs`. docs/operating/alerts.md explains each rule.\n\
+         groups:\n  - name: starcite\n    rules:\n",
+    );
+    let of_causes = Cause::ALL.iter().map(|cause| (alert(*cause), condition(*cause)));
+    for ((name, severity, time, summary), condition) in of_causes.chain(others()) {
+        write!(
+            text,
+            "      - alert: {name}\n        expr: {condition:?}\n        for: {time}\n        \
+             labels:\n          severity: {severity}\n        \
+             annotations:\n          summary: {summary:?}\n"
+        )
+        .expect("a string takes every write");
+    }
+    text
+}
+
+fn condition(cause: Cause) -> String {
+    let problem = format!("{}{{cause='{}'}} > 0", Metric::Problem.name(), cause.name());
+    let any = |metric: Metric| format!("sum by (instance) ({}) > 0", metric.name());
+    // Nodes of 0.2.0 have only these series.
+    let released = match cause {
+        Cause::NotReady => any(Metric::GroupsNotReady),
+        Cause::DiskFull => any(Metric::NoSpace),
+        Cause::ShortOfCpu => any(Metric::Slow),
+        // The metric is zero if the certificate has no end date.
+        Cause::CertificateExpires => {
+            format!("({} > 0) < time() + 14 * 86400", Metric::TlsCertificateExpiry.name())
+        }
+        _ => return problem,
+    };
+    format!("{released} or on (instance) {problem}")
+}
+
+#[rustfmt::skip]
+fn alert(cause: Cause) -> Alert {
+    match cause {
+        Cause::NoLeader => ("StarciteNoLeader", CRITICAL, "1m",
+            "Groups have no leader, so their sessions take no appends; start the missing nodes."),
+        Cause::Divided => ("StarciteClusterDivided", CRITICAL, "1m",
+            "The node takes no writes: most of its configured nodes belong to other clusters."),
+        Cause::NodeDown => ("StarciteNodeDown", CRITICAL, "2m",
+            "This node cannot reach another node; `starcite status` names it."),
+        Cause::NodeElsewhere => ("StarciteNodeElsewhere", WARNING, "5m",
+            "A configured node belongs to another cluster; `starcite status` names it."),
+        Cause::NotReady => ("StarciteNotReady", WARNING, "5m",
+            "The node is not ready; `starcite status` shows why, and which nodes are down."),
+        Cause::StartedOnCopy => ("StarciteStartedOnCopy", WARNING, "10m",
+            "The node started on a copy of its data and does not vote yet; start all other nodes."),
+        Cause::OtherAuthMode => ("StarciteAuthModesDiffer", WARNING, "10m",
+            "Another node has another authentication mode; give all nodes the same."),
+        Cause::ShortOfCpu => ("StarciteShortOfCpu", WARNING, "10m",
+            "A core gets too little CPU time, so the node transfers leaderships to other nodes."),
+        Cause::DiskFull => ("StarciteDiskFull", CRITICAL, "1m",
+            "Appends are refused because the disk is full; free some space."),
+        Cause::DiskLow => ("StarciteDiskLow", CRITICAL, "5m",
+            "Less than 10 % of the disk is free; free space or enlarge the disk."),
+        Cause::DiskFilling => ("StarciteDiskFilling", WARNING, "15m",
+            "The disk is 80 % full; free space or enlarge the disk."),
+        Cause::SessionStoreFull => ("StarciteSessionStoreFull", CRITICAL, "1m",
+            "New sessions are refused; delete sessions, give them more memory or add nodes."),
+        Cause::SessionStoreFilling => ("StarciteSessionStoreFilling", WARNING, "15m",
+            "Sessions use 80 % of their memory; delete some, give them more or add nodes."),
+        Cause::ErasureBlocked => ("StarciteErasureBlocked", WARNING, "15m",
+            "Deleted sessions cannot be erased; `starcite status` names the obstacle."),
+        Cause::ArchiveDown => ("StarciteArchiveDown", CRITICAL, "5m",
+            "The node cannot use its archive; `starcite status` shows the store's error."),
+        Cause::ArchiveConflict => ("StarciteArchiveConflict", WARNING, "5m",
+            "The archive holds other events of some sessions; `starcite status` names them."),
+        Cause::ArchivesDiffer => ("StarciteArchivesDiffer", WARNING, "15m",
+            "Nodes use different archives; give all nodes the same archive settings."),
+        Cause::CertificateExpires => ("StarciteCertificateExpires", WARNING, "1h",
+            "A certificate expires within two weeks; check its renewal."),
+        Cause::IssuerKeys => ("StarciteIssuerKeysMissing", CRITICAL, "5m",
+            "The node cannot fetch the token issuer's keys; `starcite status` shows the error."),
+        Cause::Subscriptions => ("StarciteSubscriptionsFail", WARNING, "15m",
+            "A subscription's worker cannot be notified; `starcite status` names it."),
+    }
+}
+
+/// The alerts that have no cause in `status`, with their conditions.
+#[rustfmt::skip]
+fn others() -> Vec<(Alert, String)> {
+    let grows = |series: &str| format!("sum by (instance) (rate({series}[5m])) > 0");
+    let (sync, audit) = (Metric::LogSync.name(), Metric::AuditLinesDropped.name());
+    let anonymous = AuditClass::Unauthenticated.name();
+    vec![
+        // The second series selects the targets that are nodes, whatever their job is called.
+        (("StarciteUnreachable", CRITICAL, "2m",
+            "Prometheus cannot scrape the node; check whether its process runs."),
+            format!("up == 0 and on (job, instance) max_over_time({}[7d])", Metric::BuildInfo.name())),
+        (("StarciteDiskOverBound", WARNING, "30m",
+            "The data directory stays above its bound; eviction to the archive frees too little."),
+            format!("{} > 0", Metric::DiskExcessBytes.name())),
+        (("StarciteBackpressure", WARNING, "10m",
+            "Requests are refused (backpressure): memory, log or disk is full."),
+            grows(Metric::EventStoreBackpressure.name())),
+        (("StarciteSlowDisk", WARNING, "10m",
+            "The median log sync takes more than 5 ms; `starcite doctor` measures the drive."),
+            format!("histogram_quantile(0.5, sum by (instance, le) (rate({sync}_bucket[5m]))) > 0.005")),
+        (("StarciteDamagedBlocks", CRITICAL, "0m",
+            "Stored blocks are damaged or can't be read; replace the drive."),
+            grows(Metric::ChunkReadFailures.name())),
+        (("StarciteErasureFails", WARNING, "0m",
+            "Events of deleted sessions cannot be overwritten; the server's log names the file."),
+            grows(Metric::ErasuresFailed.name())),
+        (("StarciteConnectionsRefused", WARNING, "5m",
+            "Too many connections are open; raise the limit on open files."),
+            grows(Metric::ConnectionsRefused.name())),
+        // Any scanner could set off an alert on the lines of unauthenticated requests.
+        (("StarciteAuditLinesDropped", WARNING, "0m",
+            "Audit lines were dropped; check the log's reader, and look for a flood of refusals."),
+            grows(&format!("{audit}{{class!='{anonymous}'}}"))),
+    ]
+}
