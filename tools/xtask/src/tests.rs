@@ -1,4 +1,5 @@
 mod bounds;
+mod dependencies;
 mod drill;
 mod installation;
 mod manifest;
