@@ -219,12 +219,7 @@ impl Caller {
                 Box::pin(expiry::change(self, gateway, fence, change)).await
             }
             // The id of an existing session is refused with `session_exists`, also if another client created the session.
-            What::Do(
-                Command::Create(_)
-                | Command::CreateExpiring(_)
-                | Command::ImportWith(_)
-                | Command::Fork(_),
-            ) => gateway.call(ask).await,
+            What::Do(Command::CreateSession(_)) => gateway.call(ask).await,
             What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
         }
     }

@@ -159,7 +159,7 @@ async fn create(
             Some(conversation.events(ITEM, items, &item::new_refs()?)?)
         }
     };
-    let row = conversation.row(Command::Create(create)).await?;
+    let row = conversation.row(create).await?;
     if let Some(events) = events {
         append_batch(client, events, Some(row.created_at)).await?;
     }

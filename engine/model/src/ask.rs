@@ -1,6 +1,6 @@
 //! A client's request to shards: a command or a query, and the fence.
 //!
-//! The properties of each kind are in one row of [`Command::properties`](crate::command::Command::properties) or
+//! The properties of each kind are in one row of the table of [`Command`], or of
 //! [`Query::properties`]: a kind without a row does not compile.
 
 use rkyv::with::Skip;
@@ -12,10 +12,12 @@ use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
 };
 use crate::context::{Change, Kind, NewestPage};
+use crate::creation::CreateSession;
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
 use crate::error::Code;
 use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
+use crate::fork::Fork;
 use crate::history::{Import, ImportWith};
 use crate::ids::{Micros, SessionId};
 use crate::life::Life;
@@ -264,23 +266,26 @@ macro_rules! ask_from {
         })*
         $(impl From<$boxed> for Ask {
             fn from(command: $boxed) -> Ask {
-                Command::$variant(Box::new(command)).into()
+                Command::$variant(Box::new(command.into())).into()
             }
         })*
     };
 }
 
 ask_from! {
-    Create Append Patch SetHidden;
+    Append Patch SetHidden;
+    CreateSession => CreateSession
+    Create => CreateSession
     AppendBatch => AppendBatch
     Import => Import
     MoveTenant => MoveTenant
     Close => Close
     AppendWith => AppendWith
     ChangeRun => ChangeRun
-    CreateExpiring => CreateExpiring
+    CreateExpiring => CreateSession
+    Fork => CreateSession
     PatchExpiry => PatchExpiry
-    ImportWith => ImportWith
+    ImportWith => CreateSession
     Delete => Delete
     MarkErased => MarkErased
     MarkLives => MarkLives

@@ -7,6 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::EventsPage;
 use crate::ids::{Micros, Seq, SessionId};
+use crate::json::may_be_object;
 
 /// The older API that a session belongs to.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -182,10 +183,50 @@ pub struct Replacement {
     pub part_types: PartTypes,
 }
 
+impl ArchivedChange {
+    pub(crate) fn makes(&self) -> bool {
+        matches!(self.action, ArchivedAction::Put(_))
+    }
+}
+
 impl Change {
     /// Whether it creates a context or conversation that does not exist.
     pub fn makes(&self) -> bool {
         matches!(self.action, Action::Put(_))
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        match &self.action {
+            Action::Put(put) => put.metadata.len(),
+            Action::SetMetadata(metadata) => metadata.len(),
+            Action::Append(_) | Action::Compact(_) | Action::Tombstone => 0,
+        }
+    }
+
+    pub(crate) fn is_sound(&self) -> bool {
+        let is_config = |it: &Config| 0 < it.token_budget && may_be_object(&it.policy_json);
+        match &self.action {
+            Action::Put(put) => {
+                put.config.is_some() == (self.kind == Kind::Context)
+                    && put.config.as_ref().is_none_or(is_config)
+                    && may_be_object(&put.metadata)
+            }
+            Action::SetMetadata(metadata) => may_be_object(metadata),
+            Action::Tombstone => true,
+            Action::Append(new) => !new.payload.is_empty() && may_be_object(&new.metadata),
+            Action::Compact(new) => new.replacements.iter().all(|it| !it.fragment.is_empty()),
+        }
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let action = match self.action {
+            Action::Put(_) => "put",
+            Action::SetMetadata(_) => "set metadata of",
+            Action::Tombstone => "tombstone",
+            Action::Append(_) => "append to",
+            Action::Compact(_) => "compact",
+        };
+        format!("{action} {}", if self.kind == Kind::Context { "context" } else { "conversation" })
     }
 
     /// About how many bytes of memory it uses besides its fixed part.

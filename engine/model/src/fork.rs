@@ -31,8 +31,7 @@ pub struct ForkOrigin {
     pub seq: Seq,
 }
 
-/// Creates a fork that shares its first events with a session of the same hash slot. Where that is not possible, the
-/// command is refused with `InvalidParameter`, and its sender copies the events.
+/// Creates a fork that shares events; see [`Start::Empty`](crate::creation::Start::Empty).
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Fork {
     pub create: Create,

@@ -58,7 +58,8 @@ pub struct ImportWith {
     pub at: u64,
 }
 
-/// Fields of a session that few sessions need.
+/// Fields that few sessions need. Commands of format 4 have them [tagged](crate::creation::Tagged).
+/// [`ImportWith`] has this layout, so a new field takes `#[rkyv(with = Skip)]`.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImportedExtras {
     /// Whether it takes no more events.
@@ -90,9 +91,20 @@ impl ImportWith {
 }
 
 impl ImportedExtras {
-    fn bytes(&self) -> usize {
-        let origin = self.forked_from.as_ref().map_or(0, |origin| origin.session.as_str().len());
-        origin + self.stream.as_ref().map_or(0, StreamSettings::bytes)
+    pub(crate) fn bytes(&self) -> usize {
+        self.text_bytes() + self.forked_from.as_ref().map_or(0, |it| it.session.as_str().len())
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.stream.as_ref().map_or(0, StreamSettings::bytes)
+    }
+
+    pub(crate) fn is_sound(&self) -> bool {
+        self.forked_from.as_ref().is_none_or(|origin| !origin.session.as_str().is_empty())
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        self.forked_from.as_ref().map_or_else(String::new, |it| format!(" from {}", it.session))
     }
 }
 
@@ -176,6 +188,11 @@ impl Import {
     /// The seq after the part's events.
     pub fn next(&self) -> u64 {
         self.first + self.events.len() as u64
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        let Some(made) = &self.made else { return 0 };
+        made.title.as_ref().map_or(0, |title| title.len()) + made.metadata.len()
     }
 
     /// Whether it has entries of producers, keys or a window.

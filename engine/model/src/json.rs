@@ -205,3 +205,8 @@ pub fn has_members(metadata: &str, wanted: &[(Box<str>, Box<str>)]) -> bool {
         found[&**name].and_then(text_of).is_some_and(|found| *found == **value)
     })
 }
+
+/// Whether a text may be an object. The node that received it from a client has parsed it.
+pub fn may_be_object(text: &str) -> bool {
+    text.starts_with('{') && text.ends_with('}')
+}

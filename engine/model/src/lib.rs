@@ -2,7 +2,7 @@
 //! does no IO, reads no clock and draws no random number.
 //!
 //! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of refused requests.
-//! [`command`] is what Raft replicates ([`history`] for imported sessions, [`run`], [`fork`],
+//! [`command`] is what Raft replicates ([`creation`], [`history`] for imports, [`run`], [`fork`],
 //! [`stream`], [`life`], [`ending`] and [`expiry`]), [`ask`] what clients ask of shards, [`api`]
 //! the replies, and [`exchange`] the messages between connections and shards. [`fence`] limits the sessions that a
 //! client reaches, [`context`] has the types of the two older APIs, [`canonical`] the canonical JSON behind
@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod command;
 pub mod config;
 pub mod context;
+pub mod creation;
 pub mod doubling;
 pub mod ending;
 pub mod error;

@@ -1,5 +1,5 @@
 //! Every bound of the system, with the calculation it comes from. Only Raft's own are in `raft/src/limits.rs`, and its
-//! times in `engine/shard/src/timing.rs`. Relations between bounds are checked at compile time at the end of the file.
+//! times in `engine/shard/src/cluster/timing.rs`. Relations between bounds are checked at compile time at the end of the file.
 
 /// Largest request body, in bytes: fixed by the public API.
 pub const BODY_BYTES_MAX: usize = 8_000_000;

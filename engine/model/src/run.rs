@@ -8,8 +8,12 @@ use std::borrow::Cow;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::{Append, AppendBatch};
-use crate::ids::{Micros, Seq, SessionId};
-use crate::stream::StreamAppend;
+use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
+use crate::json::may_be_object;
+use crate::limits::{
+    BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX, RUN_TTL_SECONDS_MAX, STREAM_MESSAGES_MAX,
+};
+use crate::stream::{StreamAppend, Turn};
 
 /// The type of the event with which a run begins.
 pub const RUN_STARTED: &str = "run.started";
@@ -242,15 +246,75 @@ impl Appends {
             Appends::Stream(append) => &append.session,
         }
     }
+
+    pub(crate) fn at_mut(&mut self) -> &mut u64 {
+        match self {
+            Appends::One(Append { at, .. }) | Appends::Batch(AppendBatch { at, .. }) => at,
+            Appends::Lines(Lines { at, .. }) | Appends::Stream(StreamAppend { at, .. }) => at,
+        }
+    }
+
+    pub(crate) fn is_idempotent(&self) -> bool {
+        match self {
+            Appends::One(append) => append.is_idempotent(),
+            Appends::Batch(batch) => batch.is_idempotent(),
+            Appends::Lines(lines) => lines.producer.is_some(),
+            Appends::Stream(append) => append.producer.is_some() || append.messages.is_empty(),
+        }
+    }
+
+    pub(crate) fn chosen_bytes(&self) -> usize {
+        match self {
+            Appends::One(append) => append.chosen_bytes(),
+            Appends::Batch(batch) => batch.chosen_bytes(),
+            Appends::Lines(lines) => lines.chosen_bytes(),
+            Appends::Stream(append) => append.chosen_bytes(),
+        }
+    }
+
+    pub(crate) fn is_sound(&self) -> bool {
+        match self {
+            Appends::One(append) => append.is_sound(),
+            Appends::Batch(batch) => batch.is_sound(),
+            Appends::Lines(lines) => {
+                0 < lines.first
+                    && lines.lines.len() <= BATCH_EVENTS_MAX
+                    && lines.lines.iter().all(|line| !line.fragment.is_empty())
+                    && lines.producer.as_deref() != Some("")
+            }
+            Appends::Stream(StreamAppend { messages, common, producer, .. }) => {
+                let is_turn =
+                    |turn: &Turn| !turn.id.is_empty() && turn.number <= PRODUCER_NUMBER_MAX;
+                messages.len() <= STREAM_MESSAGES_MAX
+                    && messages.iter().all(|message| !message.is_empty())
+                    && !common.is_empty()
+                    && producer.as_ref().is_none_or(is_turn)
+            }
+        }
+    }
+}
+
+impl AppendWith {
+    pub(crate) fn describe(&self) -> String {
+        let id = self.events.session();
+        let events = match &self.events {
+            Appends::One(append) => append.describe(),
+            Appends::Batch(batch) => format!("append {} events to {id}", batch.events.len()),
+            Appends::Lines(lines) => format!("append {} lines to {id}", lines.lines.len()),
+            Appends::Stream(append) => format!("append {} messages to {id}", append.messages.len()),
+        };
+        let run = self.run.map_or_else(String::new, |run| format!(" run {run}"));
+        events + &run + if self.closes { ", then close it" } else { "" }
+    }
 }
 
 impl ArchivedAppends {
-    pub fn session(&self) -> &str {
+    pub fn session(&self) -> &ArchivedSessionId {
         match self {
-            ArchivedAppends::One(append) => append.session.as_str(),
-            ArchivedAppends::Batch(batch) => batch.session.as_str(),
-            ArchivedAppends::Lines(lines) => lines.session.as_str(),
-            ArchivedAppends::Stream(append) => append.session.as_str(),
+            ArchivedAppends::One(append) => &append.session,
+            ArchivedAppends::Batch(batch) => &batch.session,
+            ArchivedAppends::Lines(lines) => &lines.session,
+            ArchivedAppends::Stream(append) => &append.session,
         }
     }
 }
@@ -288,6 +352,31 @@ impl ChangeRun {
             RunChange::Renew(_) | RunChange::Lose(..) => 0,
         };
         self.session.as_str().len() + by + change
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        if let RunChange::Start(start) = &self.change { start.held_bytes() } else { 0 }
+    }
+
+    /// Clients never end a run as lost, and always say who they are.
+    pub(crate) fn is_sound(&self) -> bool {
+        let is_text = |text: &str| 2 <= text.len() && text.starts_with('"') && text.ends_with('"');
+        let may_be = |text: &Option<Box<str>>| text.as_deref().is_none_or(is_text);
+        let is_author = self.by.as_ref().is_some_and(|RunAuthor { actor, tenant, metadata }| {
+            is_text(actor) && is_text(tenant) && may_be_object(metadata) && 2 < metadata.len()
+        });
+        is_author
+            && match &self.change {
+                RunChange::Start(start) => {
+                    (1..=RUN_TTL_SECONDS_MAX).contains(&start.ttl_seconds)
+                        && may_be(&start.worker)
+                        && start.on_lost.as_ref().is_none_or(|event| !event.is_empty())
+                }
+                RunChange::Renew(_) => true,
+                RunChange::Stop(stop) => may_be(&stop.reason),
+                RunChange::End(end) => may_be(&end.reason),
+                RunChange::Lose(..) => false,
+            }
     }
 }
 

@@ -1,6 +1,7 @@
 mod canonical;
 mod cluster;
 mod config;
+mod creation;
 mod doubling;
 mod history;
 mod intent;

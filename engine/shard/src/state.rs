@@ -3,6 +3,7 @@
 mod append;
 pub(crate) mod capture;
 pub(crate) mod context;
+mod creation;
 pub(crate) mod divisions;
 pub(crate) mod encoding;
 pub(crate) mod ending;

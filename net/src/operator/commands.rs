@@ -215,7 +215,7 @@ pub(super) async fn say(
     if matches!(&reply, Reply::Refused(refusal) if refusal.code == Code::SessionNotFound) {
         // Another node may have created the session meanwhile; the next append shows whether it
         // exists.
-        let made = gateway.call(Command::Create(intent::create())).await;
+        let made = gateway.call(intent::create()).await;
         reply = match made {
             Reply::Refused(refusal) if refusal.code != Code::SessionExists => return Err(*refusal),
             _ => append().await,

@@ -10,11 +10,13 @@ use model::api::{
     Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
 };
 use model::cluster::{MemberId, PROTOCOL_5};
+use model::command::owned;
 use model::context::{ContextReply, Notice};
 use model::doubling::HashRange;
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
+use model::json::may_be_object;
 use model::limits::{
     BATCH_EVENTS_MAX, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
     PAGE_LIMIT_MAX,
@@ -23,8 +25,6 @@ use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use rkyv::with::{InlineAsBox, Map};
 use rkyv::{Archive, Serialize};
-
-use super::client_wire::{is_object, owned};
 
 /// The size of a session's row in protocol 3.
 const RETIRED_ROW_BYTES: usize = 82;
@@ -233,7 +233,7 @@ fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<HashRange>) -> Option
 }
 
 fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {
-    let sound = !wire.id.as_str().is_empty() && is_object(&wire.metadata);
+    let sound = !wire.id.as_str().is_empty() && may_be_object(&wire.metadata);
     sound.then(|| owned(wire))
 }
 

@@ -8,6 +8,7 @@
 use model::api::Follow;
 use model::ask::Ask;
 use model::cluster::PROTOCOL_5;
+use model::command::owned;
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::ids::Micros;
 use model::limits::{
@@ -15,10 +16,9 @@ use model::limits::{
     TAIL_WINDOW_BYTES,
 };
 use node::ClientMessage;
-use rkyv::api::high::HighDeserializer;
 use rkyv::rancor::Error;
 use rkyv::with::{Inline, InlineAsBox};
-use rkyv::{Archive, Deserialize, Serialize};
+use rkyv::{Archive, Serialize};
 
 use super::answer_wire::{self, WireReply, WireTail};
 use super::sound_ask;
@@ -194,14 +194,4 @@ pub(crate) fn replied(ticket: u64, reply: model::api::Reply) -> ClientMessage {
 
 pub(crate) fn delivered(tail: u64, message: model::api::TailMessage) -> ClientMessage {
     ClientMessage::FromShard(FromShard::Tail { tail: TailId(tail), message })
-}
-
-/// Copies a value out of an archive that was validated.
-pub(super) fn owned<T>(archived: &impl Deserialize<T, HighDeserializer<Error>>) -> T {
-    rkyv::deserialize(archived).expect("what is there can be copied")
-}
-
-/// Whether a text may be a JSON object. The node that received it from a client has parsed it.
-pub(super) fn is_object(text: &str) -> bool {
-    text.len() >= 2 && text.starts_with('{') && text.ends_with('}')
 }

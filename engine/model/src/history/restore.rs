@@ -4,7 +4,8 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Import, ImportWith, ImportedExtras, NUMBER_MAX, ensure, is_json};
-use crate::ids::{Micros, Seq, SessionId};
+use crate::creation::Tagged;
+use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
 use crate::limits::RUN_TTL_SECONDS_MAX;
 use crate::run::RunId;
 
@@ -30,6 +31,7 @@ pub enum RestoreStep {
 pub struct RestoredPart {
     pub part: Import,
     /// The session gets them with the last part.
+    #[rkyv(with = Tagged)]
     pub extras: ImportedExtras,
     /// A complete session of another tenant is not continued.
     pub tenant_id: Box<str>,
@@ -103,10 +105,10 @@ impl Restore {
 }
 
 impl ArchivedRestore {
-    pub fn session(&self) -> &str {
+    pub fn session(&self) -> &ArchivedSessionId {
         match &self.step {
-            ArchivedRestoreStep::Part(restored) => restored.part.session.as_str(),
-            ArchivedRestoreStep::EndRun(cut) => cut.session.as_str(),
+            ArchivedRestoreStep::Part(restored) => &restored.part.session,
+            ArchivedRestoreStep::EndRun(cut) => &cut.session,
         }
     }
 
@@ -126,8 +128,7 @@ impl RestoredPart {
         self.part.check()?;
         let is_same = self.part.made.as_ref().is_none_or(|made| made.created_at == created_at.0);
         ensure(is_same, "it has two times of creation")?;
-        let origin = self.extras.forked_from.as_ref();
-        ensure(origin.is_none_or(|it| !it.session.as_str().is_empty()), "its origin has no id")?;
+        ensure(self.extras.is_sound(), "its origin has no id")?;
         let times = [created_at.0, self.ttl_from.0, self.part.last_at];
         ensure(times.iter().all(|time| *time < NUMBER_MAX), "its times are too late")
     }

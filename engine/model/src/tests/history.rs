@@ -4,7 +4,7 @@ use crate::command::Principal;
 use crate::history::{Import, ImportedSession};
 use crate::ids::SessionId;
 
-fn session(metadata: &str) -> Import {
+pub(super) fn session(metadata: &str) -> Import {
     let made = ImportedSession {
         title: None,
         metadata: metadata.into(),

@@ -222,7 +222,15 @@ impl Gateway {
     }
 
     /// Sends one request to another node, and waits for the reply.
-    pub(super) async fn exchange(&self, member: MemberId, ask: Ask) -> Result<Reply, StepOutcome> {
+    pub(super) async fn exchange(
+        &self,
+        member: MemberId,
+        mut ask: Ask,
+    ) -> Result<Reply, StepOutcome> {
+        ask.what = match ask.what {
+            What::Do(new) if !self.speaks(member, PROTOCOL_5) => What::Do(new.into_older_form()),
+            what => what,
+        };
         let timeout = timeout_for(&ask);
         let clients = &self.0.clients;
         let call = Away { clients, number: clients.begin_call(member) };

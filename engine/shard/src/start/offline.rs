@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use model::command::{COMMAND_FORMAT_3, decode};
+use model::command::decode;
 use model::ending::Deletion;
 use model::expiry::Expiry;
 use model::fork::is_keeper;
@@ -51,7 +51,7 @@ impl Opening {
                 match &entry.content {
                     Content::Command(payload) => {
                         let command = decode(payload)?;
-                        numbers_lives |= COMMAND_FORMAT_3 <= command.format();
+                        numbers_lives |= command.numbers_lives();
                         machine.apply(Place { group, term, index, numbers_lives }, command);
                     }
                     Content::NoOp | Content::Membership(_) => {}

@@ -238,7 +238,7 @@ pub(crate) fn take_optional(take: &mut Take<'_>) -> Option<Option<u64>> {
     Some(present.then_some(value))
 }
 
-fn take_flag(take: &mut Take<'_>) -> Option<bool> {
+pub(crate) fn take_flag(take: &mut Take<'_>) -> Option<bool> {
     match take.u16()? {
         0 => Some(false),
         1 => Some(true),

@@ -16,7 +16,7 @@ use crate::base::codec::{Put, Take};
 use crate::state::append::durable_streams::StreamState;
 use crate::state::append::runs::{Run, Runs};
 use crate::state::context::{Context, put_context, take_context};
-use crate::state::encoding::{put_dedupe_table, take_dedupe_table};
+use crate::state::encoding::{put_dedupe_table, put_optional, take_dedupe_table, take_optional};
 use crate::state::ending::expiry::ExpiryState;
 use crate::state::forks::{Role, Sharing};
 use crate::state::session::{DedupeTable, Session};
@@ -269,8 +269,7 @@ fn put_expiry(out: &mut Vec<u8>, expiry: &ExpiryState) {
     out.put_u16(kind);
     out.put_u64(value);
     out.put_u64(expiry.set_at.0);
-    out.put_u16(u16::from(expiry.marked_at.is_some()));
-    out.put_u64(expiry.marked_at.unwrap_or_default().0);
+    put_optional(out, expiry.marked_at.map(|at| at.0));
 }
 
 fn take_expiry(take: &mut Take<'_>) -> Option<ExpiryState> {
@@ -281,8 +280,7 @@ fn take_expiry(take: &mut Take<'_>) -> Option<ExpiryState> {
         _ => return None,
     };
     let set_at = Micros(take.u64()?);
-    let (is_marked, marked_at) = (take.u16()? != 0, Micros(take.u64()?));
-    Some(ExpiryState { rule, set_at, marked_at: is_marked.then_some(marked_at), seen_at: 0 })
+    Some(ExpiryState { rule, set_at, marked_at: take_optional(take)?.map(Micros), seen_at: 0 })
 }
 
 /// Decodes sections to the end; `None` if one is damaged or from a later version.

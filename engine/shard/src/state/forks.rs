@@ -14,12 +14,12 @@ mod sharers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::command::Create;
 use model::error::Code;
-use model::fork::{ArchivedFork, ForkOrigin};
+use model::fork::ForkOrigin;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{FORK_DEPTH_MAX, FORKS_SHARING_MAX};
 
-use crate::state::ending::expiry::rule;
 use crate::state::machine::{Applied, Machine};
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
@@ -112,9 +112,7 @@ impl Sessions {
 }
 
 impl Machine {
-    pub(crate) fn fork(&mut self, group: GroupId, fork: &ArchivedFork) -> Applied {
-        let origin = rkyv::deserialize::<ForkOrigin, rkyv::rancor::Error>(&fork.origin);
-        let origin = origin.expect("what is there can be copied");
+    pub(crate) fn fork(&mut self, group: GroupId, create: Create, origin: &ForkOrigin) -> Applied {
         let is_origin = |slot: &Slot| {
             let session = self.sessions.get(*slot);
             (session.group, session.created_at) == (group, origin.created_at)
@@ -134,21 +132,18 @@ impl Machine {
         }
         assert!(base.is_some() || origin.seq == Seq(0), "a session stores each event of a fork");
         let (last_at, tree, shared) = (parent.last_at, parent.tree(), origin.seq);
-        let outcome = self.create(group, &fork.create);
+        let id = create.session.clone();
+        let outcome = self.create_empty(group, create);
         let Applied::Session(slot) = outcome else { return outcome };
-        let id = fork.create.session.as_str();
-        let session = self.change(id, slot);
+        let session = self.change(id.as_str(), slot);
         (session.last_seq, session.last_at) = (shared, session.last_at.max(last_at));
-        session.extras_mut().forked_from = Some(origin);
         if let Some(base) = base {
             let base = Some(self.life_of(base));
             self.change_sharing(slot, |it| {
                 *it = Sharing { shared, base, tree, ..Sharing::default() }
             });
         }
-        self.set_expiry(id, slot, fork.expiry.as_ref().map(rule), fork.create.at.to_native());
-        self.note_row(id, slot);
-        self.note_events(id, slot);
+        self.note_events(id.as_str(), slot);
         outcome
     }
 

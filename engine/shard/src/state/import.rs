@@ -5,10 +5,9 @@ mod restore;
 use bytes::Bytes;
 use model::command::{ArchivedMarkArchived, ArchivedMoveTenant};
 use model::error::Code;
-use model::history::{Import, ImportWith, ImportedDedupe};
+use model::history::{Import, ImportedDedupe};
 use model::ids::{GroupId, Micros, Seq, SessionId};
 
-use crate::state::append::durable_streams::StreamState;
 use crate::state::context::Context;
 use crate::state::machine::{Applied, Machine, later};
 use crate::state::session::{DedupeEntry, DedupeTable, Session, event_cost};
@@ -82,37 +81,6 @@ impl Machine {
         Applied::Session(slot)
     }
 
-    /// Imports a part of a session that has fields which few sessions need.
-    pub(crate) fn import_with(&mut self, group: GroupId, with: &ImportWith) -> Applied {
-        // A fork may be deleted while it is copied, and another client's fork may have its id by now.
-        let found = self.sessions.find(with.part.session.as_str());
-        let origin = found
-            .map(|slot| self.sessions.get(slot))
-            .map(|it| (it.forked_from(), it.stream_settings()));
-        let wanted = (with.extras.forked_from.as_ref(), with.extras.stream.as_ref());
-        if origin.is_some_and(|origin| origin != (None, None) && origin != wanted) {
-            return Code::SessionExists.into();
-        }
-        let outcome = self.import(group, &with.part);
-        if let Applied::Session(slot) = &outcome {
-            let (id, slot) = (with.part.session.as_str(), *slot);
-            let session = self.change(id, slot);
-            session.closed = with.extras.closed;
-            session.extras_mut().forked_from.clone_from(&with.extras.forked_from);
-            if !with.extras.epochs.is_empty() {
-                fill(&mut session.extras_mut().epochs, &with.extras.epochs);
-            }
-            if let Some(settings) = &with.extras.stream {
-                let settings = Some(settings.clone());
-                let stream = StreamState { settings, ..StreamState::default() };
-                session.extras_mut().stream = Some(Box::new(stream));
-            }
-            self.set_expiry(id, slot, with.extras.expiry, with.at);
-            self.note_row(id, slot);
-        }
-        outcome
-    }
-
     /// Whether a session exists with its complete history.
     pub(crate) fn is_complete(&self, session: &SessionId) -> bool {
         let slot = self.sessions.find(session.as_str());
@@ -173,7 +141,7 @@ impl Machine {
     }
 }
 
-fn fill(table: &mut DedupeTable, known: &[ImportedDedupe]) {
+pub(crate) fn fill(table: &mut DedupeTable, known: &[ImportedDedupe]) {
     for ImportedDedupe { name, counter, seq, fingerprint } in known {
         let (counter, seq, fingerprint) = (*counter, Seq(*seq), *fingerprint);
         table.set(name, DedupeEntry { counter, seq, fingerprint });

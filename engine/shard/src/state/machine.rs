@@ -6,18 +6,20 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::api::Appended;
 use model::command::{
-    ArchivedAppend, ArchivedCommand, ArchivedCreate, ArchivedDedupe, ArchivedPatch,
-    ArchivedPrincipal, ArchivedTitleChange, Principal,
+    ArchivedAppend, ArchivedCommand, ArchivedDedupe, ArchivedPatch, ArchivedTitleChange, Create,
+    owned,
 };
-use model::context::{Change, ContextReply, Kind, NumberedChange};
+use model::context::{ContextReply, Kind, NumberedChange};
+use model::creation::CreateSession;
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
-use model::expiry::Expire;
-use model::history::{Import, ImportWith, Restore};
+use model::expiry::CreateExpiring;
+use model::fork::Fork;
+use model::history::ImportWith;
 use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::json;
 use model::limits::BODY_BYTES_MAX;
-use model::run::{ChangeRun, LinesReply, RunReply};
+use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use raft::{Index, Term};
 
@@ -182,31 +184,29 @@ impl Machine {
     }
 
     fn carry_out(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
+        use ArchivedCommand as C;
         let group = at.group;
-        if let Some(id) = command.new_session()
-            && !self.free_id((group, at.index), id)
-        {
+        if command.makes_session() && !self.free_id((group, at.index), command.session()) {
             return Applied::Refused(Box::new(id_is_not_free()));
         }
         match command {
-            ArchivedCommand::Create(create) => self.create(group, create),
-            ArchivedCommand::Append(append) => self.append(append, ProducerScope::default()),
-            ArchivedCommand::Patch(patch) => self.patch(patch),
-            ArchivedCommand::Context(change) => {
-                let change = rkyv::deserialize::<Change, rkyv::rancor::Error>(&**change);
-                self.apply_change(group, &change.expect("what is there can be copied"))
-            }
-            ArchivedCommand::NumberedContext(numbered) => {
-                let copied = rkyv::deserialize::<NumberedChange, rkyv::rancor::Error>(&**numbered);
-                let NumberedChange { number, change } =
-                    copied.expect("what is there can be copied");
+            C::CreateSession(new) => self.create(group, owned::<CreateSession>(&**new)),
+            C::Create(old) => self.create(group, owned::<Create>(old).into()),
+            C::CreateExpiring(old) => self.create(group, owned::<CreateExpiring>(&**old).into()),
+            C::Fork(old) => self.create(group, owned::<Fork>(&**old).into()),
+            C::ImportWith(old) => self.create(group, owned::<ImportWith>(&**old).into()),
+            C::Append(append) => self.append(append, ProducerScope::default()),
+            C::Patch(patch) => self.patch(patch),
+            C::Context(change) => self.apply_change(group, &owned(&**change)),
+            C::NumberedContext(numbered) => {
+                let NumberedChange { number, change } = owned(&**numbered);
                 let outcome = self.apply_change(group, &change);
                 if let Applied::Context(_, answer) = &outcome {
                     self.note_changed(group, number, answer);
                 }
                 outcome
             }
-            ArchivedCommand::SetHidden(set) => {
+            C::SetHidden(set) => {
                 let id = set.session.as_str();
                 let Some(slot) = self.find(id, None) else {
                     return Code::SessionNotFound.into();
@@ -219,47 +219,23 @@ impl Machine {
                 }
                 Applied::Session(slot)
             }
-            ArchivedCommand::AppendBatch(batch) => {
-                self.append_batch(batch, ProducerScope::default())
-            }
-            ArchivedCommand::MarkArchived(marks) => self.mark_archived(group, marks),
-            ArchivedCommand::Import(part) => {
-                let part = rkyv::deserialize::<Import, rkyv::rancor::Error>(&**part);
-                self.import(group, &part.expect("what is there can be copied"))
-            }
-            ArchivedCommand::MoveTenant(to) => self.move_tenant(to),
-            ArchivedCommand::Close(close) => self.close(close),
-            ArchivedCommand::AppendWith(append) => self.append_with(append),
-            ArchivedCommand::Delete(delete) => self.delete(group, at.index, delete),
-            ArchivedCommand::MarkErased(erased) => self.mark_erased(group, erased),
-            ArchivedCommand::MarkLives(marks) => self.mark_lives(group, marks),
-            ArchivedCommand::ChangeRun(change) => {
-                let change = rkyv::deserialize::<ChangeRun, rkyv::rancor::Error>(&**change);
-                self.change_run(&change.expect("what is there can be copied"))
-            }
-            ArchivedCommand::CreateExpiring(new) => {
-                self.create_expiring(group, &new.create, &new.expiry)
-            }
-            ArchivedCommand::PatchExpiry(change) => {
-                self.patch_expiry(&change.patch, change.expiry.as_ref())
-            }
-            ArchivedCommand::Restore(restore) => {
-                let restore = rkyv::deserialize::<Restore, rkyv::rancor::Error>(&**restore);
-                self.restore(group, restore.expect("what is there can be copied"))
-            }
-            ArchivedCommand::ImportWith(with) => {
-                let with = rkyv::deserialize::<ImportWith, rkyv::rancor::Error>(&**with);
-                self.import_with(group, &with.expect("what is there can be copied"))
-            }
-            ArchivedCommand::Fork(fork) => self.fork(group, fork),
-            ArchivedCommand::KeepShared(step) => self.keep_shared((group, at.index), step),
-            ArchivedCommand::Divide(divide) => {
+            C::AppendBatch(batch) => self.append_batch(batch, ProducerScope::default()),
+            C::MarkArchived(marks) => self.mark_archived(group, marks),
+            C::Import(part) => self.import(group, &owned(&**part)),
+            C::MoveTenant(to) => self.move_tenant(to),
+            C::Close(close) => self.close(close),
+            C::AppendWith(append) => self.append_with(append),
+            C::Delete(delete) => self.delete(group, at.index, delete),
+            C::MarkErased(erased) => self.mark_erased(group, erased),
+            C::MarkLives(marks) => self.mark_lives(group, marks),
+            C::ChangeRun(change) => self.change_run(&owned(&**change)),
+            C::PatchExpiry(change) => self.patch_expiry(&change.patch, change.expiry.as_ref()),
+            C::Restore(restore) => self.restore(group, owned(&**restore)),
+            C::KeepShared(step) => self.keep_shared((group, at.index), step),
+            C::Divide(divide) => {
                 Applied::Divided(self.divide(group, divide.doubling, (at.term, at.index)))
             }
-            ArchivedCommand::Expire(expire) => {
-                let expire = rkyv::deserialize::<Expire, rkyv::rancor::Error>(&**expire);
-                self.expire((group, at.index), &expire.expect("what is there can be copied"))
-            }
+            C::Expire(expire) => self.expire((group, at.index), &owned(&**expire)),
         }
     }
 
@@ -306,22 +282,6 @@ impl Machine {
     /// Ends the encoding: no more frames are needed.
     pub(crate) fn end_frames(&mut self, number: u64) {
         self.frames.remove(&number);
-    }
-
-    pub(crate) fn create(&mut self, group: GroupId, create: &ArchivedCreate) -> Applied {
-        let id = create.session.as_str();
-        if let Some(slot) = self.sessions.find(id) {
-            let is_session = self.sessions.get(slot).kind().is_none();
-            return if is_session { Code::SessionExists } else { Code::IdInUse }.into();
-        }
-        let mut session = Session::new(group, Micros(create.at.to_native()));
-        session.title = create.title.as_ref().map(|title| (**title).into());
-        session.set_metadata(&create.metadata);
-        session.set_creator(principal(&create.creator));
-        session.captured = self.capture.number();
-        let slot = self.insert_new(SessionId::new(id).expect("an empty id is refused"), session);
-        self.note_row_to_archive(id, slot);
-        Applied::Session(slot)
     }
 
     /// Adds a session that a command makes: a new life of its id.
@@ -464,14 +424,6 @@ pub(crate) fn attempt(
 /// see never go back.
 pub(crate) fn later(known: Micros, at: u64) -> Micros {
     known.max(Micros(at))
-}
-
-pub(crate) fn principal(archived: &ArchivedPrincipal) -> Principal {
-    Principal {
-        tenant_id: (*archived.tenant_id).into(),
-        id: (*archived.id).into(),
-        kind: (*archived.kind).into(),
-    }
 }
 
 /// The event's JSON for clients: built once and shared by all readers. `at` is the text of its time.

@@ -3,6 +3,7 @@
 mod append_outcome;
 mod command_formats;
 mod contexts;
+mod creation;
 mod durable_streams;
 pub(crate) mod ending;
 mod expiry;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use model::api::{self, SessionRow};
 use model::ask::{Ask, Query};
-use model::command::{Command, Principal};
+use model::command::Principal;
 use model::error::{CarriedOut, Code};
 use model::fork::{ABANDONED, WHILE_COPYING};
 use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
@@ -144,7 +144,7 @@ impl Copy<'_> {
     }
 
     async fn send(&self, part: ImportWith) -> Result<Box<SessionRow>, Problem> {
-        let ask = Ask::from(Command::ImportWith(Box::new(part)));
+        let ask = Ask::from(part);
         self.client.row(if self.stored.is_some() { self.life.ask(ask) } else { ask }).await
     }
 
@@ -208,7 +208,7 @@ async fn abandon(client: &ClientConnection<'_>, row: &SessionRow) -> Result<(), 
         ..ImportedExtras::default()
     };
     let with = ImportWith { part: empty_part(&row.id, row.last_seq), extras, at: 0 };
-    client.ask(row.life().ask(Command::ImportWith(Box::new(with)))).await.map(drop)
+    client.ask(row.life().ask(with)).await.map(drop)
 }
 
 fn empty_part(session: &SessionId, after: Seq) -> Import {

@@ -6,7 +6,7 @@
 use hyper::StatusCode;
 use model::api::SessionRow;
 use model::cluster::PROTOCOL_5;
-use model::command::{Command, Create, Principal};
+use model::command::{Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 
@@ -105,11 +105,7 @@ impl Creation {
         let create = self.create.clone();
         match (&self.from, self.expiry) {
             (Some(from), expiry) => fork::fork(client, members, from, create, expiry).await,
-            (None, Some(expiry)) => {
-                client
-                    .row(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })))
-                    .await
-            }
+            (None, Some(expiry)) => client.row(CreateExpiring { create, expiry }).await,
             (None, None) => client.row(create).await,
         }
     }

@@ -2,7 +2,7 @@
 
 use model::api::SessionRow;
 use model::ask::Query;
-use model::command::{Command, Create};
+use model::command::Create;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::fork::{Fork, ForkOrigin};
@@ -79,7 +79,7 @@ pub(super) async fn fork(
         (client.connection.shared.gateway.placement(), origin.session.as_str());
     if placement.hash_slot(parent) == placement.hash_slot(create.session.as_str()) {
         let shared = Fork { create: create.clone(), origin: origin.clone(), expiry };
-        match client.row(Command::Fork(Box::new(shared))).await {
+        match client.row(shared).await {
             // It would be too deep, or one of too many.
             Err(problem) if problem.code() == Code::InvalidParameter => {}
             outcome => return outcome,

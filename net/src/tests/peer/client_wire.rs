@@ -4,14 +4,18 @@ use model::api::{
     Appended, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Reply, SessionChange,
     SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
 };
-use model::ask::{Ask, Query};
+use model::ask::{Ask, Query, What};
 use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
 use model::command::{
     Append, Command, Create, Dedupe, Patch, Principal, Producer, SetHidden, TitleChange,
 };
 use model::context::{Kind, Notice, Progress};
+use model::creation::{CreateSession, Start};
 use model::error::{Code, Refusal};
+use model::expiry::Expiry;
 use model::fence::{Creators, Fence};
+use model::fork::{Fork, ForkOrigin};
+use model::history::ImportedExtras;
 use model::ids::{GroupId, Micros, Seq, SessionId};
 use model::limits::{
     GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX,
@@ -162,7 +166,7 @@ fn tail_messages() -> Vec<TailMessage> {
 }
 
 /// One message of each type.
-pub(super) fn samples() -> Vec<ClientMessage> {
+fn samples() -> Vec<ClientMessage> {
     let (ticket, tail) = (1 << 48 | 5, 2 << 48 | 6);
     let open = TailOpen { session: session("ses_1"), cursor: Seq(4) };
     let mut samples: Vec<ClientMessage> =
@@ -174,6 +178,18 @@ pub(super) fn samples() -> Vec<ClientMessage> {
     samples.push(credited(tail, 4096));
     samples.push(closed(tail));
     samples
+}
+
+fn fork(metadata: &str) -> Ask {
+    let (title, metadata, creator) = (None, metadata.into(), Principal::service());
+    let create = Create { session: session("ses_2"), title, metadata, creator, at: 0 };
+    let origin = ForkOrigin { session: session("ses_1"), created_at: Micros(5), seq: Seq(0) };
+    Fork { create, origin, expiry: Some(Expiry::After(60)) }.into()
+}
+
+/// The samples that fuzz tests damage.
+pub(super) fn fuzz_samples() -> Vec<ClientMessage> {
+    samples().into_iter().chain([asked(1, fork("{}"))]).collect()
 }
 
 /// Messages that were added with protocol 3.
@@ -291,6 +307,7 @@ fn what_makes_no_sense_is_refused() {
     };
     let request = |ask: Ask| bad(asked(1, ask));
     let producer = |id: &str, seq| Dedupe::Producer(Producer { id: id.into(), seq });
+    request(fork("[]"));
     request(Command::Append(append(producer("", 1))).into());
     request(Command::Append(append(producer("writer", 0))).into());
     request(Command::Append(Append { fragment: "".into(), ..append(Dedupe::Nothing) }).into());
@@ -578,13 +595,30 @@ fn any_list() -> impl Strategy<Value = Ask> {
     })
 }
 
+/// Each combination of the fields of a new session.
+fn any_creation() -> impl Strategy<Value = Ask> {
+    let create = (name(), option::of(text()), object(), principal(), any::<u64>());
+    let fields = (any::<bool>(), option::of(any::<u32>()), option::of((name(), any::<u64>())));
+    (create, fields).prop_map(|((session, title, metadata, creator, at), (closed, ttl, origin))| {
+        let start = Start::Empty(Create { session, title, metadata, creator, at });
+        let forked_from = origin.map(|(session, seq)| ForkOrigin {
+            session,
+            created_at: Micros(at),
+            seq: Seq(seq),
+        });
+        let expiry = ttl.map(Expiry::After);
+        let fields = ImportedExtras { closed, expiry, forked_from, ..ImportedExtras::default() };
+        CreateSession { start, fields }.into()
+    })
+}
+
 fn any_request() -> impl Strategy<Value = Ask> {
     prop_oneof![
-        (name(), option::of(text()), object(), principal(), any::<u64>()).prop_map(
-            |(session, title, metadata, creator, at)| {
-                Create { session, title, metadata, creator, at }.into()
-            }
-        ),
+        any_creation(),
+        any_creation().prop_map(|ask| match ask.what {
+            What::Do(command) => command.into_older_form().into(),
+            What::See(query) => query.into(),
+        }),
         any_append(),
         any_patch(),
         (name(), any::<(bool, u64)>())

@@ -1,11 +1,7 @@
 //! `inspect wal`: shows the log of each shard.
 
 use clap::Args;
-use model::command::{
-    ArchivedAppend, ArchivedAppendBatch, ArchivedCommand, ArchivedDedupe, decode,
-};
-use model::context::{ArchivedAction, ArchivedChange, ArchivedKind};
-use model::run::ArchivedAppends;
+use model::command::{Command, decode, owned};
 use shard::wal::format::Batch;
 use shard::wal::{Record, RecordKind, inspect};
 
@@ -152,7 +148,8 @@ pub(super) fn describe(record: &Record<'_>) -> String {
             let what = if payload.is_empty() {
                 "nothing (a new leader)".to_owned()
             } else {
-                decode(payload).map_or_else(|error| format!("unreadable: {error}"), command)
+                let shown = |command| owned::<Command>(command).to_string();
+                decode(payload).map_or_else(|error| format!("unreadable: {error}"), shown)
             };
             format!("group {group} entry term {term} index {index} bytes {} {what}", payload.len())
         }
@@ -164,90 +161,4 @@ pub(super) fn describe(record: &Record<'_>) -> String {
             format!("group {group} snapshot term {term} index {index} bytes {}", payload.len())
         }
     }
-}
-
-fn command(command: &ArchivedCommand) -> String {
-    match command {
-        ArchivedCommand::Create(c) => format!("create {}", c.session.as_str()),
-        ArchivedCommand::Append(append) => describe_append(append),
-        ArchivedCommand::Patch(c) => format!("patch {}", c.session.as_str()),
-        ArchivedCommand::AppendBatch(batch) => describe_batch(batch),
-        ArchivedCommand::MarkArchived(c) => format!("mark {} sessions archived", c.marks.len()),
-        ArchivedCommand::Import(c) => format!("import {}", c.session.as_str()),
-        ArchivedCommand::MoveTenant(c) => {
-            format!("move {} to tenant {}", c.session.as_str(), c.tenant_id)
-        }
-        ArchivedCommand::SetHidden(c) => {
-            let what = if c.hidden { "archive" } else { "unarchive" };
-            format!("{what} {}", c.session.as_str())
-        }
-        ArchivedCommand::Context(change) => describe_change(change),
-        ArchivedCommand::NumberedContext(numbered) => describe_change(&numbered.change),
-        ArchivedCommand::Close(c) => format!("close {}", c.session.as_str()),
-        ArchivedCommand::AppendWith(with) => {
-            let mut what = match &with.events {
-                ArchivedAppends::One(append) => describe_append(append),
-                ArchivedAppends::Batch(batch) => describe_batch(batch),
-                ArchivedAppends::Stream(append) => {
-                    let (messages, session) = (append.messages.len(), append.session.as_str());
-                    format!("append {messages} messages to {session}")
-                }
-                ArchivedAppends::Lines(lines) => {
-                    format!("append {} lines to {}", lines.lines.len(), lines.session.as_str())
-                }
-            };
-            if let Some(run) = with.run.as_ref() {
-                what += &format!(" run {}", run.0);
-            }
-            if with.closes { what + ", then close it" } else { what }
-        }
-        ArchivedCommand::Delete(c) => format!("delete {} life {}", c.session.as_str(), c.life),
-        ArchivedCommand::MarkErased(c) => format!("mark {} sessions erased", c.sessions.len()),
-        ArchivedCommand::MarkLives(c) => format!("mark {} sessions archived", c.marks.len()),
-        ArchivedCommand::ChangeRun(c) => format!("change run of {}", c.session.as_str()),
-        ArchivedCommand::CreateExpiring(c) => format!("create {}", c.create.session.as_str()),
-        ArchivedCommand::PatchExpiry(c) => format!("patch {}", c.patch.session.as_str()),
-        ArchivedCommand::Expire(c) => format!("expire {}", c.session.as_str()),
-        ArchivedCommand::Fork(c) => {
-            format!("fork {} from {}", c.create.session.as_str(), c.origin.session.as_str())
-        }
-        ArchivedCommand::KeepShared(c) => {
-            format!("keep {} events of {:?} for forks", c.events.len(), c.session.as_str())
-        }
-        ArchivedCommand::Divide(c) => format!("divide the group for doubling {}", c.doubling),
-        ArchivedCommand::Restore(c) => format!("restore {}", c.session()),
-        ArchivedCommand::ImportWith(c) => {
-            let origin = c.extras.forked_from.as_ref().map(|origin| origin.session.as_str());
-            let origin = origin.map_or_else(String::new, |origin| format!(" from {origin}"));
-            format!("import {}{origin}", c.part.session.as_str())
-        }
-    }
-}
-
-fn describe_append(append: &ArchivedAppend) -> String {
-    let dedupe = match &append.dedupe {
-        ArchivedDedupe::Producer(p) => format!(" producer {} seq {}", p.id, p.seq),
-        ArchivedDedupe::Key(key) => format!(" key {key}"),
-        ArchivedDedupe::Nothing => String::new(),
-    };
-    format!("append {}{dedupe}", append.session.as_str())
-}
-
-fn describe_batch(batch: &ArchivedAppendBatch) -> String {
-    format!("append {} events to {}", batch.events.len(), batch.session.as_str())
-}
-
-fn describe_change(change: &ArchivedChange) -> String {
-    let kind = match change.kind {
-        ArchivedKind::Context => "context",
-        ArchivedKind::Conversation => "conversation",
-    };
-    let what = match change.action {
-        ArchivedAction::Put(_) => "put",
-        ArchivedAction::SetMetadata(_) => "set metadata of",
-        ArchivedAction::Tombstone => "tombstone",
-        ArchivedAction::Append(_) => "append to",
-        ArchivedAction::Compact(_) => "compact",
-    };
-    format!("{what} {kind} {}", change.session.as_str())
 }

@@ -110,6 +110,8 @@ names! {
         ArchiveRead "events read from the archive",
         EvictedBytes "bytes of events that left a disk",
         EvictionRefused "block kept since the archive differs",
+        CreatedInFormat4 "creation replicated in format 4",
+        CreatedInOlderFormat "creation replicated in an older format",
         SessionDeleted "session deleted",
         SessionForked "session forked",
         ErasedBytes "bytes of deleted events overwritten",

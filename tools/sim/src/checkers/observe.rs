@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use model::command::{ArchivedCommand as C, decode};
 use model::limits::BLOCK_BYTES;
 use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
 use shard::effect::LogWrite;
@@ -27,6 +28,13 @@ pub(crate) fn said(
     match body {
         Body::Append { previous, entries, committed, .. } => {
             for entry in entries {
+                if let Content::Command(payload) = &entry.content {
+                    match decode(payload) {
+                        Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
+                        Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
+                        Ok(_) | Err(_) => {}
+                    }
+                }
                 if let Content::Membership(members) = &entry.content {
                     if members.is_joint() {
                         counters.reach(Reached::JointMembership);

@@ -150,7 +150,7 @@ impl Eraser {
                     creator: Principal::service(),
                     at: 0,
                 };
-                Command::Create(create).into()
+                create.into()
             }
             Step::Append => {
                 if !self.is_unsure {

@@ -3,7 +3,7 @@
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};
-use model::command::{AppendBatch, BatchEvent, Command, Create, Dedupe, Principal};
+use model::command::{AppendBatch, BatchEvent, Create, Dedupe, Principal};
 use model::ending::Delete;
 use model::error::{CarriedOut, Code};
 use model::fork::{Fork, ForkOrigin};
@@ -135,7 +135,7 @@ impl Forker {
                 let (session, created_at) =
                     (self.ids[parent].clone(), self.chat(parent).created_at);
                 let origin = ForkOrigin { session, created_at, seq: Seq(seq as u64) };
-                Command::Fork(Box::new(Fork { create, origin, expiry: None })).into()
+                Fork { create, origin, expiry: None }.into()
             }
             Step::Look(_) => Query::Session(session).into(),
             Step::Append(count) => {

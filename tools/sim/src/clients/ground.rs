@@ -121,13 +121,14 @@ impl Ground {
     /// Makes the request that creates a session.
     pub(crate) fn create(&mut self, session: usize, now: Time) -> Command {
         self.histories[session].create_asked.get_or_insert(now);
-        Command::Create(Create {
+        let create = Create {
             session: self.names[session].clone(),
             title: None,
             metadata: "{}".into(),
             creator: Principal::service(),
             at: 0,
-        })
+        };
+        Command::CreateSession(Box::new(create.into()))
     }
 
     /// Number of operations that were answered or given up, over all sessions.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
-use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
+use model::command::{Append, Create, Dedupe, Principal, Producer};
 use model::error::{CarriedOut, Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::run::{
@@ -165,13 +165,13 @@ impl Worker {
         let session = self.session.clone();
         let change = |change| ChangeRun { session: session.clone(), change, by: None, at: 0 };
         match self.step {
-            Step::Create => Command::Create(Create {
+            Step::Create => Create {
                 session,
                 title: None,
                 metadata: "{}".into(),
                 creator: Principal::service(),
                 at: 0,
-            })
+            }
             .into(),
             Step::Begin => {
                 // A session does not remember all runs, so each attempt has another number.

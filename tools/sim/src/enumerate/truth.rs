@@ -97,7 +97,7 @@ impl Truth {
                 let home = Placement::new(size.groups, 1).founding_group(&session);
                 assert_eq!(home.0, *group, "a command is in its session's group");
                 match command {
-                    ArchivedCommand::Create(_) => {
+                    ArchivedCommand::Create(_) | ArchivedCommand::CreateSession(_) => {
                         self.events.entry(session).or_default();
                     }
                     ArchivedCommand::Append(append) => {
@@ -114,28 +114,7 @@ impl Truth {
                         }
                     }
                     ArchivedCommand::Patch(_) | ArchivedCommand::SetHidden(_) => {}
-                    ArchivedCommand::AppendBatch(_)
-                    | ArchivedCommand::MarkArchived(_)
-                    | ArchivedCommand::Import(_)
-                    | ArchivedCommand::MoveTenant(_)
-                    | ArchivedCommand::Context(_)
-                    | ArchivedCommand::NumberedContext(_)
-                    | ArchivedCommand::Close(_)
-                    | ArchivedCommand::AppendWith(_)
-                    | ArchivedCommand::Delete(_)
-                    | ArchivedCommand::MarkErased(_)
-                    | ArchivedCommand::MarkLives(_)
-                    | ArchivedCommand::ChangeRun(_)
-                    | ArchivedCommand::CreateExpiring(_)
-                    | ArchivedCommand::PatchExpiry(_)
-                    | ArchivedCommand::Expire(_)
-                    | ArchivedCommand::ImportWith(_)
-                    | ArchivedCommand::Restore(_)
-                    | ArchivedCommand::Fork(_)
-                    | ArchivedCommand::Divide(_)
-                    | ArchivedCommand::KeepShared(_) => {
-                        unreachable!("scripts have none of these")
-                    }
+                    _ => unreachable!("scripts have no other command"),
                 }
             }
         }

@@ -11,6 +11,7 @@ fn every_feature_happens_under_faults() {
     }
     let places = [
         Reached::EvictedBytes,
+        Reached::CreatedInFormat4,
         Reached::SessionDeleted,
         Reached::SessionForked,
         Reached::RunBegun,

@@ -3,14 +3,9 @@
 //! on what an entry does. Appends continue. Each may add a producer, but the table of producers is bounded for each
 //! session.
 
-use model::command::{Command, Create, Patch, TitleChange};
-use model::context::{Action, Change};
+use model::command::{Command, Patch, TitleChange};
 use model::error::Code;
-use model::history::Import;
-use model::ids::SessionId;
 use model::json;
-use model::run::RunChange;
-use model::stream::StreamSettings;
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
@@ -36,75 +31,18 @@ impl Shard {
     }
 
     fn growth_at_most(&self, command: &Command) -> u64 {
-        match command {
-            Command::Create(c) => self.growth_by_create(c),
-            Command::CreateExpiring(c) => self.growth_by_create(&c.create),
-            Command::Fork(c) => self.growth_by_create(&c.create),
-            Command::ChangeRun(c) => match &c.change {
-                RunChange::Start(start) => start.held_bytes() as u64,
-                _ => 0,
-            },
-            Command::Import(part) => self.growth_by_import(part),
-            Command::Restore(restore) => restore.part().map_or(0, |restored| {
-                let stream = restored.extras.stream.as_ref().map_or(0, StreamSettings::bytes);
-                self.growth_by_import(&restored.part) + stream as u64
-            }),
-            Command::ImportWith(with) => {
-                let stream = with.extras.stream.as_ref().map_or(0, StreamSettings::bytes);
-                self.growth_by_import(&with.part) + stream as u64
-            }
-            Command::Patch(patch) => growth_by_texts(patch),
-            Command::PatchExpiry(c) => growth_by_texts(&c.patch),
-            Command::Context(change) => self.growth_by_change(change),
-            Command::NumberedContext(numbered) => self.growth_by_change(&numbered.change),
-            Command::Append(_)
-            | Command::AppendBatch(_)
-            | Command::SetHidden(_)
-            | Command::MoveTenant(_)
-            | Command::MarkArchived(_)
-            | Command::Close(_)
-            | Command::AppendWith(_)
-            | Command::Delete(_)
-            | Command::MarkErased(_)
-            | Command::MarkLives(_)
-            | Command::KeepShared(_)
-            | Command::Divide(_)
-            | Command::Expire(_) => 0,
+        let (texts, change) = (command.growth() as u64, command.context_change());
+        let creates = command.makes_session();
+        if !creates && change.is_none() {
+            return texts;
         }
-    }
-
-    fn growth_by_import(&self, part: &Import) -> u64 {
-        let Some(made) = &part.made else { return 0 };
-        let title = made.title.as_ref().map_or(0, |title| title.len());
-        self.growth_by_new(&part.session, title + made.metadata.len())
-    }
-
-    fn growth_by_create(&self, create: &Create) -> u64 {
-        let title = create.title.as_ref().map_or(0, |title| title.len());
-        self.growth_by_new(&create.session, title + create.metadata.len())
-    }
-
-    /// Bytes of a new session. They are 0 if its id exists, since the command is then refused for that reason.
-    fn growth_by_new(&self, id: &SessionId, texts: usize) -> u64 {
-        match self.machine.sessions.find(id.as_str()) {
-            None => fixed_bytes(id.as_str()) + texts as u64,
-            Some(_) => 0,
-        }
-    }
-
-    fn growth_by_change(&self, change: &Change) -> u64 {
-        let (metadata, makes) = match &change.action {
-            Action::Put(put) => (&put.metadata, true),
-            Action::SetMetadata(metadata) => (metadata, false),
-            Action::Append(_) | Action::Compact(_) | Action::Tombstone => return 0,
-        };
-        match self.machine.sessions.find(change.session.as_str()) {
-            None if makes => self.growth_by_new(&change.session, metadata.len()),
-            None => 0,
-            Some(slot) => {
-                let before = self.machine.sessions.get(slot).metadata().len();
-                metadata.len().saturating_sub(before) as u64
-            }
+        let id = command.session().as_str();
+        match self.machine.sessions.find(id).map(|slot| self.machine.sessions.get(slot)) {
+            None if creates => fixed_bytes(id) + texts,
+            // The new metadata of a context replaces the old.
+            Some(old) if change.is_some() => texts.saturating_sub(old.metadata().len() as u64),
+            // The command will be refused, or it continues an import.
+            None | Some(_) => 0,
         }
     }
 
@@ -129,13 +67,4 @@ impl Shard {
         self.facts.session_backpressure += 1;
         self.refuse(ticket, Code::SessionStoreBackpressure);
     }
-}
-
-/// Bytes by which a patch makes title and metadata longer at most.
-fn growth_by_texts(patch: &Patch) -> u64 {
-    let title = match &patch.title {
-        TitleChange::Set(title) => title.len(),
-        TitleChange::Keep | TitleChange::Clear => 0,
-    };
-    (title + patch.metadata.as_ref().map_or(0, |metadata| metadata.len())) as u64
 }

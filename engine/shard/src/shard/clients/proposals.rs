@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::api::Reply;
-use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
+use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use model::command::Command;
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
@@ -55,6 +55,9 @@ impl Shard {
     /// Proposes a command, unless there is no room. Room is checked here and never when a command is
     /// applied: replicas must agree on what an entry does.
     pub(crate) fn propose(&mut self, slot: usize, ticket: Ticket, mut command: Command, now: Now) {
+        if !self.all_members_speak(slot, PROTOCOL_5) {
+            command = command.into_older_form();
+        }
         let (bytes, properties) = (command.bytes(), command.properties());
         let (safety, since) = (properties.retry_safety, properties.since);
         if self.refuses_to_grow(&command) {

@@ -2,9 +2,8 @@
 //! the sessions.
 
 use model::api::{Activity, Reply, SessionChange, SessionRow, TailEnd};
-use model::command::{ArchivedAppendBatch, ArchivedCommand, COMMAND_FORMAT_3, decode};
+use model::command::{ArchivedAppendBatch, ArchivedCommand, decode};
 use model::context::ArchivedAction;
-use model::history::ArchivedImportedExtras;
 use model::ids::{GroupId, Now};
 use model::intent::is_reserved;
 use model::limits::{APPLIED_BYTES_PER_TURN, APPLIED_TEXT_WEIGHT};
@@ -328,8 +327,8 @@ impl Shard {
     ) -> Applied {
         let command = decode(payload)
             .expect("encoded by this program, or decoded when it came from elsewhere");
-        self.groups[slot].has_later_commands |= !command.is_first_format();
-        self.groups[slot].numbers_lives |= COMMAND_FORMAT_3 <= command.format();
+        self.groups[slot].has_later_commands |= 1 < command.format();
+        self.groups[slot].numbers_lives |= command.numbers_lives();
         let Group { id: group, numbers_lives, .. } = self.groups[slot];
         let change = if self.tails.is_watched(group) { self.change_of(command) } else { None };
         if matches!(command, ArchivedCommand::Divide(_)) {
@@ -361,14 +360,13 @@ impl Shard {
                 Applied::Session(slot),
                 ArchivedCommand::Import(_)
                 | ArchivedCommand::ImportWith(_)
-                | ArchivedCommand::Restore(_),
-            ) => {
-                self.tails.wake(*slot);
-            }
+                | ArchivedCommand::CreateSession(_)
+                | ArchivedCommand::Restore(_)
+                | ArchivedCommand::Close(_),
+            ) => self.tails.wake(*slot),
             (Applied::Session(slot), ArchivedCommand::MoveTenant(_)) => {
                 self.tails.close_session(*slot, TailEnd::Lost, &mut self.machine);
             }
-            (Applied::Session(slot), ArchivedCommand::Close(_)) => self.tails.wake(*slot),
             (Applied::Deleted(Some(slot), _) | Applied::Expired(slot), _) => {
                 self.tails.close_session(*slot, TailEnd::SessionDeleted, &mut self.machine);
             }
@@ -421,20 +419,7 @@ impl Shard {
                     self.facts.event_bytes_appended += append.fragment.len() as u64;
                 }
                 Applied::Appended(..) => self.facts.appends_deduped += 1,
-                Applied::Session(_)
-                | Applied::AppendedBatch(..)
-                | Applied::Context(..)
-                | Applied::Deleted(..)
-                | Applied::Run { .. }
-                | Applied::Lines { .. }
-                | Applied::Stream { .. }
-                | Applied::Expired(_)
-                | Applied::Noted
-                | Applied::Divided(_)
-                | Applied::Moved
-                | Applied::Refused(_) => {
-                    self.facts.appends_conflicted += 1;
-                }
+                _ => self.facts.appends_conflicted += 1,
             }
         }
         outcome
@@ -465,38 +450,12 @@ impl Shard {
     fn change_of(&self, command: &ArchivedCommand) -> Option<fn(SessionRow) -> SessionChange> {
         match command {
             _ if is_reserved(command.session()) => None,
-            ArchivedCommand::Create(_)
-            | ArchivedCommand::CreateExpiring(_)
-            | ArchivedCommand::Fork(_) => Some(SessionChange::Created),
-            ArchivedCommand::ImportWith(with) => {
-                let ArchivedImportedExtras { forked_from, stream, .. } = &with.extras;
-                let is_new = forked_from.is_some() || stream.is_some();
-                (is_new && with.part.is_last).then_some(SessionChange::Created)
-            }
-            ArchivedCommand::Patch(_)
-            | ArchivedCommand::PatchExpiry(_)
-            | ArchivedCommand::Expire(_) => Some(SessionChange::Updated),
             ArchivedCommand::SetHidden(set) => {
                 let place = self.machine.find(set.session.as_str(), None)?;
                 let changes = self.machine.sessions.get(place).hidden != set.hidden;
-                changes.then_some(SessionChange::Hidden)
+                command.watched_as().filter(|_| changes)
             }
-            ArchivedCommand::Append(_)
-            | ArchivedCommand::AppendBatch(_)
-            | ArchivedCommand::Context(_)
-            | ArchivedCommand::NumberedContext(_)
-            | ArchivedCommand::MarkArchived(_)
-            | ArchivedCommand::Import(_)
-            | ArchivedCommand::Restore(_)
-            | ArchivedCommand::MoveTenant(_)
-            | ArchivedCommand::Close(_)
-            | ArchivedCommand::AppendWith(_)
-            | ArchivedCommand::Delete(_)
-            | ArchivedCommand::MarkErased(_)
-            | ArchivedCommand::MarkLives(_)
-            | ArchivedCommand::KeepShared(_)
-            | ArchivedCommand::Divide(_)
-            | ArchivedCommand::ChangeRun(_) => None,
+            _ => command.watched_as(),
         }
     }
 

@@ -314,7 +314,7 @@ impl Machine {
             | Applied::Lines { slot, .. } => slot,
             _ => return outcome,
         };
-        let (id, slot, clock) = (command.events.session(), *slot, self.clock);
+        let (id, slot, clock) = (command.events.session().as_str(), *slot, self.clock);
         if let Some(run) = run.and_then(|run| self.change(id, slot).run_mut(run)) {
             run.renew(at, clock);
         }

@@ -12,6 +12,7 @@ use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipP
 use crate::base::codec::{Put, Take};
 use crate::state::context::Context;
 use crate::state::context::window::{More, Window, WindowMessage};
+use crate::state::encoding::{put_optional, take_flag, take_optional};
 
 /// Flags of an entry.
 const HAS_TYPES: u16 = 1;
@@ -35,8 +36,7 @@ pub(crate) fn put_context(out: &mut Vec<u8>, context: &Context) {
     out.put_u16(u16::from(window.compacted().is_some()));
     if let Some(Compacted { limit, skipped }) = window.compacted() {
         out.put_u32(limit);
-        out.put_u16(u16::from(skipped.is_some()));
-        out.put_u64(skipped.unwrap_or(0));
+        put_optional(out, skipped);
     }
     out.put_u32(count(window.len()));
     window.entries().for_each(|entry| put_entry(out, entry));
@@ -106,23 +106,12 @@ pub(crate) fn take_context(take: &mut Take<'_>) -> Option<Context> {
     }
     let mut window = Window::default();
     if take_flag(take)? {
-        let limit = take.u32()?;
-        let has_skipped = take_flag(take)?;
-        let skipped = take.u64()?;
-        window.set_compacted(Some(Compacted { limit, skipped: has_skipped.then_some(skipped) }));
+        window.set_compacted(Some(Compacted { limit: take.u32()?, skipped: take_optional(take)? }));
     }
     for _ in 0..take.u32()? {
         window.add(take_entry(take)?);
     }
     Some(Context { kind, tombstoned, version, config, window })
-}
-
-fn take_flag(take: &mut Take<'_>) -> Option<bool> {
-    match take.u16()? {
-        0 => Some(false),
-        1 => Some(true),
-        _ => None,
-    }
 }
 
 fn take_config(take: &mut Take<'_>) -> Option<Config> {

@@ -1,7 +1,7 @@
 //! Expired sessions in the state machine. A session whose time is over keeps its place in the index, but no request finds
 //! it. It is deleted later, or as soon as its id is used again.
 
-use model::command::{ArchivedCreate, ArchivedPatch};
+use model::command::{ArchivedPatch, owned};
 use model::ending::Deletion;
 use model::error::Code;
 use model::expiry::{ArchivedExpiry, Expire, Expiry, ExpiryStep};
@@ -68,20 +68,6 @@ impl Session {
 }
 
 impl Machine {
-    pub(crate) fn create_expiring(
-        &mut self,
-        group: GroupId,
-        create: &ArchivedCreate,
-        expiry: &ArchivedExpiry,
-    ) -> Applied {
-        let outcome = self.create(group, create);
-        if let Applied::Session(slot) = &outcome {
-            let rule = Some(rule(expiry));
-            self.set_expiry(create.session.as_str(), *slot, rule, create.at.to_native());
-        }
-        outcome
-    }
-
     pub(crate) fn patch_expiry(
         &mut self,
         patch: &ArchivedPatch,
@@ -89,7 +75,7 @@ impl Machine {
     ) -> Applied {
         let outcome = self.patch(patch);
         if let Applied::Session(slot) = &outcome {
-            let rule = expiry.map(rule);
+            let rule = expiry.map(owned::<Expiry>);
             self.set_expiry(patch.session.as_str(), *slot, rule, patch.at.to_native());
         }
         outcome
@@ -189,12 +175,5 @@ impl Machine {
             Some(at) => self.expiries.set(slot, at.0),
             None => self.expiries.remove(slot),
         }
-    }
-}
-
-pub(crate) fn rule(expiry: &ArchivedExpiry) -> Expiry {
-    match expiry {
-        ArchivedExpiry::After(seconds) => Expiry::After(seconds.to_native()),
-        ArchivedExpiry::At(time) => Expiry::At(Micros(time.0.to_native())),
     }
 }

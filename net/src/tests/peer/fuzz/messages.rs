@@ -53,7 +53,7 @@ fn what_shards_hear_can_be_said() {
 
 #[test]
 fn what_clients_are_sent_can_be_encoded() {
-    let samples = client_wire::samples();
+    let samples = client_wire::fuzz_samples();
     cases(20_000, |dice| {
         let archive = bent(&samples, client_wire::encoded, dice);
 

@@ -56,7 +56,7 @@ impl Story {
     fn batch(&mut self, lane: Lane, dice: &mut Dice) -> Vec<u8> {
         loop {
             if lane == Lane::Client {
-                let messages = of_clients(&client_wire::samples(), dice);
+                let messages = of_clients(&client_wire::fuzz_samples(), dice);
                 if !messages.is_empty() {
                     return client_wire::encoded(&messages);
                 }

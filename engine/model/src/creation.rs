@@ -1,0 +1,169 @@
+//! The command that creates a session. Its optional fields have tags, so a new field needs no new
+//! command. Before format 4 each combination of fields had a command: `From` converts those to this
+//! one, and [`Command::into_older_form`] converts it back for nodes that do not know it.
+
+mod tagged;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
+use crate::command::{Command, Create};
+use crate::expiry::CreateExpiring;
+use crate::fork::Fork;
+use crate::history::{Import, ImportWith, ImportedExtras};
+use crate::ids::{ArchivedSessionId, SessionId};
+use crate::json::may_be_object;
+
+use tagged::ArchivedField;
+pub use tagged::Tagged;
+
+/// Creates a session.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct CreateSession {
+    pub start: Start,
+    #[rkyv(with = Tagged)]
+    pub fields: ImportedExtras,
+}
+
+/// What a session begins with.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Start {
+    /// No events of its own. With `forked_from` it shares those of a session of the same hash slot.
+    /// If it cannot, the command is refused with `InvalidParameter`, and its sender copies them.
+    Empty(Create),
+    /// A part of its events, and the time. The first part creates the session, and each part sets
+    /// the fields.
+    Part(Import, u64),
+}
+
+impl CreateSession {
+    pub(crate) fn session(&self) -> &SessionId {
+        match &self.start {
+            Start::Empty(Create { session, .. }) | Start::Part(Import { session, .. }, _) => {
+                session
+            }
+        }
+    }
+
+    pub(crate) fn at_mut(&mut self) -> &mut u64 {
+        let (Start::Empty(Create { at, .. }) | Start::Part(_, at)) = &mut self.start;
+        at
+    }
+
+    pub(crate) fn makes_session(&self) -> bool {
+        !matches!(&self.start, Start::Part(part, _) if part.made.is_none())
+    }
+
+    /// The first peer protocol that has a form of this command.
+    pub(crate) fn since(&self) -> u16 {
+        let ImportedExtras { closed, expiry, forked_from, stream, epochs } = &self.fields;
+        match &self.start {
+            Start::Empty(_) if *closed || stream.is_some() || !epochs.is_empty() => PROTOCOL_5,
+            Start::Empty(_) if expiry.is_none() && forked_from.is_none() => PROTOCOL_3,
+            Start::Empty(_) | Start::Part(..) => PROTOCOL_4,
+        }
+    }
+
+    pub(crate) fn chosen_bytes(&self) -> usize {
+        match &self.start {
+            Start::Empty(create) => create.chosen_bytes() + self.fields.bytes(),
+            Start::Part(part, _) => part.bytes() + self.fields.bytes(),
+        }
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        match &self.start {
+            Start::Empty(create) => create.text_bytes() + self.fields.text_bytes(),
+            Start::Part(part, _) => part.text_bytes() + self.fields.text_bytes(),
+        }
+    }
+
+    pub(crate) fn is_sound(&self) -> bool {
+        match &self.start {
+            Start::Empty(create) => may_be_object(&create.metadata) && self.fields.is_sound(),
+            Start::Part(part, _) => part.check().is_ok() && self.fields.is_sound(),
+        }
+    }
+
+    pub(crate) fn verb(&self) -> &'static str {
+        match &self.start {
+            Start::Empty(_) if self.fields.forked_from.is_some() => "fork",
+            Start::Empty(_) => "create",
+            Start::Part(..) => "import",
+        }
+    }
+}
+
+impl ArchivedCreateSession {
+    pub(crate) fn session(&self) -> &ArchivedSessionId {
+        match &self.start {
+            ArchivedStart::Empty(create) => &create.session,
+            ArchivedStart::Part(part, _) => &part.session,
+        }
+    }
+
+    pub(crate) fn makes_session(&self) -> bool {
+        !matches!(&self.start, ArchivedStart::Part(part, _) if part.made.is_none())
+    }
+
+    pub(crate) fn is_plain(&self) -> bool {
+        matches!(self.start, ArchivedStart::Empty(_)) && self.fields.is_empty()
+    }
+
+    /// Watches learn of a copied fork or a stream with its last part.
+    pub(crate) fn is_announced(&self) -> bool {
+        use ArchivedField::{ForkedFrom, Stream};
+        let ArchivedStart::Part(part, _) = &self.start else { return true };
+        part.is_last && self.fields.iter().any(|field| matches!(field, ForkedFrom(_) | Stream(_)))
+    }
+}
+
+impl Command {
+    /// The same command for nodes before [`PROTOCOL_5`]. A command without such a form stays as it
+    /// is, and its `since` has it refused.
+    #[must_use]
+    pub fn into_older_form(self) -> Command {
+        let CreateSession { start, fields } = match self {
+            Command::CreateSession(new) if new.since() < PROTOCOL_5 => *new,
+            other => return other,
+        };
+        match (start, fields) {
+            (Start::Part(part, at), extras) => {
+                Command::ImportWith(Box::new(ImportWith { part, extras, at }))
+            }
+            (Start::Empty(create), ImportedExtras { forked_from: Some(origin), expiry, .. }) => {
+                Command::Fork(Box::new(Fork { create, origin, expiry }))
+            }
+            (Start::Empty(create), ImportedExtras { expiry: Some(expiry), .. }) => {
+                Command::CreateExpiring(Box::new(CreateExpiring { create, expiry }))
+            }
+            (Start::Empty(create), _) => Command::Create(create),
+        }
+    }
+}
+
+impl From<Create> for CreateSession {
+    fn from(create: Create) -> CreateSession {
+        CreateSession { start: Start::Empty(create), fields: ImportedExtras::default() }
+    }
+}
+
+impl From<CreateExpiring> for CreateSession {
+    fn from(CreateExpiring { create, expiry }: CreateExpiring) -> CreateSession {
+        let fields = ImportedExtras { expiry: Some(expiry), ..Default::default() };
+        CreateSession { start: Start::Empty(create), fields }
+    }
+}
+
+impl From<Fork> for CreateSession {
+    fn from(Fork { create, origin, expiry }: Fork) -> CreateSession {
+        let fields = ImportedExtras { expiry, forked_from: Some(origin), ..Default::default() };
+        CreateSession { start: Start::Empty(create), fields }
+    }
+}
+
+impl From<ImportWith> for CreateSession {
+    fn from(ImportWith { part, extras, at }: ImportWith) -> CreateSession {
+        CreateSession { start: Start::Part(part, at), fields: extras }
+    }
+}
