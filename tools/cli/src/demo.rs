@@ -33,7 +33,7 @@ impl Demo {
     /// Runs server and agent until they are stopped.
     pub(crate) fn run(self) -> Result<(), Failure> {
         self.dev.serve(|config, _| {
-            let url = format!("http://{}", config.listen);
+            let url = Dev::url(config);
             let agent = Arc::new(Agent::new(Server::at(url.clone()))?);
             let started = thread::Builder::new().name("agent".to_owned()).spawn(move || {
                 loop {

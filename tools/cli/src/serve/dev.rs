@@ -1,6 +1,7 @@
-//! `dev`: a development server, reachable only from this machine, without authentication.
+//! `dev`: a development server without authentication, by default on the loopback address.
 
 use std::env;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -16,9 +17,13 @@ pub(crate) const DATA_DIR: &str = "starcite-data";
 
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// The port to serve at, on this machine's loopback [env: PORT] [default: 4000]
+    /// The port to serve at [env: PORT] [default: 4000]
     #[arg(long)]
     port: Option<u16>,
+    /// The address to listen at. A container needs 0.0.0.0, which gives full access to every client
+    /// that reaches the port.
+    #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS", value_parser = address)]
+    bind: IpAddr,
     /// The data directory.
     #[arg(long, default_value = DATA_DIR, value_name = "DIRECTORY")]
     data_dir: PathBuf,
@@ -46,8 +51,9 @@ impl Dev {
         // server.
         let port = port.or_else(|| env::var(config::PORT.name).ok());
         let io = env::var(config::IO.name).ok();
+        let bind = self.bind.to_string();
         let mut environment: Environment = [
-            (config::BIND, "127.0.0.1"),
+            (config::BIND, bind.as_str()),
             (config::DATA_DIR, data_dir),
             (config::AUTH_MODE, "none"),
             (config::AUDIT, "off"),
@@ -60,11 +66,25 @@ impl Dev {
         environment.extend(io.map(|io| (config::IO.name.to_owned(), io)));
         super::run(environment, Audience::ThisMachine, when_up)
     }
+
+    /// The server's URL for programs on this machine.
+    pub(crate) fn url(config: &ServeConfig) -> String {
+        let ip = config.listen.ip();
+        let ip = if ip.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { ip };
+        format!("http://{}", SocketAddr::new(ip, config.listen.port()))
+    }
+}
+
+/// Parses `--bind`. The server refuses requests for any host but this machine, so no client could
+/// use another address.
+fn address(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text.parse().ok().filter(|ip: &IpAddr| ip.is_loopback() || ip.is_unspecified());
+    address.ok_or("use 127.0.0.1 or 0.0.0.0; `starcite serve` listens at other addresses")
 }
 
 /// The first commands to try.
 fn welcome(config: &ServeConfig, token: &Secret) -> String {
-    let server = format!("http://{}", config.listen);
+    let server = Dev::url(config);
     let sessions = format!("{server}/v1/sessions");
     let token = String::from_utf8_lossy(token.expose());
     let data_dir = match &*config.data_dir {
