@@ -82,7 +82,6 @@ impl Confinement {
     fn apply(self) {
         let limit = Rlimit { current: Some(LOCKED_BYTES), maximum: Some(LOCKED_BYTES) };
         setrlimit(Resource::Memlock, limit).expect("a limit can be lowered");
-        let rings = || IO_URING.map(|call| (call, Vec::new())).into();
         match self {
             Confinement::Eperm => refuse(rings(), libc::EPERM),
             Confinement::Enosys => refuse(rings(), libc::ENOSYS),
@@ -99,11 +98,20 @@ impl Confinement {
     }
 }
 
+/// The system calls of io_uring, with any arguments.
+pub(crate) fn rings() -> BTreeMap<i64, Vec<SeccompRule>> {
+    IO_URING.map(|call| (call, Vec::new())).into()
+}
+
 /// Makes system calls fail with an error, in this process and its children.
 fn refuse(calls: BTreeMap<i64, Vec<SeccompRule>>, errno: i32) {
+    seccompiler::apply_filter_all_threads(&filter(calls, errno)).expect("the kernel has seccomp");
+}
+
+/// A filter under which system calls fail with an error.
+pub(crate) fn filter(calls: BTreeMap<i64, Vec<SeccompRule>>, errno: i32) -> BpfProgram {
     let machine = env::consts::ARCH.try_into().expect("filters exist for this architecture");
     let refusal = SeccompAction::Errno(errno.unsigned_abs());
     let filter = SeccompFilter::new(calls, SeccompAction::Allow, refusal, machine);
-    let program = BpfProgram::try_from(filter.expect("a filter")).expect("it compiles");
-    seccompiler::apply_filter_all_threads(&program).expect("the kernel has seccomp");
+    BpfProgram::try_from(filter.expect("a filter")).expect("it compiles")
 }

@@ -66,6 +66,8 @@ mod context_sockets;
 mod contexts;
 #[cfg(test)]
 mod demo;
+#[cfg(test)]
+mod deployment;
 mod disk;
 #[cfg(test)]
 mod doubling;
