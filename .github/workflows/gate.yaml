@@ -57,9 +57,28 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends default-jdk-headless e2fsprogs iproute2 \
             nodejs npm python3-pip systemd
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: cargo xtask full --install
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: full-output
           path: target/gate
+
+  advisories:
+    # The gate checks licences too, but it does not fetch the database of advisories.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust and cargo-deny
+        run: |
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+          cargo install --locked --version '^0.19' cargo-deny
+      - run: cargo deny --workspace --locked check
