@@ -156,6 +156,13 @@ groups:
           severity: warning
         annotations:
           summary: "The data directory stays above its bound; eviction to the archive frees too little."
+      - alert: StarciteArchiveRenewalFails
+        expr: "starcite_archive_renewal_failing > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node cannot renew its S3 credentials; `starcite status` shows the error."
       - alert: StarciteBackpressure
         expr: "sum by (instance) (rate(starcite_event_store_backpressure_total[5m])) > 0"
         for: 10m
