@@ -14,7 +14,8 @@
 {{- fail "set either existingSecret or secrets, not both" -}}
 {{- end -}}
 
-{{- if and (gt (int .Values.replicas) 1) (not .Values.existingSecret) (not $secrets.SECRET_KEY_BASE) -}}
+{{- $hasSecret := or .Values.existingSecret $secrets.SECRET_KEY_BASE -}}
+{{- if and (gt (int .Values.replicas) 1) (not $hasSecret) -}}
 {{- fail "three nodes need SECRET_KEY_BASE: set existingSecret or secrets.SECRET_KEY_BASE" -}}
 {{- end -}}
 

@@ -1,5 +1,6 @@
 {{- $name := include "starcite.name" . -}}
 {{- $settings := .Values.settings | default dict -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
 {{- $drainMs := int ($settings.STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS | default 30000) -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -51,7 +52,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: starcite
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: "{{ .Values.image.repository }}:{{ $tag }}"
           imagePullPolicy: {{ .Values.image.pullPolicy | default "IfNotPresent" }}
           args: [serve]
           ports:
