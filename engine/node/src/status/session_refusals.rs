@@ -1,5 +1,5 @@
-//! Tells whether a shard refuses new sessions. The use of its memory alone does not: a shard refuses
-//! a session that does not fit, so it never reaches its bound exactly.
+//! Tells whether a shard refuses new sessions. The use of its memory alone does not: a shard
+//! refuses a session that does not fit, so it never reaches its bound exactly.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The classes of log lines. Each has its own bounds, and its dropped lines are reported separately.
+//! The classes of log lines. Each has its own bounds, and its own count of dropped lines.
 
 use std::time::{Duration, Instant};
 

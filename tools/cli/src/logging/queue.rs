@@ -1,6 +1,6 @@
-//! The queue between logging and the thread that writes the lines. Logging never blocks. If a line's
-//! class has no room, the line is dropped and counted, and the log reports the number when it can
-//! be written again.
+//! The queue between logging and the thread that writes the lines. Logging never blocks. If a
+//! line's class has no room, the line is dropped and counted, and the log reports the number when
+//! it can be written again.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
