@@ -19,7 +19,7 @@ pub(in crate::s3) struct Keys {
 }
 
 impl Keys {
-    /// Reads keys from fields with these names: id, secret, session token. No error repeats a value.
+    /// Reads keys from the fields named for id, secret and session token. No error repeats a value.
     ///
     /// # Errors
     /// If id or secret is missing, or a value could not be sent in a header.
