@@ -32,3 +32,14 @@ fn every_feature_happens_under_faults() {
         assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
     }
 }
+
+/// The nodes learn the cluster's protocol with the first doubling, one after the other.
+#[test]
+fn sessions_are_created_before_and_after_an_upgrade() {
+    let counters = counts_of(
+        "--seeds 1..3 forks=on deletions=on doublings=on faults=kill,partition calm=1500",
+    );
+    for place in [Reached::CreatedInOlderFormat, Reached::CreatedInFormat4] {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}
