@@ -239,7 +239,7 @@ pub(super) fn decoded(archive: &[u8]) -> Result<Vec<ClientMessage>, &'static str
     Ok(messages)
 }
 
-fn encoded_as(protocol: u16, messages: &[ClientMessage]) -> Vec<u8> {
+pub(super) fn encoded_as(protocol: u16, messages: &[ClientMessage]) -> Vec<u8> {
     let mut out = Vec::new();
     encode(protocol, messages, &mut out);
     out
