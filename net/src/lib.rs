@@ -20,8 +20,6 @@
 //!   been carried out is a 503, never a 4xx.
 //! - `bytes-kept`: payload, metadata and refs are stored byte for byte as the client wrote them, or
 //!   refused.
-//! - `proven-first`: until another node has proven that it knows the cluster's secret, only its
-//!   handshake is read. After that, only frames with a valid seal are read.
 //! - `bounded`: heads, bodies, parameters, connections, and the bytes that a tail buffers for its
 //!   socket have bounds in `model::limits`; every wait for a client has a deadline.
 //! - `refused-before-101`: a refused tail gets a JSON response, before the protocol changes.
@@ -40,18 +38,14 @@ mod audit;
 mod auth;
 mod changes_stream;
 mod channel;
-mod client_stream;
-mod client_tls;
 mod context;
 mod context_routes;
 mod core_cells;
 mod event;
 mod events_page;
-mod expiry;
 mod exposition;
 mod history;
 mod http;
-mod https;
 mod identity;
 mod json_error;
 mod json_fields;
@@ -66,10 +60,8 @@ mod openapi;
 mod operator;
 mod page;
 mod params;
-mod peer;
 mod problem;
 mod render;
-mod server_tls;
 mod session;
 mod silence;
 mod sse;
@@ -93,19 +85,16 @@ use node::Gateway;
 use runtime::rt::{TcpListener, spawn_local};
 
 pub use auth::Auth;
-pub use client_stream::ClientStream;
-pub use client_tls::{ClientTls, ClientTlsStream};
 pub use context::ContextSockets;
-pub use expiry::certificates_end;
 pub use exposition::{Exposition, ExpositionError};
 pub use meters::AppendMeters;
 pub use operator::{
     ArchiveBacklog, ArchiveState, ArchiveWatch, Bounds, Notices, Operator, OperatorConfig, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
-pub use server_tls::{Announce, ServerTls};
 pub use startup_listener::{StartingNode, StartupListener};
 pub use streams::subscriptions::Webhooks;
+pub use tls::{Announce, ClientStream, ClientTls, ClientTlsStream, ServerTls, certificates_end};
 
 use http::Shared;
 use http::api::Listener;

@@ -33,10 +33,9 @@ use model::health::Cause;
 use model::ids::{GroupId, Seq};
 use model::life::Life;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
+use peer::Links;
 use runtime::rt;
 use serde_json::{Map, Value, json};
-
-use crate::peer::Links;
 
 pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
 pub(crate) use commands::{add, drain, prefer, release, remove, undrain};

@@ -18,12 +18,12 @@ use model::route::{Operation, find};
 use node::{Readiness, StartProgress};
 use runtime::rt::listen_blocking;
 use serde_json::json;
+use tls::ServerTls;
 
 use crate::http::api::{TOKEN, detail, live, ready};
 use crate::http::http2::preface;
 use crate::http::reply;
 use crate::operator::{mode, start, starting_overview};
-use crate::server_tls::ServerTls;
 use crate::sse;
 
 /// The most connections served at once, for each address; more are closed.

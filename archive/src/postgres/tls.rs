@@ -24,13 +24,14 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     SupportedProtocolVersion,
 };
+use tls::pem;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
 use super::certificate::{Certificate, verifies};
-use crate::tls;
+use crate::tls::system_authorities;
 
 /// The most intermediate certificates between the server's certificate and a trusted one.
 const BETWEEN_MAX: u8 = 3;
@@ -62,7 +63,7 @@ impl Connector {
                 verifier.trusting(certificates("sslrootcert", file)?)?
             }
             (TlsMode::VerifyCa | TlsMode::VerifyFull, Authorities::System) => {
-                Verifier { roots: tls::system_authorities()?, ..verifier }
+                Verifier { roots: system_authorities()?, ..verifier }
             }
             _ => verifier,
         };

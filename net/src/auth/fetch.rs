@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use model::limits::{JWKS_BYTES_MAX, JWKS_SECONDS};
-
-use crate::https;
+use tls::https;
 
 /// HTTPS clients for the issuer.
 pub(super) fn agents() -> Vec<ureq::Agent> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use model::config::{ContextSettings, MAX_CONNECTIONS};
 use model::error::{Code, Refusal};
 use node::Gateway;
+use tls::ServerTls;
 
 use crate::ListenerConfig;
 use crate::auth::Gate;
@@ -24,7 +25,6 @@ use crate::http::wire::Wire;
 use crate::meters::Meters;
 use crate::openai::ItemIndexes;
 use crate::operator::Operator;
-use crate::server_tls::ServerTls;
 use crate::streams::subscriptions::{SigningKey, Webhooks};
 
 /// The most connections to the operators' listener. Clients do not use them up: a full server must

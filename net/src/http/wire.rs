@@ -13,8 +13,7 @@ use std::task::{Context, Poll, ready};
 use futures_lite::{AsyncRead, AsyncWrite};
 use runtime::rt::TcpStream;
 use rustls::{Error, InvalidMessage, ServerConnection};
-
-use crate::server_tls::HTTP2;
+use tls::HTTP2;
 
 /// How much is encrypted at once: one TLS record.
 const RECORD_BYTES: usize = 16 * 1024;

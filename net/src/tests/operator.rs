@@ -2,7 +2,7 @@
 
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName, replicas};
-use model::config::{ClusterConfig, Secret};
+use model::config::{ClusterConfig, Host, NodeEntry, Secret};
 use model::error::Code;
 use model::ids::{GroupId, Placement, Seq};
 use model::intent::{Intent, OperatorCommand};
@@ -13,7 +13,6 @@ use shard::effect::{Gauges, Lack};
 use crate::http::api::detail;
 use crate::operator::doubling::next_command;
 use crate::operator::{Operator, OperatorConfig, Startup, shares};
-use crate::tests::peer::cluster;
 
 fn tag(name: &str) -> NameTag {
     NodeName::new(name).unwrap().tag()
@@ -124,7 +123,7 @@ fn place(node: &str, port: u16) -> Value {
 #[test]
 fn new_members_are_checked() {
     // Nodes a, b and c at ports 1, 2 and 3; the last one is a router.
-    let operator = operator(cluster("a", &[1, 2, 3], 2));
+    let operator = operator(cluster(2));
     let nothing = intent(&[]);
     let added = intent(&[("add", place("d", 4))]);
     let removed = intent(&[("add", place("d", 4)), ("remove", json!({"node": "d"}))]);
@@ -164,7 +163,7 @@ fn a_cluster_has_so_many_nodes_and_more_than_one() {
     let many = |count: u16| -> Vec<(&str, Value)> {
         (0..count).map(|n| ("add", place(&format!("n{n}"), 9))).collect()
     };
-    let three = operator(cluster("a", &[1, 2, 3], 2));
+    let three = operator(cluster(2));
     assert_eq!(refused(&three, &intent(&many(124))), None, "the 128th");
     assert_eq!(refused(&three, &intent(&many(125))), Some(Code::InvalidMember));
     let alone = operator(ClusterConfig::alone(NodeName::new("a").unwrap()));
@@ -173,7 +172,7 @@ fn a_cluster_has_so_many_nodes_and_more_than_one() {
 
 #[test]
 fn enough_nodes_stay() {
-    let operator = operator(ClusterConfig { factor: 2, ..cluster("a", &[1, 2, 3], 3) });
+    let operator = operator(ClusterConfig { factor: 2, ..cluster(3) });
     let removed = |names: &[&str]| {
         let words: Vec<(&str, Value)> =
             names.iter().map(|name| ("remove", json!({"node": name}))).collect();
@@ -215,4 +214,22 @@ fn a_doubling_is_recorded_once_and_within_the_limit() {
     record(&OperatorCommand::Double(32_768));
     let most = record(&OperatorCommand::Doubled(65_536));
     assert_eq!(next(&most, 65_536), Err(Code::TooManyGroups));
+}
+
+/// The configuration of node `a` among `a`, `b` and `c`, of which the first `write` hold data.
+fn cluster(write: usize) -> ClusterConfig {
+    let names = ["a", "b", "c"].map(|name| NodeName::new(name).unwrap());
+    let host = Host::Address([127, 0, 0, 1].into());
+    let entry = |(name, port)| NodeEntry { name, host: host.clone(), port };
+    ClusterConfig {
+        zone: None,
+        own: names[0].clone(),
+        write: names[..write].to_vec(),
+        factor: u32::try_from(write).unwrap(),
+        peer_listen: Some(([127, 0, 0, 1], 1).into()),
+        discovery: None,
+        secret: Some(Secret::new(*b"a secret of nodes")),
+        tls: None,
+        nodes: names.into_iter().zip(1..).map(entry).collect(),
+    }
 }

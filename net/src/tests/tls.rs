@@ -239,20 +239,20 @@ fn a_renewed_certificate_is_shown_and_a_broken_one_is_not() {
         stream.conn.peer_certificates().unwrap()[0].clone()
     };
     let first = files.certificate();
-    assert_eq!(tls.look(), Ok(false));
+    assert_eq!(tls.reload(), Ok(false));
     assert_eq!(shown(&first), first);
     files.renew();
     let second = files.certificate();
-    assert_eq!(tls.look(), Ok(true));
+    assert_eq!(tls.reload(), Ok(true));
     assert_eq!(shown(&second), second);
     // The certificate has been replaced, and the key not yet.
     let key = fs::read(files.named().key).unwrap();
     files.renew();
     fs::write(files.named().key, key).unwrap();
-    let why = tls.look().unwrap_err();
+    let why = tls.reload().unwrap_err();
     assert!(why.contains("server.key: the key is not that of "), "{why}");
     fs::remove_file(files.named().key).unwrap();
-    assert!(tls.look().unwrap_err().contains("server.key: No such file"));
+    assert!(tls.reload().unwrap_err().contains("server.key: No such file"));
     assert_eq!(shown(&second), second);
     assert_eq!(*announced.lock().unwrap(), [first, second]);
 }

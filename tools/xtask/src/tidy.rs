@@ -33,9 +33,9 @@ const TOP: [&str; 11] = [
 /// Where `unsafe` may be written.
 const UNSAFE_ALLOWED: &str = "engine/runtime/src/";
 /// Who may know whom, always downward. A new edge is a change of the design.
-const EDGES: [(&str, &[&str]); 16] = [
-    ("archive", &["objects", "pem", "model", "services"]),
-    ("pem", &[]),
+const EDGES: &[(&str, &[&str])] = &[
+    ("archive", &["objects", "tls", "model", "services"]),
+    ("tls", &["model"]),
     ("objects", &["model"]),
     ("hyper-rustls", &[]),
     ("raft", &[]),
@@ -43,7 +43,8 @@ const EDGES: [(&str, &[&str]); 16] = [
     ("shard", &["raft", "model"]),
     ("runtime", &["shard", "model"]),
     ("node", &["runtime", "shard", "model"]),
-    ("net", &["pem", "node", "runtime", "shard", "raft", "model"]),
+    ("peer", &["tls", "node", "runtime", "shard", "raft", "model"]),
+    ("net", &["peer", "tls", "node", "runtime", "shard", "raft", "model"]),
     ("histories", &[]),
     ("services", &[]),
     ("cli", &["archive", "net", "node", "runtime", "shard", "model", "histories", "services"]),

@@ -10,6 +10,7 @@ use model::config::{WEBHOOK_ALLOW, WebhookAllow};
 use model::limits::WEBHOOK_ANSWER_BYTES_MAX;
 use runtime::channel;
 use serde_json::Value;
+use tls::https;
 use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::Uri;
@@ -17,7 +18,6 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 
 use super::address::is_public;
-use crate::https;
 
 /// Which webhooks may be called.
 #[derive(Debug, Clone, Default)]

@@ -1,0 +1,301 @@
+//! The format of replies from shards, as an archive that is read in place. Rows are archived as
+//! `model` lays them out, everything else as defined here. The order of variants and fields is the
+//! layout; golden bytes in the tests detect accidental changes.
+
+use std::collections::BTreeSet;
+
+use bytes::{Bytes, BytesMut};
+use model::api::{
+    Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
+    Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
+};
+use model::cluster::{MemberId, PROTOCOL_5};
+use model::command::owned;
+use model::context::{ContextReply, Notice};
+use model::doubling::HashRange;
+use model::ending::Deletion;
+use model::error::{Code, Refusal};
+use model::ids::{Micros, Seq, SessionId};
+use model::json::may_be_object;
+use model::limits::{
+    BATCH_EVENTS_MAX, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
+    PAGE_LIMIT_MAX,
+};
+use model::run::{LinesReply, RunReply};
+use model::stream::StreamReply;
+use rkyv::with::{InlineAsBox, Map};
+use rkyv::{Archive, Serialize};
+
+/// The size of a session's row in protocol 3.
+const RETIRED_ROW_BYTES: usize = 82;
+
+#[derive(Debug, Archive, Serialize)]
+pub(crate) enum WireReply<'a> {
+    /// A reply of protocol 3. As the largest variant it sets the size of all.
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredSession([u8; RETIRED_ROW_BYTES]),
+    Appended(Appended),
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredSessions,
+    Events {
+        events: WireEvents<'a>,
+        last_seq: Seq,
+    },
+    Refused(WireRefusal<'a>),
+    NotLeader {
+        leader: Option<MemberId>,
+    },
+    Groups(#[rkyv(with = InlineAsBox)] &'a [GroupRow]),
+    AppendedBatch(#[rkyv(with = InlineAsBox)] &'a [Appended]),
+    Context(#[rkyv(with = InlineAsBox)] &'a ContextReply),
+    Row(#[rkyv(with = InlineAsBox)] &'a SessionRow),
+    Rows {
+        #[rkyv(with = InlineAsBox)]
+        rows: &'a [SessionRow],
+        more: bool,
+        #[rkyv(with = InlineAsBox)]
+        groups: &'a [HashRange],
+    },
+    Deletion(#[rkyv(with = InlineAsBox)] &'a Deletion),
+    AppendedButStop(#[rkyv(with = InlineAsBox)] &'a [Appended]),
+    Run(#[rkyv(with = InlineAsBox)] &'a RunReply),
+    Lines(LinesReply),
+    Stream(StreamReply),
+    /// Protocol 5.
+    StreamOfLife(StreamReply, Micros),
+}
+
+#[derive(Debug, Archive, Serialize)]
+pub(crate) enum WireTail<'a> {
+    Opened,
+    Refused(WireRefusal<'a>),
+    Elsewhere {
+        leader: Option<MemberId>,
+    },
+    Events {
+        events: WireEvents<'a>,
+        replay: bool,
+    },
+    Closed(TailEnd),
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredChange,
+    Gap(#[rkyv(with = InlineAsBox)] &'a Gap),
+    Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
+    ChangedRow(#[rkyv(with = InlineAsBox)] &'a SessionChange),
+}
+
+/// Events with consecutive seqs, beginning with `first`, which is 0 if there are none.
+#[derive(Debug, Archive, Serialize)]
+pub(crate) struct WireEvents<'a> {
+    first: Seq,
+    #[rkyv(with = Map<InlineAsBox>)]
+    json: Vec<&'a [u8]>,
+}
+
+/// The code is sent by its name, which is part of the public API; its position in the table is not.
+#[derive(Debug, Archive, Serialize)]
+pub(crate) struct WireRefusal<'a> {
+    #[rkyv(with = InlineAsBox)]
+    code: &'a str,
+    #[rkyv(with = InlineAsBox)]
+    message: &'a str,
+    current_version: Option<u64>,
+}
+
+impl<'a> WireReply<'a> {
+    /// A reply for a node that speaks a peer protocol.
+    pub(crate) fn new(protocol: u16, reply: &'a Reply) -> WireReply<'a> {
+        match reply {
+            Reply::Session(row) => WireReply::Row(row),
+            Reply::Appended(appended) => WireReply::Appended(*appended),
+            Reply::Sessions { rows, more, groups } => WireReply::Rows { rows, more: *more, groups },
+            Reply::Events { events, last_seq } => {
+                WireReply::Events { events: events[..].into(), last_seq: *last_seq }
+            }
+            Reply::Refused(refusal) => WireReply::Refused((&**refusal).into()),
+            Reply::NotLeader { leader } => WireReply::NotLeader { leader: *leader },
+            Reply::Groups(rows) => WireReply::Groups(rows),
+            Reply::AppendedBatch(receipts) => WireReply::AppendedBatch(receipts),
+            Reply::Context(answer) => WireReply::Context(answer),
+            Reply::Deletion(deletion) => WireReply::Deletion(deletion),
+            Reply::AppendedButStop(receipts) => WireReply::AppendedButStop(receipts),
+            Reply::Run(reply) => WireReply::Run(reply),
+            Reply::Lines(reply) => WireReply::Lines(*reply),
+            Reply::Stream(reply) => match reply.created_at {
+                Some(at) if PROTOCOL_5 <= protocol => WireReply::StreamOfLife(*reply, at),
+                Some(_) | None => WireReply::Stream(*reply),
+            },
+            Reply::Unarchived(_) => unreachable!("no other node is answered what it cannot ask"),
+        }
+    }
+}
+
+impl<'a> From<&'a TailMessage> for WireTail<'a> {
+    fn from(message: &'a TailMessage) -> WireTail<'a> {
+        match message {
+            TailMessage::Opened => WireTail::Opened,
+            TailMessage::Refused(refusal) => WireTail::Refused((&**refusal).into()),
+            TailMessage::Elsewhere { leader } => WireTail::Elsewhere { leader: *leader },
+            TailMessage::Events { events, replay } => {
+                WireTail::Events { events: events[..].into(), replay: *replay }
+            }
+            TailMessage::Closed(end) => WireTail::Closed(*end),
+            TailMessage::Change(change) => WireTail::ChangedRow(change),
+            TailMessage::Gap(gap) => WireTail::Gap(gap),
+            TailMessage::Notice(notice) => WireTail::Notice(notice),
+        }
+    }
+}
+
+impl<'a> From<&'a [Event]> for WireEvents<'a> {
+    fn from(events: &'a [Event]) -> WireEvents<'a> {
+        let joined = events.windows(2).all(|pair| pair[0].seq.next() == pair[1].seq);
+        assert!(joined, "events that go together have no hole");
+        WireEvents {
+            first: events.first().map_or(Seq(0), |event| event.seq),
+            json: events.iter().map(|event| &event.json[..]).collect(),
+        }
+    }
+}
+
+impl<'a> From<&'a Refusal> for WireRefusal<'a> {
+    fn from(refusal: &'a Refusal) -> WireRefusal<'a> {
+        let Refusal { code, message, current_version } = refusal;
+        WireRefusal { code: code.name(), message, current_version: *current_version }
+    }
+}
+
+/// `None` if the value is invalid, here and below.
+pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
+    use ArchivedWireReply as W;
+    Some(match wire {
+        W::RetiredSession(_) | W::RetiredSessions => return None,
+        W::Row(row) => Reply::Session(Box::new(session_row(row)?)),
+        W::Appended(appended) => Reply::Appended(receipt(appended)?),
+        W::AppendedBatch(wire) => Reply::AppendedBatch(receipts(wire)?),
+        W::AppendedButStop(wire) => Reply::AppendedButStop(receipts(wire)?),
+        W::Run(reply) => Reply::Run(Box::new(owned(&**reply))),
+        W::Lines(reply) => Reply::Lines(owned(reply)),
+        W::Stream(reply) => Reply::Stream(owned(reply)),
+        W::StreamOfLife(reply, at) => {
+            Reply::Stream(StreamReply { created_at: Some(owned(at)), ..owned(reply) })
+        }
+        W::Rows { rows, more, groups } => {
+            let rows: Option<Vec<SessionRow>> = rows.iter().map(session_row).collect();
+            sessions(rows?, *more, groups.iter().map(owned).collect())?
+        }
+        W::Events { events: wire, last_seq } => {
+            let (events, last_seq): (Vec<Event>, Seq) = (events(wire)?, owned(last_seq));
+            let known_to = events.last().map_or(Seq(0), |event| event.seq);
+            if (PAGE_LIMIT_MAX as usize) < events.len() || last_seq < known_to {
+                return None;
+            }
+            Reply::Events { events, last_seq }
+        }
+        W::Refused(wire) => Reply::Refused(Box::new(refusal(wire)?)),
+        W::NotLeader { leader } => Reply::NotLeader { leader: owned(leader) },
+        W::Groups(rows) => {
+            let in_order = rows.is_sorted_by(|a, b| a.group.0 < b.group.0);
+            if (GROUPS_PAGE_MAX as usize) < rows.len() || !in_order {
+                return None;
+            }
+            Reply::Groups(rows.iter().map(group_row).collect::<Option<Vec<GroupRow>>>()?)
+        }
+        W::Context(answer) => Reply::Context(Box::new(owned(&**answer))),
+        W::Deletion(deletion) => Reply::Deletion(Box::new(owned(&**deletion))),
+    })
+}
+
+fn receipts(wire: &[ArchivedAppended]) -> Option<Vec<Appended>> {
+    let is_sound = (1..=BATCH_EVENTS_MAX).contains(&wire.len());
+    wire.iter().map(receipt).collect::<Option<_>>().filter(|_| is_sound)
+}
+
+fn receipt(wire: &ArchivedAppended) -> Option<Appended> {
+    let appended: Appended = owned(wire);
+    (appended.seq != Seq(0) && appended.seq <= appended.last_seq).then_some(appended)
+}
+
+fn group_row(wire: &ArchivedGroupRow) -> Option<GroupRow> {
+    let lists = [&wire.voters, &wire.outgoing, &wire.learners];
+    let few = lists.iter().all(|list| list.len() <= GROUP_MEMBERS_MAX)
+        && wire.matched.len() <= GROUP_MEMBERS_MAX;
+    (few && wire.group.0 < GROUPS_MAX).then(|| owned(wire))
+}
+
+/// A page of sessions, each once.
+fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<HashRange>) -> Option<Reply> {
+    let ids: BTreeSet<&SessionId> = rows.iter().map(|row| &row.id).collect();
+    let is_sound = rows.len() <= LIST_LIMIT_MAX as usize
+        && ids.len() == rows.len()
+        && groups.iter().all(|range| range.group.0 < GROUPS_MAX);
+    is_sound.then_some(Reply::Sessions { rows, more, groups })
+}
+
+fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {
+    let sound = !wire.id.as_str().is_empty() && may_be_object(&wire.metadata);
+    sound.then(|| owned(wire))
+}
+
+pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
+    use ArchivedWireTail as W;
+    Some(match wire {
+        W::Opened => TailMessage::Opened,
+        W::Refused(wire) => TailMessage::Refused(Box::new(refusal(wire)?)),
+        W::Elsewhere { leader } => TailMessage::Elsewhere { leader: owned(leader) },
+        W::Events { events: wire, replay } => {
+            let events = events(wire)?;
+            if events.is_empty() {
+                return None;
+            }
+            TailMessage::Events { events, replay: *replay }
+        }
+        W::Closed(end) => TailMessage::Closed(owned(end)),
+        W::RetiredChange => return None,
+        W::ChangedRow(change) => {
+            use ArchivedSessionChange as C;
+            match &**change {
+                C::Created(row) | C::Updated(row) | C::Hidden(row) => drop(session_row(row)?),
+                C::Active(activity) | C::Closed(activity) | C::Deleted(activity) => {
+                    if activity.session.as_str().is_empty() {
+                        return None;
+                    }
+                }
+            }
+            TailMessage::Change(Box::new(owned(&**change)))
+        }
+        W::Gap(gap) => TailMessage::Gap(Box::new(owned(&**gap))),
+        W::Notice(notice) => TailMessage::Notice(Box::new(owned(&**notice))),
+    })
+}
+
+/// The events share one allocation: they arrived together, and go to one client.
+fn events(wire: &ArchivedWireEvents<'_>) -> Option<Vec<Event>> {
+    let first = wire.first.0.to_native();
+    // The seq after the last one must fit, too.
+    first.checked_add(wire.json.len() as u64)?;
+    let sound =
+        wire.json.is_empty() == (first == 0) && wire.json.iter().all(|json| !json.is_empty());
+    if !sound {
+        return None;
+    }
+    let mut joined = BytesMut::with_capacity(wire.json.iter().map(|json| json.len()).sum());
+    wire.json.iter().for_each(|json| joined.extend_from_slice(json));
+    let mut rest: Bytes = joined.freeze();
+    let each = wire.json.iter().zip(first..);
+    Some(each.map(|(json, seq)| Event { seq: Seq(seq), json: rest.split_to(json.len()) }).collect())
+}
+
+fn refusal(wire: &ArchivedWireRefusal<'_>) -> Option<Refusal> {
+    let code = Code::ALL.iter().copied().find(|code| code.name() == &*wire.code)?;
+    let current_version = wire.current_version.as_ref().map(|version| version.to_native());
+    let has_version = [Code::ExpectedVersionConflict, Code::Conflict].contains(&code);
+    if current_version.is_some() && !has_version {
+        return None;
+    }
+    let message = match &*wire.message {
+        usual if usual == code.message() => code.message().into(),
+        other => other.to_owned().into(),
+    };
+    Some(Refusal { code, message, current_version })
+}

@@ -1,0 +1,195 @@
+//! The format of messages about client requests between nodes, as an archive that is read in place.
+//! The frame around it has a checksum and a seal, which are verified before anything is read.
+//!
+//! Requests are archived as `model` lays them out, replies as in `answer_wire`. Golden bytes in the
+//! tests detect accidental changes of the layout: another layout needs another version of the peer
+//! protocol. Protocol 5 only adds variants, and nodes of protocol 4 are not sent those.
+
+use model::api::Follow;
+use model::ask::Ask;
+use model::cluster::PROTOCOL_5;
+use model::command::owned;
+use model::exchange::{FromShard, TailId, Ticket, ToShard};
+use model::ids::Micros;
+use model::limits::{
+    LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
+    TAIL_WINDOW_BYTES,
+};
+use node::ClientMessage;
+use rkyv::rancor::Error;
+use rkyv::with::{Inline, InlineAsBox};
+use rkyv::{Archive, Serialize};
+
+use super::replies::{self, WireReply, WireTail};
+use super::validation;
+
+/// More bytes than an event, or a row without its texts, adds to an archive, and than a message
+/// adds to its batch.
+const PART_BYTES: usize = 512;
+
+// A frame has room for the largest request, page of events and page of rows that a shard returns.
+const _: () = assert!(RECORD_BYTES_MAX + 2 * PART_BYTES < PEER_FRAME_BYTES_MAX);
+const _: () = assert!(
+    PAGE_BYTES_MAX + (PAGE_LIMIT_MAX as usize + 1) * PART_BYTES < PEER_FRAME_BYTES_MAX
+        && PAGE_BYTES_MAX + (LIST_LIMIT_MAX as usize + 1) * PART_BYTES < PEER_FRAME_BYTES_MAX
+);
+
+/// The most bytes that a tail can acknowledge as written at once: a full window and the largest
+/// event.
+const CREDIT_BYTES_MAX: u64 = TAIL_WINDOW_BYTES + RECORD_BYTES_MAX as u64;
+
+/// The messages of one frame; never empty.
+#[derive(Debug, Archive, Serialize)]
+struct WireBatch<'a> {
+    messages: Vec<WireMessage<'a>>,
+}
+
+#[derive(Debug, Archive, Serialize)]
+enum WireMessage<'a> {
+    Ask {
+        ticket: u64,
+        #[rkyv(with = Inline)]
+        ask: &'a Ask,
+    },
+    Open {
+        tail: u64,
+        #[rkyv(with = Inline)]
+        what: &'a Follow,
+    },
+    Credit {
+        tail: u64,
+        bytes: u64,
+    },
+    Close {
+        tail: u64,
+    },
+    Reply {
+        ticket: u64,
+        reply: WireReply<'a>,
+    },
+    Tail {
+        tail: u64,
+        message: WireTail<'a>,
+    },
+    /// Protocol 5.
+    AskOfLife {
+        ticket: u64,
+        #[rkyv(with = InlineAsBox)]
+        ask: &'a Ask,
+        created_at: Micros,
+    },
+}
+
+/// Appends messages to a vector, as one archive in the format of a peer protocol.
+///
+/// # Panics
+/// If there are no messages, or if the seqs of events are not consecutive.
+pub(crate) fn encode(protocol: u16, messages: &[ClientMessage], out: &mut Vec<u8>) {
+    assert!(!messages.is_empty(), "a batch says something");
+    let wire = |message| WireMessage::new(protocol, message);
+    let batch = WireBatch { messages: messages.iter().map(wire).collect() };
+    let vec = std::mem::take(out);
+    *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
+        .expect("messages hold nothing that cannot be archived in memory");
+}
+
+/// The error for an invalid archive.
+pub(crate) const DAMAGED: &str = "its messages about clients cannot be read";
+
+/// Reads an archive of messages and passes them on one by one.
+///
+/// # Errors
+/// What is wrong with it: the sender runs another program, or violates the protocol.
+pub(crate) fn decode(
+    archive: &[u8],
+    mut each: impl FnMut(ClientMessage),
+) -> Result<(), &'static str> {
+    let mut checked = |read: Option<ClientMessage>| {
+        each(read.filter(is_sound).ok_or("it asks or answers what makes no sense")?);
+        Ok(())
+    };
+    let batch = rkyv::access::<ArchivedWireBatch<'_>, Error>(archive).map_err(|_| DAMAGED)?;
+    if batch.messages.is_empty() {
+        return Err(DAMAGED);
+    }
+    batch.messages.iter().try_for_each(|wire| checked(message(wire)))
+}
+
+/// Whether a correct node could have sent this message.
+fn is_sound(message: &ClientMessage) -> bool {
+    match message {
+        ClientMessage::ToShard(ToShard::Ask { ask, .. }) => validation::is_sound(ask),
+        ClientMessage::ToShard(ToShard::Open { what, .. }) => validation::can_be_followed(what),
+        ClientMessage::ToShard(ToShard::Credit { bytes, .. }) => {
+            (1..=CREDIT_BYTES_MAX).contains(bytes)
+        }
+        // Replies are checked as they are read.
+        ClientMessage::ToShard(ToShard::Close { .. }) | ClientMessage::FromShard(_) => true,
+    }
+}
+
+impl<'a> WireMessage<'a> {
+    fn new(protocol: u16, message: &'a ClientMessage) -> WireMessage<'a> {
+        match message {
+            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => match ask.created_at {
+                Some(created_at) if PROTOCOL_5 <= protocol => {
+                    WireMessage::AskOfLife { ticket: ticket.0, ask, created_at }
+                }
+                // The gateway checks the life in place of an older node.
+                Some(_) | None => WireMessage::Ask { ticket: ticket.0, ask },
+            },
+            ClientMessage::ToShard(ToShard::Open { tail, what }) => {
+                WireMessage::Open { tail: tail.0, what }
+            }
+            ClientMessage::ToShard(ToShard::Credit { tail, bytes }) => {
+                WireMessage::Credit { tail: tail.0, bytes: *bytes }
+            }
+            ClientMessage::ToShard(ToShard::Close { tail }) => WireMessage::Close { tail: tail.0 },
+            ClientMessage::FromShard(FromShard::Reply { ticket, reply }) => {
+                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(protocol, reply) }
+            }
+            ClientMessage::FromShard(FromShard::Tail { tail, message }) => {
+                WireMessage::Tail { tail: tail.0, message: message.into() }
+            }
+        }
+    }
+}
+
+fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
+    use ArchivedWireMessage as W;
+    Some(match wire {
+        W::Ask { ticket, ask } => asked(ticket.to_native(), owned(ask)),
+        W::AskOfLife { ticket, ask, created_at } => {
+            asked(ticket.to_native(), owned::<Ask>(&**ask).of_life(owned(created_at)))
+        }
+        W::Open { tail, what } => opened(tail.to_native(), owned(what)),
+        W::Credit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),
+        W::Close { tail } => closed(tail.to_native()),
+        W::Reply { ticket, reply } => replied(ticket.to_native(), replies::reply(reply)?),
+        W::Tail { tail, message } => delivered(tail.to_native(), replies::tail_message(message)?),
+    })
+}
+
+pub(crate) fn asked(ticket: u64, ask: Ask) -> ClientMessage {
+    ClientMessage::ToShard(ToShard::Ask { ticket: Ticket(ticket), ask })
+}
+
+pub(crate) fn opened(tail: u64, what: Follow) -> ClientMessage {
+    ClientMessage::ToShard(ToShard::Open { tail: TailId(tail), what })
+}
+
+pub(crate) fn credited(tail: u64, bytes: u64) -> ClientMessage {
+    ClientMessage::ToShard(ToShard::Credit { tail: TailId(tail), bytes })
+}
+
+pub(crate) fn closed(tail: u64) -> ClientMessage {
+    ClientMessage::ToShard(ToShard::Close { tail: TailId(tail) })
+}
+
+pub(crate) fn replied(ticket: u64, reply: model::api::Reply) -> ClientMessage {
+    ClientMessage::FromShard(FromShard::Reply { ticket: Ticket(ticket), reply })
+}
+
+pub(crate) fn delivered(tail: u64, message: model::api::TailMessage) -> ClientMessage {
+    ClientMessage::FromShard(FromShard::Tail { tail: TailId(tail), message })
+}

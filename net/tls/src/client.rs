@@ -1,0 +1,163 @@
+//! TLS for the programs of this repository that are clients: decides which server certificates they
+//! trust.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, InvalidMessage,
+    RootCertStore, SignatureScheme, StreamOwned,
+};
+
+use crate::pem;
+
+/// A TLS connection over a blocking one.
+pub type ClientTlsStream<S> = StreamOwned<ClientConnection, S>;
+
+/// TLS with trusted servers.
+#[derive(Debug, Clone)]
+pub struct ClientTls(Arc<ClientConfig>);
+
+impl ClientTls {
+    /// Trusts the certificate authorities of the system, or of `SSL_CERT_FILE`. Also trusts a
+    /// server's own certificate if it is listed there itself.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub fn with_authorities() -> Result<ClientTls, String> {
+        let named = rustls_native_certs::load_native_certs().certs;
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(named.iter().cloned());
+        let provider = Arc::new(ring::default_provider());
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), provider).build();
+        let authorities = verifier.map_err(|_| {
+            "this system names no authorities whose certificates can be trusted; install the package \
+             ca-certificates, or set SSL_CERT_FILE to a file with the server's authority"
+        })?;
+        Ok(ClientTls::trusting(Trust::Named { named, authorities }))
+    }
+
+    /// Trusts only the certificate in a file, whatever the server's name is. The file is read for
+    /// each handshake.
+    pub fn with_certificate(file: PathBuf) -> ClientTls {
+        ClientTls::trusting(Trust::Only(file))
+    }
+
+    fn trusting(trust: Trust) -> ClientTls {
+        let provider = Arc::new(ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("the provider knows the usual versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier { trust, algorithms }));
+        ClientTls(Arc::new(config.with_no_client_auth()))
+    }
+
+    /// Performs the TLS handshake with a server.
+    ///
+    /// # Errors
+    /// Those of the socket, and why the handshake failed.
+    pub fn agree<S: Read + Write>(
+        &self,
+        host: &str,
+        mut socket: S,
+    ) -> io::Result<ClientTlsStream<S>> {
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let connection = ClientConnection::new(Arc::clone(&self.0), name);
+        let mut connection = connection.map_err(io::Error::other)?;
+        connection.complete_io(&mut socket).map_err(explained)?;
+        Ok(StreamOwned::new(connection, socket))
+    }
+}
+
+/// Adds advice to the two most frequent errors.
+fn explained(error: io::Error) -> io::Error {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>());
+    let text = match cause {
+        Some(Error::InvalidCertificate(wrong)) => {
+            format!(
+                "the server's certificate is not trusted: {wrong}; SSL_CERT_FILE names a file of authorities"
+            )
+        }
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            "the server speaks no TLS there; try http://".to_owned()
+        }
+        _ => return error,
+    };
+    io::Error::new(ErrorKind::InvalidData, text)
+}
+
+#[derive(Debug)]
+enum Trust {
+    /// Only the certificate in this file.
+    Only(PathBuf),
+    /// The certificates that the system lists, and those signed by one of them.
+    Named { named: Vec<CertificateDer<'static>>, authorities: Arc<WebPkiServerVerifier> },
+}
+
+#[derive(Debug)]
+struct Verifier {
+    trust: Trust,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match &self.trust {
+            Trust::Only(file) => {
+                let known = pem::read(file).and_then(|bytes| pem::certificates(file, &bytes));
+                if *end_entity != known.map_err(Error::General)?[0] {
+                    return Err(CertificateError::ApplicationVerificationFailure.into());
+                }
+            }
+            // No authority has signed a self-signed certificate, so it is compared itself.
+            Trust::Named { named, .. } if named.contains(end_entity) => {
+                verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
+            }
+            Trust::Named { authorities, .. } => {
+                return authorities.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

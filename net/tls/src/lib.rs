@@ -1,0 +1,21 @@
+//! TLS for servers and clients.
+//!
+//! [`pem`] reads and reloads certificates and keys, and `expiry` finds when they expire.
+//! [`ServerTls`] is the server side. [`ClientTls`] and [`ClientStream`] are the client side of this
+//! repository's programs, and [`https`] is that of the server's own requests.
+#![forbid(unsafe_code)]
+
+mod client;
+mod client_stream;
+mod expiry;
+pub mod https;
+pub mod pem;
+mod server;
+
+pub use client::{ClientTls, ClientTlsStream};
+pub use client_stream::ClientStream;
+pub use expiry::certificates_end;
+pub use server::{Announce, HTTP2, ServerTls};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,3 @@
+//! Tests of certificates. Connections are tested where they are served.
+
+mod expiry;
