@@ -10,17 +10,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use model::cluster::NodeName;
 use model::config::{ClusterConfig, Host, TlsFiles};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
-    ServerConnection, SignatureScheme, version,
+    ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig, ServerConnection, version,
 };
+use tls::Trust;
 use tls::pem::{self, Renewable};
 
 use super::records::{Records, holds_any, of_certificate};
@@ -166,10 +163,8 @@ impl Keyring {
     /// The settings for dialing a node with these names.
     fn dialing(&self, names: Names) -> ClientConfig {
         let algorithms = self.dialing.crypto_provider().signature_verification_algorithms;
-        let verifier = Verifier { roots: Arc::clone(&self.roots), algorithms, names };
-        let mut config = self.dialing.clone();
-        config.dangerous().set_certificate_verifier(Arc::new(verifier));
-        config
+        DialedNode { roots: Arc::clone(&self.roots), algorithms, names }
+            .install(self.dialing.clone())
     }
 }
 
@@ -254,23 +249,22 @@ impl Names {
     }
 }
 
-/// Verifies that the other end is the node that was dialed.
+/// Trusts only the node that was dialed.
 #[derive(Debug)]
-struct Verifier {
+struct DialedNode {
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
     names: Names,
 }
 
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
+impl Trust for DialedNode {
+    fn check(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
-        _: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         let (roots, algorithms) = (&self.roots, self.algorithms.all);
         let certificate = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(
@@ -280,29 +274,6 @@ impl ServerCertVerifier for Verifier {
             now,
             algorithms,
         )?;
-        holds_any(&certificate, self.names.each())?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        holds_any(&certificate, self.names.each())
     }
 }

@@ -5,19 +5,17 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, InvalidMessage,
-    RootCertStore, SignatureScheme, StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, Error, InvalidMessage, RootCertStore,
+    StreamOwned,
 };
 
-use crate::pem;
+use crate::{Trust, pem};
 
 /// A TLS connection over a blocking one.
 pub type ClientTlsStream<S> = StreamOwned<ClientConnection, S>;
@@ -43,24 +41,22 @@ impl ClientTls {
             "this system names no authorities whose certificates can be trusted; install the package \
              ca-certificates, or set SSL_CERT_FILE to a file with the server's authority"
         })?;
-        Ok(ClientTls::trusting(Trust::Named { named, authorities }))
+        Ok(ClientTls::trusting(Trusted::Named { named, authorities }))
     }
 
     /// Trusts only the certificate in a file, whatever the server's name is. The file is read for
     /// each handshake.
     pub fn with_certificate(file: PathBuf) -> ClientTls {
-        ClientTls::trusting(Trust::Only(file))
+        ClientTls::trusting(Trusted::Only(file))
     }
 
-    fn trusting(trust: Trust) -> ClientTls {
+    fn trusting(trust: Trusted) -> ClientTls {
         let provider = Arc::new(ring::default_provider());
-        let algorithms = provider.signature_verification_algorithms;
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider knows the usual versions")
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { trust, algorithms }));
-        ClientTls(Arc::new(config.with_no_client_auth()))
+            .with_root_certificates(RootCertStore::empty());
+        ClientTls(Arc::new(trust.install(config.with_no_client_auth())))
     }
 
     /// Performs the TLS handshake with a server.
@@ -99,65 +95,36 @@ fn explained(error: io::Error) -> io::Error {
 }
 
 #[derive(Debug)]
-enum Trust {
+enum Trusted {
     /// Only the certificate in this file.
     Only(PathBuf),
     /// The certificates that the system lists, and those signed by one of them.
     Named { named: Vec<CertificateDer<'static>>, authorities: Arc<WebPkiServerVerifier> },
 }
 
-#[derive(Debug)]
-struct Verifier {
-    trust: Trust,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
+impl Trust for Trusted {
+    fn check(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        match &self.trust {
-            Trust::Only(file) => {
+    ) -> Result<(), Error> {
+        match self {
+            Trusted::Only(file) => {
                 let known = pem::read(file).and_then(|bytes| pem::certificates(file, &bytes));
                 if *end_entity != known.map_err(Error::General)?[0] {
                     return Err(CertificateError::ApplicationVerificationFailure.into());
                 }
             }
             // No authority has signed a self-signed certificate, so it is compared itself.
-            Trust::Named { named, .. } if named.contains(end_entity) => {
+            Trusted::Named { named, .. } if named.contains(end_entity) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
             }
-            Trust::Named { authorities, .. } => {
-                return authorities.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            Trusted::Named { authorities, .. } => {
+                authorities.verify_server_cert(end_entity, intermediates, name, &[], now)?;
             }
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        Ok(())
     }
 }

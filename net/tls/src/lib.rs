@@ -2,7 +2,8 @@
 //!
 //! [`pem`] reads and reloads certificates and keys, and `expiry` finds when they expire.
 //! [`ServerTls`] is the server side. [`ClientTls`] and [`ClientStream`] are the client side of this
-//! repository's programs, and [`https`] is that of the server's own requests.
+//! repository's programs, and [`https`] is that of the server's own requests. A [`Trust`] decides
+//! which certificates a client accepts.
 #![forbid(unsafe_code)]
 
 mod client;
@@ -11,11 +12,13 @@ mod expiry;
 pub mod https;
 pub mod pem;
 mod server;
+mod verifier;
 
 pub use client::{ClientTls, ClientTlsStream};
 pub use client_stream::ClientStream;
 pub use expiry::certificates_end;
 pub use server::{Announce, HTTP2, ServerTls};
+pub use verifier::Trust;
 
 #[cfg(test)]
 mod tests;
