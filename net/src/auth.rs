@@ -28,7 +28,7 @@ mod token;
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use model::api::{Reply, TailOpen};
 use model::ask::{Ask, Query, What};
@@ -92,6 +92,11 @@ impl Caller {
     pub(crate) fn time_left(&self) -> Option<Duration> {
         let left = |end: SystemTime| end.duration_since(SystemTime::now()).unwrap_or_default();
         self.expires_at.map(left)
+    }
+
+    /// When the token expires, by the clock of connections.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.time_left().map(|left| Instant::now() + left)
     }
 
     /// The caller of every request on a server without tokens.

@@ -3,106 +3,77 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::rc::Rc;
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::error::Code;
-use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_OUT_BYTES, TAIL_WRITE_SECONDS};
+use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_OUT_BYTES};
 
 use crate::channel::changes::{ChangeMessage, Heard, Listener};
-use crate::http::Shared;
+use crate::event_stream::token_expired;
+use crate::follow::{Deadlines, Ending};
 use crate::http::api::ClientConnection;
-use crate::http::link::Link;
+use crate::http::reply::{Reply, StreamedBody};
+use crate::http::sse;
 use crate::problem::Problem;
-use crate::silence::Silence;
-use crate::sse::RETRY;
 
 /// The changes for one client.
-pub(crate) struct ChangesStream {
-    shared: Rc<Shared>,
-    link: Rc<Link>,
+struct ChangesStream {
     listener: Listener,
-    silence: Silence,
-    expires_at: Option<Instant>,
+    deadlines: Deadlines,
     has_begun: bool,
     has_ended: bool,
 }
 
-impl std::fmt::Debug for ChangesStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ChangesStream").finish_non_exhaustive()
-    }
+/// Opens a stream, once all sessions are watched.
+pub(crate) async fn open(client: &ClientConnection<'_>) -> Result<Reply, Problem> {
+    let (shared, link) = (&client.connection.shared, &client.connection.link);
+    let listener = shared.activity.listen(&shared.gateway, client.caller.audience());
+    let opened = poll_fn(|cx| {
+        if listener.is_open(cx) {
+            return Poll::Ready(Ok(()));
+        }
+        listener.lost().map_or(Poll::Pending, |code| Poll::Ready(Err(code)))
+    });
+    let deadline = link.now() + Duration::from_secs(CHANNEL_JOIN_SECONDS);
+    link.until(deadline, pin!(opened)).await.ok_or(Code::RaftTimeout)??;
+    let deadlines = Deadlines::of_response(client);
+    Ok(sse::response(
+        link,
+        ChangesStream { listener, deadlines, has_begun: false, has_ended: false },
+    ))
 }
 
-impl ChangesStream {
-    /// Begins a stream, once all sessions are watched.
-    ///
-    /// # Errors
-    /// Why they cannot be.
-    pub(crate) async fn open(client: &ClientConnection<'_>) -> Result<ChangesStream, Problem> {
-        let (shared, link) = (&client.connection.shared, &client.connection.link);
-        let listener = shared.activity.listen(&shared.gateway, client.caller.audience());
-        let opened = poll_fn(|cx| {
-            if listener.is_open(cx) {
-                return Poll::Ready(Ok(()));
-            }
-            listener.lost().map_or(Poll::Pending, |code| Poll::Ready(Err(code)))
-        });
-        let deadline = link.now() + Duration::from_secs(CHANNEL_JOIN_SECONDS);
-        link.until(deadline, pin!(opened)).await.ok_or(Code::RaftTimeout)??;
-        Ok(ChangesStream {
-            shared: Rc::clone(shared),
-            link: Rc::clone(link),
-            listener,
-            silence: Silence::new(link),
-            expires_at: client.caller.time_left().map(|left| Instant::now() + left),
-            has_begun: false,
-            has_ended: false,
-        })
-    }
-
-    /// The next part of the body; `None` at its end.
-    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        if !std::mem::replace(&mut self.has_begun, true) {
-            self.link.tail_begins(TAIL_WRITE_SECONDS);
-            return Poll::Ready(Some(Bytes::from_static(RETRY.as_bytes())));
-        }
-        if self.has_ended || self.shared.draining() {
-            return self.end();
-        }
-        if self.expires_at.is_some_and(|end| end <= self.link.now()) {
-            self.has_ended = true;
-            let text = "event: token_expired\ndata: {\"reason\":\"token_expired\"}\n\n";
-            return Poll::Ready(Some(Bytes::from_static(text.as_bytes())));
-        }
+impl StreamedBody for ChangesStream {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut out = Vec::new();
+        if !std::mem::replace(&mut self.has_begun, true) {
+            sse::beginning(&mut out, None);
+            return Poll::Ready(Some(out.into()));
+        }
+        match self.deadlines.ending() {
+            Some(Ending::Expired) if !std::mem::replace(&mut self.has_ended, true) => {
+                token_expired(&mut out);
+                return Poll::Ready(Some(out.into()));
+            }
+            Some(_) => return Poll::Ready(None),
+            None => {}
+        }
         while out.len() < TAIL_OUT_BYTES {
             match self.listener.poll_next(cx) {
                 Poll::Ready(Heard::Change(message)) => encode(&message, &mut out),
-                // A client that comes back lists the sessions anew.
-                Poll::Ready(Heard::Lost) if out.is_empty() => return self.end(),
+                // A client that reconnects lists the sessions again.
+                Poll::Ready(Heard::Lost) if out.is_empty() => return Poll::Ready(None),
                 Poll::Ready(Heard::Lost) | Poll::Pending => break,
             }
         }
-        if !out.is_empty() {
-            self.silence.end();
-            return Poll::Ready(Some(out.into()));
+        if out.is_empty() {
+            ready!(self.deadlines.poll_keep_alive(cx));
+            sse::comment(&mut out, None, "nothing new");
         }
-        if self.silence.is_long() || self.silence.must_probe(cx) {
-            self.silence.end();
-            return Poll::Ready(Some(Bytes::from_static(b": nothing new\n\n")));
-        }
-        let comment_at = self.silence.comment_at();
-        let due = self.expires_at.map_or(comment_at, |end| end.min(comment_at));
-        self.link.look_at(Some(due));
-        Poll::Pending
-    }
-
-    fn end(&self) -> Poll<Option<Bytes>> {
-        self.link.request_ends();
-        Poll::Ready(None)
+        self.deadlines.end_silence();
+        Poll::Ready(Some(out.into()))
     }
 }
 
@@ -111,9 +82,5 @@ fn encode(message: &ChangeMessage, out: &mut Vec<u8>) {
     let change =
         message.payload.strip_prefix(b"{\"event\":").and_then(|rest| rest.strip_suffix(b"}"));
     let change = change.expect("a payload is an object with one member");
-    out.extend_from_slice(format!("event: {}\ndata: ", message.kind).as_bytes());
-    // Line breaks stand between the members of metadata, never within a text.
-    let flat = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
-    out.extend(change.iter().map(flat));
-    out.extend_from_slice(b"\n\n");
+    sse::json(out, Some(message.kind), None, change);
 }

@@ -130,7 +130,7 @@ impl Socket {
         Socket {
             shared,
             link,
-            expires_at: caller.time_left().map(|left| Instant::now() + left),
+            expires_at: caller.deadline(),
             caller,
             _permit: permit,
             format,

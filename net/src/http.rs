@@ -17,6 +17,7 @@ pub(crate) mod request_body;
 pub(crate) mod route;
 pub(crate) mod rt;
 mod shared;
+pub(crate) mod sse;
 mod wire;
 
 pub(crate) use shared::Shared;
@@ -45,7 +46,6 @@ use wire::{Disagreed, TlsWire, Wire};
 use crate::http::reply::Reply;
 use crate::http::request_body::RequestBody;
 use crate::problem::Problem;
-use crate::sse;
 
 /// Between sweeps over the connections.
 const SWEEP: Duration = Duration::from_millis(500);
@@ -186,7 +186,7 @@ async fn refuse(shared: Rc<Shared>, stream: TcpStream, listener: Listener) {
                 Some(head) if preface::begins(&head) => {
                     return send_last(&socket, preface::REFUSAL).await;
                 }
-                Some(head) if sse::is_wanted_by(&head) => reply::stream_problem(&problem),
+                Some(head) if sse::is_wanted_by(&head) => sse::problem(&problem),
                 _ => reply::problem(&problem),
             };
             tell(&socket, reply).await;

@@ -22,9 +22,8 @@ use tls::ServerTls;
 
 use crate::http::api::{TOKEN, detail, live, ready};
 use crate::http::http2::preface;
-use crate::http::reply;
+use crate::http::{reply, sse};
 use crate::operator::{mode, start, starting_overview};
-use crate::sse;
 
 /// The most connections served at once, for each address; more are closed.
 const CONNECTIONS_MAX: usize = 16;
@@ -227,7 +226,7 @@ fn respond(head: &[u8], node: &StartingNode) -> Vec<u8> {
             let overview = starting_overview(&node.name, &node.progress);
             reply::json(StatusCode::OK, Bytes::from(overview.to_string()))
         }
-        _ if sse::is_wanted_by(head) => reply::stream_problem(&Code::RaftUnavailable.into()),
+        _ if sse::is_wanted_by(head) => sse::problem(&Code::RaftUnavailable.into()),
         _ => reply::problem(&Code::RaftUnavailable.into()),
     };
     reply::last(reply, method != Method::HEAD)

@@ -10,8 +10,6 @@ mod offset;
 mod read;
 pub(crate) mod subscriptions;
 
-pub(crate) use live::MessageStream;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::header::{

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use model::api::{Event, TailMessage};
 use node::Tail;
 use runtime::rt;
 
+use crate::follow::Source;
 use crate::identity::Identity;
 use crate::json_fields::JsonFields;
 
@@ -39,32 +40,6 @@ impl Inbox {
     pub(super) fn new(tail: Tail, reader: &Identity) -> Inbox {
         let own = reader.is_proven.then(|| reader.actor_json.clone());
         Inbox { tail, own, came: VecDeque::new(), timer: None }
-    }
-
-    /// The next message; `None` after the last one.
-    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TailMessage>> {
-        if self.own.is_none() {
-            return pin!(self.tail.next()).poll(cx);
-        }
-        // All available messages are taken at once, so that each event's delay begins when it
-        // arrives.
-        while !self.is_whole() {
-            let next = pin!(self.tail.next()).poll(cx);
-            let Poll::Ready(message) = next else { break };
-            self.take(message);
-        }
-        let Some(first) = self.came.front() else { return Poll::Pending };
-        let left = first.due.map(|due| due.saturating_duration_since(Instant::now()));
-        if let Some(left) = left.filter(|left| !left.is_zero()) {
-            ready!(self.timer.get_or_insert_with(|| Box::pin(rt::sleep(left))).as_mut().poll(cx));
-        }
-        self.timer = None;
-        Poll::Ready(self.came.pop_front().and_then(|came| came.message))
-    }
-
-    /// Reports that `bytes` bytes of its events were written to the socket.
-    pub(super) fn written(&mut self, bytes: u64) {
-        self.tail.written(bytes);
     }
 
     /// Whether the tail's last message has arrived.
@@ -94,5 +69,30 @@ impl Inbox {
             event.json.contains_str(own)
                 && JsonFields::read(&event.json).is_some_and(|members| members.actor == Some(own))
         })
+    }
+}
+
+impl Source for Inbox {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TailMessage>> {
+        if self.own.is_none() {
+            return self.tail.poll_next(cx);
+        }
+        // All available messages are taken at once, so that each event's delay begins when it
+        // arrives.
+        while !self.is_whole() {
+            let Poll::Ready(message) = self.tail.poll_next(cx) else { break };
+            self.take(message);
+        }
+        let Some(first) = self.came.front() else { return Poll::Pending };
+        let left = first.due.map(|due| due.saturating_duration_since(Instant::now()));
+        if let Some(left) = left.filter(|left| !left.is_zero()) {
+            ready!(self.timer.get_or_insert_with(|| Box::pin(rt::sleep(left))).as_mut().poll(cx));
+        }
+        self.timer = None;
+        Poll::Ready(self.came.pop_front().and_then(|came| came.message))
+    }
+
+    fn credit(&mut self, bytes: u64) {
+        self.tail.written(bytes);
     }
 }

@@ -6,9 +6,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use std::vec::IntoIter;
 
-use model::api::{Event, TailEnd, TailMessage};
+use model::api::{Event, TailEnd};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
@@ -20,6 +19,7 @@ use crate::auth::Caller;
 use crate::channel::inbox::Inbox;
 use crate::channel::{Payload, TopicOutput};
 use crate::events_page::PageRequest;
+use crate::follow::{Deadlines, Ending, Follower, Next};
 use crate::http::Shared;
 use crate::http::link::Link;
 use crate::problem::Problem;
@@ -112,14 +112,7 @@ type Opening = Pin<Box<dyn Future<Output = Result<(Tail, Seq, Life), Refusal>>>>
 enum TopicState {
     /// The session is being looked for, until then.
     Opening(Opening, Instant),
-    /// Events flow: those that came and were not sent yet, the last one that was looked at with them, and whether they
-    /// are replayed.
-    Open {
-        inbox: Inbox,
-        events: IntoIter<Event>,
-        looked_at: Seq,
-        is_replay: bool,
-    },
+    Open(Box<Follower<Inbox>>),
     Ended(TailEnd),
 }
 
@@ -199,16 +192,17 @@ impl SessionTopic {
                     (self.opened_at, self.created_at) = (self.link.now(), Some(life.created_at));
                     (self.cursor, self.cursor_sent) = (cursor, (cursor, self.opened_at));
                     let inbox = Inbox::new(tail, &self.caller.identity);
-                    let events = Vec::new().into_iter();
-                    self.state =
-                        TopicState::Open { inbox, events, looked_at: cursor, is_replay: true };
+                    // The socket ends all its topics when the token expires.
+                    let deadlines = Deadlines::of_socket(&self.shared, &self.link, None);
+                    let follower = Follower::new(deadlines, Some(inbox), cursor, self.view.clone());
+                    self.state = TopicState::Open(Box::new(follower));
                     if !std::mem::replace(&mut self.is_joined, true) {
                         self.shared.meters.of(&self.caller).tail_opened(self.cursor.0 == 0);
                         return Poll::Ready(TopicOutput::Joined);
                     }
                 }
                 // The connection may be lost before the first event.
-                TopicState::Open { .. } if std::mem::take(&mut self.owes_cursor) => {
+                TopicState::Open(_) if std::mem::take(&mut self.owes_cursor) => {
                     return Poll::Ready(self.send_cursor());
                 }
                 TopicState::Ended(end) => {
@@ -222,79 +216,56 @@ impl SessionTopic {
                     let payload = render::end(*end, self.cursor);
                     return Poll::Ready(TopicOutput::Ended(event, payload));
                 }
-                TopicState::Open { inbox, events, looked_at, is_replay } => {
-                    if events.as_slice().is_empty() {
-                        let (sent, at) = self.cursor_sent;
-                        let message = match inbox.poll_next(cx) {
-                            Poll::Ready(message) => message,
-                            Poll::Pending
-                                if sent < self.cursor && at + CURSOR <= self.link.now() =>
-                            {
-                                return Poll::Ready(self.send_cursor());
-                            }
-                            Poll::Pending => return Poll::Pending,
-                        };
-                        match message {
-                            Some(TailMessage::Events { events: new, replay }) => {
-                                self.shared.meters.tail_received(replay);
-                                *looked_at = new.last().map_or(*looked_at, |last| last.seq);
-                                let (shown, hidden) = self.view.shown(new, replay);
-                                // What is not shown leaves room for more at once.
-                                inbox.written(hidden);
-                                (*events, *is_replay) = (shown.into_iter(), replay);
-                                if events.as_slice().is_empty() {
-                                    self.cursor = *looked_at;
-                                    continue;
-                                }
-                            }
-                            Some(TailMessage::Gap(gap)) => {
-                                (self.cursor, *looked_at) = (gap.next, gap.next);
-                                self.cursor_sent = (gap.next, self.link.now());
-                                let payload = Payload::Text(render::gap(&gap));
-                                return Poll::Ready(TopicOutput::Push("gap", payload));
-                            }
-                            Some(TailMessage::Closed(TailEnd::Lost)) | None
-                                if self.opened_at + LASTING <= self.link.now() =>
-                            {
-                                self.unwritten_of_lost_tail = self.unwritten;
-                                self.state = open(
-                                    &self.shared,
-                                    &self.link,
-                                    &self.caller,
-                                    (&self.session, self.created_at),
-                                    Start::After(self.cursor),
-                                    &self.view,
-                                );
-                                continue;
-                            }
-                            Some(TailMessage::Closed(
-                                end @ (TailEnd::SessionClosed | TailEnd::SessionDeleted),
-                            )) => {
-                                self.state = TopicState::Ended(end);
-                                continue;
-                            }
-                            Some(
-                                TailMessage::Closed(
-                                    TailEnd::Lost | TailEnd::TooSlow | TailEnd::Unreadable,
-                                )
-                                | TailMessage::Opened
-                                | TailMessage::Refused(_)
-                                | TailMessage::Elsewhere { .. }
-                                | TailMessage::Change(_)
-                                | TailMessage::Notice(_),
-                            )
-                            | None => return Poll::Ready(TopicOutput::Failed),
+                TopicState::Open(follower) => {
+                    let next = follower.poll(cx);
+                    self.cursor = follower.cursor();
+                    let (now, (sent, sent_at)) = (self.link.now(), self.cursor_sent);
+                    match next {
+                        Poll::Ready(Next::Events) => {
+                            let most = if follower.is_replay() { self.batch_size } else { 1 };
+                            let batch: Vec<Event> =
+                                std::iter::from_fn(|| follower.take_event()).take(most).collect();
+                            self.cursor = follower.cursor();
+                            self.cursor_sent =
+                                (batch.last().expect("a message has an event").seq, now);
+                            self.unwritten +=
+                                batch.iter().map(|event| event.json.len() as u64).sum::<u64>();
+                            return Poll::Ready(TopicOutput::Push(
+                                "events",
+                                Payload::Events(batch),
+                            ));
+                        }
+                        Poll::Ready(Next::Gap(gap)) => {
+                            self.cursor_sent = (gap.next, now);
+                            let payload = Payload::Text(render::gap(&gap));
+                            return Poll::Ready(TopicOutput::Push("gap", payload));
+                        }
+                        Poll::Ready(Next::End(Ending::Tail(TailEnd::Lost)))
+                            if self.opened_at + LASTING <= now =>
+                        {
+                            self.unwritten_of_lost_tail = self.unwritten;
+                            let (life, start) =
+                                ((&self.session, self.created_at), Start::After(self.cursor));
+                            self.state = open(
+                                &self.shared,
+                                &self.link,
+                                &self.caller,
+                                life,
+                                start,
+                                &self.view,
+                            );
+                        }
+                        Poll::Ready(Next::End(Ending::Tail(
+                            end @ (TailEnd::SessionClosed | TailEnd::SessionDeleted),
+                        ))) => self.state = TopicState::Ended(end),
+                        Poll::Ready(Next::End(_)) => return Poll::Ready(TopicOutput::Failed),
+                        Poll::Pending if self.cursor <= sent || now < sent_at + CURSOR => {
+                            return Poll::Pending;
+                        }
+                        Poll::Ready(Next::KeepAlive) | Poll::Pending => {
+                            return Poll::Ready(self.send_cursor());
                         }
                     }
-                    let most = if *is_replay { self.batch_size } else { 1 };
-                    let batch: Vec<Event> = events.by_ref().take(most).collect();
-                    let last = batch.last().expect("a message has an event");
-                    self.cursor_sent = (last.seq, self.link.now());
-                    let is_last = events.as_slice().is_empty();
-                    self.cursor = if is_last { *looked_at } else { last.seq };
-                    self.unwritten +=
-                        batch.iter().map(|event| event.json.len() as u64).sum::<u64>();
-                    return Poll::Ready(TopicOutput::Push("events", Payload::Events(batch)));
                 }
             }
         }
@@ -311,8 +282,9 @@ impl SessionTopic {
         self.unwritten -= bytes;
         let unwritten_of_lost_tail = bytes.min(self.unwritten_of_lost_tail);
         self.unwritten_of_lost_tail -= unwritten_of_lost_tail;
-        if let TopicState::Open { inbox, .. } = &mut self.state {
-            inbox.written(bytes - unwritten_of_lost_tail);
+        if let TopicState::Open(follower) = &mut self.state {
+            follower.encoded(bytes - unwritten_of_lost_tail);
+            follower.written();
         }
     }
 
@@ -324,7 +296,7 @@ impl SessionTopic {
     pub(super) fn next_look(&self) -> Option<Instant> {
         match &self.state {
             TopicState::Opening(_, until) => Some(*until),
-            TopicState::Open { .. } => {
+            TopicState::Open(_) => {
                 let (sent, at) = self.cursor_sent;
                 (sent < self.cursor).then(|| at + CURSOR)
             }

@@ -40,16 +40,15 @@ use runtime::rt;
 
 use crate::audit::{self, Actor, Entry};
 use crate::auth::{Caller, Head};
-use crate::changes_stream::ChangesStream;
 use crate::http::link::Link;
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::route::{Route, route};
-use crate::http::{Shared, compress, origin};
+use crate::http::{Shared, compress, origin, sse};
 use crate::problem::Problem;
-use crate::streams::subscriptions;
+use crate::streams::{self, subscriptions};
 use crate::upgrade::Upgrade;
-use crate::{context, life, openai, openapi, page, sse, streams};
+use crate::{changes_stream, context, life, openai, openapi, page};
 
 /// Which of the listeners a connection came through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +107,7 @@ pub(crate) async fn answer(
     };
     let mut reply = answer.unwrap_or_else(|problem| match (is_stream, wants_events) {
         (true, _) => streams::refusal(&problem),
-        (false, true) => reply::stream_problem(&problem),
+        (false, true) => sse::problem(&problem),
         (false, false) => reply::problem(&problem),
     });
     reply::complete(&mut reply);
@@ -274,7 +273,7 @@ async fn handle(
         // All but an append is boxed: what is moved about with each request stays small.
         O::ListSessions | O::ReadEvents => Box::pin(page(client, route, &request)).await,
         O::FollowSession => Box::pin(tail::open(client, route.session()?, &request)).await,
-        O::FollowChanges => Box::pin(changes(client)).await,
+        O::FollowChanges => Box::pin(changes_stream::open(client)).await,
         O::ReadSession => Box::pin(sessions::get(client, route.session()?)).await,
         O::CreateSession
         | O::ChangeSession
@@ -309,11 +308,6 @@ async fn handle(
 
 fn not_served() -> Result<Reply, Problem> {
     Err(Code::NotFound.into())
-}
-
-/// Opens a stream of changes.
-async fn changes(client: &ClientConnection<'_>) -> Result<Reply, Problem> {
-    Ok(reply::events(ChangesStream::open(client).await?))
 }
 
 /// Answers with a page, which may be large.

@@ -15,7 +15,7 @@ use model::limits::COMPRESSORS_PER_CORE;
 use runtime::rt;
 
 use crate::http::link::Link;
-use crate::http::reply::{Body, Reply};
+use crate::http::reply::{Body, Reply, StreamedBody};
 
 /// Shorter answers are sent as they are: with them most of the time would go into making a compressor.
 pub(crate) const COMPRESSED_BYTES_MIN: u64 = 8 * 1024;
@@ -56,7 +56,7 @@ pub(crate) fn compressed<B>(
         link: Rc::clone(link),
         _permit: permit,
     };
-    *reply.body_mut() = Body::Compressed(Box::new(body));
+    *reply.body_mut() = Body::Streamed(Box::new(body));
     reply.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     reply.headers_mut().insert(VARY, HeaderValue::from_static("accept-encoding"));
     reply
@@ -92,8 +92,7 @@ fn weight(parameter: &[u8]) -> f32 {
 }
 
 /// A body that is compressed while it is sent.
-#[derive(Debug)]
-pub(crate) struct CompressedBody {
+struct CompressedBody {
     /// What is not compressed yet.
     pieces: VecDeque<Bytes>,
     /// `None` once all is compressed.
@@ -102,9 +101,8 @@ pub(crate) struct CompressedBody {
     _permit: Rc<()>,
 }
 
-impl CompressedBody {
-    /// The next part of the body; `None` at its end.
-    pub(crate) fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Bytes>> {
+impl StreamedBody for CompressedBody {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         while let Some(encoder) = &mut self.encoder {
             if !self.link.may_work() {
                 rt::give_way();
@@ -137,8 +135,7 @@ impl CompressedBody {
         Poll::Ready(None)
     }
 
-    /// Whether all of it was taken.
-    pub(crate) fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.encoder.is_none()
     }
 }

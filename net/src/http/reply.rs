@@ -15,12 +15,8 @@ use hyper::header::{
 };
 use hyper::{Response, StatusCode};
 
-use crate::changes_stream::ChangesStream;
-use crate::http::compress::CompressedBody;
 use crate::problem::Problem;
 use crate::render;
-use crate::sse::{self, EventStream};
-use crate::streams::MessageStream;
 
 /// An HTTP response.
 pub(crate) type Reply = Response<Body>;
@@ -30,37 +26,30 @@ pub(crate) type Reply = Response<Body>;
 pub(crate) enum Body {
     /// Pieces that are all there, and the sum of their lengths.
     Whole { pieces: VecDeque<Bytes>, bytes: u64 },
-    /// Pieces that are compressed while they are sent.
-    Compressed(Box<CompressedBody>),
-    /// A stream of events.
-    Events(Box<EventStream>),
-    /// A stream of changes.
-    Changes(Box<ChangesStream>),
-    /// A stream of messages.
-    Messages(Box<MessageStream>),
+    /// Parts that are produced while they are sent.
+    Streamed(Box<dyn StreamedBody>),
+}
+
+/// A body that is produced while it is sent.
+pub(crate) trait StreamedBody {
+    /// The next part of the body; `None` at its end.
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>>;
+
+    /// Whether the last part was taken.
+    fn is_done(&self) -> bool {
+        false
+    }
+}
+
+impl std::fmt::Debug for dyn StreamedBody {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("StreamedBody")
+    }
 }
 
 impl Default for Body {
     fn default() -> Body {
         Body::Whole { pieces: VecDeque::new(), bytes: 0 }
-    }
-}
-
-impl From<EventStream> for Body {
-    fn from(events: EventStream) -> Body {
-        Body::Events(Box::new(events))
-    }
-}
-
-impl From<ChangesStream> for Body {
-    fn from(changes: ChangesStream) -> Body {
-        Body::Changes(Box::new(changes))
-    }
-}
-
-impl From<MessageStream> for Body {
-    fn from(messages: MessageStream) -> Body {
-        Body::Messages(Box::new(messages))
     }
 }
 
@@ -91,10 +80,7 @@ impl hyper::body::Body for Body {
                 *bytes -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
                 Poll::Ready(piece)
             }
-            Body::Compressed(body) => body.poll_next(cx),
-            Body::Events(events) => events.poll_next(cx),
-            Body::Changes(changes) => changes.poll_next(cx),
-            Body::Messages(messages) => messages.poll_next(cx),
+            Body::Streamed(body) => body.poll_next(cx),
         };
         part.map(|part| part.map(|part| Ok(Frame::data(part))))
     }
@@ -102,16 +88,14 @@ impl hyper::body::Body for Body {
     fn is_end_stream(&self) -> bool {
         match self {
             Body::Whole { pieces, .. } => pieces.is_empty(),
-            Body::Compressed(body) => body.is_done(),
-            Body::Events(_) | Body::Changes(_) | Body::Messages(_) => false,
+            Body::Streamed(body) => body.is_done(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Whole { bytes, .. } => SizeHint::with_exact(*bytes),
-            Body::Compressed(_) | Body::Events(_) => SizeHint::new(),
-            Body::Changes(_) | Body::Messages(_) => SizeHint::new(),
+            Body::Streamed(_) => SizeHint::new(),
         }
     }
 }
@@ -126,16 +110,6 @@ pub(crate) fn json(status: StatusCode, body: impl Into<Body>) -> Reply {
 pub(crate) fn nothing() -> Reply {
     let mut reply = Response::new(Body::default());
     *reply.status_mut() = StatusCode::NO_CONTENT;
-    reply
-}
-
-/// A stream of events, which no proxy may hold back.
-pub(crate) fn events(events: impl Into<Body>) -> Reply {
-    const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream; charset=utf-8");
-    let mut reply = typed(StatusCode::OK, EVENTS, events);
-    let headers = reply.headers_mut();
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-cache, no-transform"));
-    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     reply
 }
 
@@ -160,7 +134,7 @@ pub(crate) fn style(body: impl Into<Body>) -> Reply {
     typed(StatusCode::OK, HeaderValue::from_static("text/css; charset=utf-8"), body)
 }
 
-fn typed(status: StatusCode, content_type: HeaderValue, body: impl Into<Body>) -> Reply {
+pub(super) fn typed(status: StatusCode, content_type: HeaderValue, body: impl Into<Body>) -> Reply {
     let mut reply = Response::new(body.into());
     *reply.status_mut() = status;
     reply.headers_mut().insert(CONTENT_TYPE, content_type);
@@ -189,16 +163,6 @@ pub(crate) fn problem(problem: &Problem) -> Reply {
         end_connection(&mut reply);
     }
     reply
-}
-
-/// What a client that asks for server-sent events is told of a problem. If that passes, it is to come back.
-pub(crate) fn stream_problem(refused: &Problem) -> Reply {
-    match refused {
-        Problem::Refused(refusal) if refusal.code.retry_after_seconds().is_some() => {
-            events(sse::come_back(refusal))
-        }
-        _ => problem(refused),
-    }
 }
 
 /// Answers the question a browser asks before a request of another origin.

@@ -3,41 +3,37 @@
 
 mod whole_text;
 
-use std::future::Future;
-use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use model::api::{Event, SessionRow, TailEnd, TailMessage};
+use model::api::{Event, SessionRow, TailEnd};
 use model::ids::Seq;
 use model::life::Life;
-use model::limits::{STREAM_EVENTS_SECONDS, TAIL_WRITE_SECONDS};
+use model::limits::STREAM_EVENTS_SECONDS;
 use node::Tail;
 use whole_text::WholeText;
 
 use super::message::{Kind, joined};
 use super::offset::{Offsets, next_cursor};
-use crate::http::Shared;
+use crate::follow::{Deadlines, Ending, Follower, Next};
 use crate::http::api::ClientConnection;
-use crate::http::link::Link;
-use crate::http::reply::{self, Reply};
+use crate::http::reply::{Reply, StreamedBody};
+use crate::http::sse;
 use crate::meters::TailClosed;
-use crate::silence::Silence;
-use crate::tail;
 use crate::tenant_meters::TenantMeters;
+use crate::view::View;
+
+const CLOSED: Ending = Ending::Tail(TailEnd::SessionClosed);
 
 /// The body of a response that goes on.
-pub(crate) struct MessageStream {
-    shared: Rc<Shared>,
+pub(super) struct MessageStream {
+    follower: Follower,
     meters: Rc<TenantMeters>,
-    link: Rc<Link>,
-    /// `None` once nothing follows.
-    tail: Option<Tail>,
     kind: Kind,
     text: WholeText,
     /// The last message that was sent or waits in `text`, or where the client began.
@@ -48,26 +44,7 @@ pub(crate) struct MessageStream {
     /// Whether the client was told how far it is.
     is_told: bool,
     cursor: u64,
-    /// Bytes of events that hyper was given last.
-    owed: u64,
-    silence: Silence,
-    /// When the client is to come back.
-    ends_at: Instant,
     ended: Option<TailClosed>,
-}
-
-impl std::fmt::Debug for MessageStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MessageStream").field("sent", &self.sent).finish_non_exhaustive()
-    }
-}
-
-/// What came of a tail that was looked at once more.
-enum Next {
-    Events(Vec<Event>, bool),
-    Closed,
-    Ended(TailClosed),
-    Nothing,
 }
 
 impl MessageStream {
@@ -79,16 +56,16 @@ impl MessageStream {
         (from, row): (Seq, &SessionRow),
         cursor: Option<&str>,
     ) -> MessageStream {
-        let (shared, link) = (&client.connection.shared, &client.connection.link);
-        let latest = link.now() + Duration::from_secs(STREAM_EVENTS_SECONDS);
-        let expires_at = client.caller.time_left().map(|left| Instant::now() + left);
+        let shared = &client.connection.shared;
+        // The client reconnects after this time, or with a new token.
+        let latest = client.connection.link.now() + Duration::from_secs(STREAM_EVENTS_SECONDS);
+        let mut deadlines = Deadlines::of_response(client);
+        deadlines.expires_at = Some(deadlines.expires_at.map_or(latest, |end| end.min(latest)));
         let meters = shared.meters.of(&client.caller);
         meters.tail_opened(from == Seq(0));
         MessageStream {
-            shared: Rc::clone(shared),
+            follower: Follower::new(deadlines, tail, from, View::default()),
             meters,
-            link: Rc::clone(link),
-            tail,
             kind,
             text: WholeText::default(),
             sent: from,
@@ -96,25 +73,22 @@ impl MessageStream {
             offsets: Offsets::of(&shared.gateway, row.created_at),
             is_told: false,
             cursor: next_cursor(cursor),
-            owed: 0,
-            silence: Silence::new(link),
-            ends_at: expires_at.map_or(latest, |end| end.min(latest)),
             ended: None,
         }
     }
 
     /// The same stream with the beginning of a character that its offset cuts through.
     pub(super) async fn resumed(mut self, client: &ClientConnection<'_>, life: &Life) -> Self {
-        if self.kind == Kind::Text && self.tail.is_some() {
+        if self.kind == Kind::Text && !self.follower.is_closed() {
             self.text = WholeText::after(client, life, self.sent).await;
         }
         self
     }
 
     /// The response with this body.
-    pub(super) fn answer(self) -> Reply {
+    pub(super) fn answer(self, client: &ClientConnection<'_>) -> Reply {
         let is_encoded = self.kind == Kind::Bytes;
-        let mut reply = reply::events(self);
+        let mut reply = sse::response(&client.connection.link, self);
         let headers = reply.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
         if is_encoded {
@@ -123,122 +97,47 @@ impl MessageStream {
         reply
     }
 
-    /// The next part of the body; `None` at its end.
-    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        if !self.is_told {
-            self.link.tail_begins(TAIL_WRITE_SECONDS);
-        }
-        if let Some(tail) = &mut self.tail {
-            // Asking for more means that there is room for it.
-            tail.written(std::mem::take(&mut self.owed));
-        }
-        if self.ended.is_some() {
-            self.link.request_ends();
-            return Poll::Ready(None);
-        }
-        if self.tail.is_none() {
-            return Poll::Ready(Some(self.last()));
-        }
-        if self.shared.draining() {
-            self.ended = Some(TailClosed::Stopping);
-            return Poll::Ready(Some(self.control(false)));
-        }
-        if self.ends_at <= self.link.now() {
-            self.ended = Some(TailClosed::Ended);
-            self.cursor = next_cursor(Some(&self.cursor.to_string()));
-            return Poll::Ready(Some(self.control(false)));
-        }
-        match self.next(cx) {
-            Next::Events(mut events, replay) => {
-                self.shared.meters.tail_received(replay);
-                // What came with the end, or right behind, goes with one word about how far it is.
-                let mut is_closed = false;
-                loop {
-                    match self.next(cx) {
-                        Next::Events(more, _) => events.extend(more),
-                        Next::Closed => is_closed = true,
-                        Next::Ended(why) => self.ended = Some(why),
-                        Next::Nothing => {}
-                    }
-                    let is_more = events.last().is_some_and(|last| self.sent < last.seq);
-                    self.sent = events.last().map_or(self.sent, |last| last.seq);
-                    if !is_more || is_closed || self.ended.is_some() {
-                        break;
-                    }
-                }
-                let mut out = self.data(&events);
-                out.extend_from_slice(&if is_closed { self.last() } else { self.control(false) });
-                Poll::Ready(Some(out.into()))
+    /// Writes the messages that have come, and one `control` event for them all.
+    fn messages(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) {
+        let mut events = Vec::new();
+        let after = loop {
+            events.extend(std::iter::from_fn(|| self.follower.take_event()));
+            match self.follower.poll_source(cx) {
+                Poll::Ready(Some(Next::Events)) => {}
+                after => break after,
             }
-            Next::Closed => Poll::Ready(Some(self.last())),
-            Next::Ended(why) => {
-                self.ended = Some(why);
-                self.link.request_ends();
-                Poll::Ready(None)
-            }
-            Next::Nothing
-                if (!self.is_told && self.end <= self.sent)
-                    || self.silence.is_long()
-                    || self.silence.must_probe(cx) =>
-            {
-                let mut out = self.data(&[]);
-                out.extend_from_slice(&self.control(false));
-                Poll::Ready(Some(out.into()))
-            }
-            Next::Nothing => {
-                self.link.look_at(Some(self.ends_at.min(self.silence.comment_at())));
-                Poll::Pending
-            }
-        }
-    }
-
-    fn next(&mut self, cx: &mut Context<'_>) -> Next {
-        let Some(tail) = &mut self.tail else { return Next::Closed };
-        match pin!(tail.next()).poll(cx) {
-            Poll::Pending => Next::Nothing,
-            Poll::Ready(Some(TailMessage::Events { events, replay })) => {
-                self.owed += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
-                Next::Events(events, replay)
-            }
-            Poll::Ready(Some(TailMessage::Closed(TailEnd::SessionClosed))) => Next::Closed,
-            Poll::Ready(Some(TailMessage::Closed(end))) => Next::Ended(tail::end(Some(end)).why),
-            Poll::Ready(Some(TailMessage::Gap(_))) => Next::Ended(TailClosed::Gap),
-            Poll::Ready(_) => Next::Ended(tail::end(None).why),
-        }
-    }
-
-    /// Messages as one event.
-    fn data(&mut self, events: &[Event]) -> Vec<u8> {
-        let messages = match self.kind {
-            Kind::Text => self.text.take(events, self.link.now()),
-            Kind::Json | Kind::Bytes => joined(self.kind, events),
         };
-        let is_empty =
-            if self.kind == Kind::Json { messages == b"[]" } else { messages.is_empty() };
-        if is_empty {
-            return Vec::new();
+        self.follower.encoded(events.iter().map(|event| event.json.len() as u64).sum());
+        self.sent = events.last().map_or(self.sent, |last| last.seq);
+        self.data(&events, out);
+        match after {
+            Poll::Ready(Some(Next::End(CLOSED))) => return self.last(out),
+            Poll::Ready(Some(Next::End(ending))) => self.ended = Some(ending.why()),
+            Poll::Ready(Some(Next::Gap(_))) => self.ended = Some(TailClosed::Gap),
+            Poll::Ready(Some(Next::Events | Next::KeepAlive) | None) | Poll::Pending => {}
         }
-        let mut out = b"event: data\n".to_vec();
-        match self.kind {
-            Kind::Json => {
-                // Line breaks stand between the members that a client wrote, never within a text.
-                let flat = |byte: &u8| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte };
-                out.extend_from_slice(b"data:");
-                out.extend(messages.iter().map(flat));
-                out.push(b'\n');
-            }
-            Kind::Text => put_lines(&mut out, &messages),
-            Kind::Bytes => {
-                out.extend_from_slice(format!("data:{}\n", STANDARD.encode(messages)).as_bytes());
-            }
+        self.control(false, out);
+    }
+
+    /// Writes messages as one event, unless there is nothing to show.
+    fn data(&mut self, events: &[Event], out: &mut Vec<u8>) {
+        let mut data = match self.kind {
+            Kind::Text => self.text.take(events, self.follower.deadlines.link.now()),
+            Kind::Json => joined(self.kind, events),
+            Kind::Bytes => STANDARD.encode(joined(self.kind, events)).into_bytes(),
+        };
+        if self.kind == Kind::Json {
+            data.iter_mut().for_each(|byte| *byte = sse::on_one_line(*byte));
         }
-        out.push(b'\n');
-        out
+        let nothing: &[u8] = if self.kind == Kind::Json { b"[]" } else { b"" };
+        if data != nothing {
+            sse::text(out, "data", &data);
+        }
     }
 
     /// Tells how far the client is.
-    fn control(&mut self, closed: bool) -> Bytes {
-        self.silence.end();
+    fn control(&mut self, closed: bool, out: &mut Vec<u8>) {
+        self.follower.deadlines.end_silence();
         self.is_told = true;
         let offset = self.offsets.text(self.text.offset(self.sent));
         let state = if closed {
@@ -247,35 +146,56 @@ impl MessageStream {
             let is_end = if self.end <= self.sent { ",\"upToDate\":true" } else { "" };
             format!("\"streamCursor\":\"{}\"{is_end}", self.cursor)
         };
-        format!("event: control\ndata:{{\"streamNextOffset\":\"{offset}\",{state}}}\n\n").into()
+        let data = format!("{{\"streamNextOffset\":\"{offset}\",{state}}}");
+        sse::text(out, "control", data.as_bytes());
     }
 
     /// Tells that nothing follows.
-    fn last(&mut self) -> Bytes {
+    fn last(&mut self, out: &mut Vec<u8>) {
         self.ended = Some(TailClosed::Ended);
-        let (rest, mut out) = (self.text.finish(), Vec::new());
+        let rest = self.text.finish();
         if !rest.is_empty() {
-            out.extend_from_slice(b"event: data\n");
-            put_lines(&mut out, &rest);
-            out.push(b'\n');
+            sse::text(out, "data", &rest);
         }
-        out.extend_from_slice(&self.control(true));
-        out.into()
+        self.control(true, out);
     }
 }
 
-/// Each line of a text, as the value of a field of its own: so a text can't look like another field.
-fn put_lines(out: &mut Vec<u8>, text: &[u8]) {
-    let mut rest = text;
-    loop {
-        let end = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
-        // Clients leave out one blank behind the colon.
-        out.extend_from_slice(if rest.first() == Some(&b' ') { b"data: " } else { b"data:" });
-        out.extend_from_slice(&rest[..end.unwrap_or(rest.len())]);
-        out.push(b'\n');
-        let Some(end) = end else { return };
-        let is_pair = rest[end..].starts_with(b"\r\n");
-        rest = &rest[end + if is_pair { 2 } else { 1 }..];
+impl StreamedBody for MessageStream {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        // The connection polls only when it has room for more.
+        self.follower.written();
+        if self.ended.is_some() {
+            return Poll::Ready(None);
+        }
+        // A client at the end of a closed stream learns that even while the server stops.
+        let next = if self.follower.is_closed() {
+            Poll::Ready(Next::End(CLOSED))
+        } else {
+            self.follower.poll(cx)
+        };
+        let mut out = Vec::new();
+        match next {
+            Poll::Ready(Next::Events) => self.messages(cx, &mut out),
+            Poll::Ready(Next::End(CLOSED)) => self.last(&mut out),
+            Poll::Ready(Next::End(Ending::Stopping)) => {
+                self.ended = Some(TailClosed::Stopping);
+                self.control(false, &mut out);
+            }
+            Poll::Ready(Next::End(Ending::Expired)) => {
+                self.ended = Some(TailClosed::Ended);
+                self.cursor = next_cursor(Some(&self.cursor.to_string()));
+                self.control(false, &mut out);
+            }
+            Poll::Ready(Next::End(ending)) => self.ended = Some(ending.why()),
+            Poll::Ready(Next::Gap(_)) => self.ended = Some(TailClosed::Gap),
+            Poll::Pending if self.is_told || self.sent < self.end => return Poll::Pending,
+            Poll::Ready(Next::KeepAlive) | Poll::Pending => {
+                self.data(&[], &mut out);
+                self.control(false, &mut out);
+            }
+        }
+        Poll::Ready((!out.is_empty()).then(|| out.into()))
     }
 }
 

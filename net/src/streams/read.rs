@@ -228,7 +228,7 @@ impl Stream<'_> {
         let tail = self.follow(&row.life(), from).await?;
         let kind = Kind::of(content_type(&row));
         let stream = MessageStream::new(self.client, tail, kind, (from, &row), cursor);
-        Ok(stream.resumed(self.client, &row.life()).await.answer())
+        Ok(stream.resumed(self.client, &row.life()).await.answer(self.client))
     }
 }
 

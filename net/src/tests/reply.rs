@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::http::api::{ready, takes_json};
 use crate::http::reply::{self, Reply};
+use crate::http::sse;
 
 /// Status, headers ordered by name, body.
 fn show(mut reply: Reply) -> String {
@@ -79,12 +80,12 @@ fn problems_have_the_texts_of_the_contract() {
 #[test]
 fn a_browser_reconnects_if_that_helps() {
     for code in Code::ALL {
-        let shown = show(reply::stream_problem(&(*code).into()));
+        let shown = show(sse::problem(&(*code).into()));
         let passes = matches!(code.status(), 429 | 503);
         assert_eq!(shown.starts_with("200 "), passes, "{shown}");
         assert_eq!(shown.ends_with("\nretry: 1000\n\n"), passes, "{shown}");
     }
-    let mut reply = reply::stream_problem(&Code::RaftUnavailable.into());
+    let mut reply = sse::problem(&Code::RaftUnavailable.into());
     reply::complete(&mut reply);
     assert_eq!(reply.headers()["cache-control"], "no-store, no-cache, no-transform");
 }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use tungstenite::protocol::Role;
 use tungstenite::{Message, WebSocket};
 
-use crate::tail::{ALLOWANCE, Batches};
+use crate::tail::{ALLOWANCE, fill};
 use crate::ws::frames::Frame;
 use crate::ws::{CloseReason, Peer, Turn};
 
@@ -73,12 +73,13 @@ fn events(lengths: &[usize]) -> Vec<Event> {
 }
 
 /// Encodes everything, in buffers as small as those of a tail.
-fn encode_all(batches: &mut Batches) -> (Vec<u8>, u64) {
+fn encode_all(batch_size: usize, events: Vec<Event>) -> (Vec<u8>, u64) {
+    let mut events = events.into_iter();
     let (mut all, mut bytes) = (Vec::new(), 0);
     let mut frame = Frame::default();
-    while !(frame.is_empty() && batches.is_empty()) {
+    while !(frame.is_empty() && events.as_slice().is_empty()) {
         if frame.is_empty() {
-            batches.next(&mut frame);
+            fill(&mut frame, batch_size, || events.next());
         }
         let mut out = Vec::new();
         bytes += frame.encode(&mut out);
@@ -91,9 +92,7 @@ fn encode_all(batches: &mut Batches) -> (Vec<u8>, u64) {
 
 /// The events in each frame that a client reads, for events of these lengths.
 fn frames(batch: u32, lengths: &[usize]) -> Vec<String> {
-    let mut batches = Batches::new(batch);
-    batches.load(events(lengths));
-    let (bytes, encoded) = encode_all(&mut batches);
+    let (bytes, encoded) = encode_all(batch as usize, events(lengths));
     assert_eq!(encoded, lengths.iter().sum::<usize>() as u64);
     let messages = Client::new().hears(&bytes);
     messages.iter().map(|message| message.to_text().unwrap().to_owned()).collect()

@@ -3,7 +3,6 @@
 mod span;
 
 use std::borrow::Cow;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,17 +24,19 @@ use model::run::{
 use runtime::rt;
 use span::{Search, Span};
 
-use crate::http::api::input::Input;
-use crate::http::api::{ClientConnection, Connection, input, unexpected};
+use crate::event_stream::EventStream;
+use crate::follow::Until;
+use crate::http::api::input::{self, Input};
+use crate::http::api::{ClientConnection, unexpected};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::route::Route;
+use crate::http::sse;
 use crate::json_fields::{JsonFields, all, given, integer, is_object, object, string};
 use crate::problem::Problem;
+use crate::render;
 use crate::session::{self, Start};
-use crate::sse::{self, EventStream, Until};
 use crate::view::View;
-use crate::{life, render};
 
 /// The pause before a run is begun again whose beginning may have been lost.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -303,9 +304,7 @@ pub(super) async fn follow(
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
     };
-    let Connection { shared, link, .. } = client.connection;
-    shared.meters.of(&client.caller).tail_opened(false);
-    let (shared, link, start) = (Rc::clone(shared), Rc::clone(link), Start::After(cursor));
-    let stream = EventStream::new(shared, link, &client.caller, tail, start, cursor, view);
-    Ok(life::named(reply::events(stream.until(until)), &row.life()))
+    client.connection.shared.meters.of(&client.caller).tail_opened(false);
+    let stream = EventStream::new(client, tail, (Start::After(cursor), cursor), view);
+    Ok(stream.until(until).response(client, &row.life()))
 }

@@ -1,22 +1,21 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
-use std::rc::Rc;
-
 use hyper::Request;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use node::Tail;
 
+use crate::event_stream::EventStream;
 use crate::events_page::PageRequest;
 use crate::http::api::websocket::Handshake;
 use crate::http::api::{ClientConnection, input};
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
+use crate::http::sse;
 use crate::life;
 use crate::problem::Problem;
 use crate::session::{self, Start};
-use crate::sse::{self, EventStream};
 use crate::tail::RawTail;
 use crate::upgrade::Upgrade;
 use crate::view::View;
@@ -41,10 +40,8 @@ pub(super) async fn open(
         Err(problem) if problem.code() == Code::SessionClosed => None,
         Err(problem) => return Err(problem),
     };
-    let ClientConnection { connection, caller } = client;
-    let (shared, link) = (Rc::clone(&connection.shared), Rc::clone(&connection.link));
-    let tail = RawTail::new(shared, link, caller, tail, batch_size);
-    Ok(handshake.accept(connection, Upgrade::Tail(tail)))
+    let tail = RawTail::new(client, tail, cursor, batch_size);
+    Ok(handshake.accept(client.connection, Upgrade::Tail(tail)))
 }
 
 /// Opens server-sent events. A client that reconnects requests the same URL as before, and names
@@ -68,10 +65,7 @@ async fn stream(
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
     };
-    let ClientConnection { connection, caller } = client;
-    let (shared, link) = (Rc::clone(&connection.shared), Rc::clone(&connection.link));
-    let events = EventStream::new(shared, link, caller, tail, start, cursor, view);
-    Ok(life::named(reply::events(events), &life))
+    Ok(EventStream::new(client, tail, (start, cursor), view).response(client, &life))
 }
 
 /// The cursor at which a tail begins.

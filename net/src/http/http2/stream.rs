@@ -20,8 +20,7 @@ use crate::http::http2::{HEADER_OVERHEAD_BYTES, MEASURED_HEAD_BYTES_MAX, Resets}
 use crate::http::link::{Link, Overdue};
 use crate::http::reply::{self, Body, Reply};
 use crate::http::request_body::RequestBody;
-use crate::http::{CountedConnection, Shared};
-use crate::sse;
+use crate::http::{CountedConnection, Shared, sse};
 
 /// The most bytes of a body in one frame: one TLS record. Small pieces are gathered, since clients take many small
 /// frames for an attack.
@@ -64,7 +63,7 @@ pub(super) fn begin(
         let problem = Shared::full(*listener).into();
         let wants_events = request.method() == Method::GET && sse::is_wanted(request.headers());
         let mut reply =
-            if wants_events { reply::stream_problem(&problem) } else { reply::problem(&problem) };
+            if wants_events { sse::problem(&problem) } else { reply::problem(&problem) };
         reply::complete(&mut reply);
         return refuse(reply, is_head, respond);
     }

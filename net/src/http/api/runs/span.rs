@@ -9,9 +9,9 @@ use model::ids::Seq;
 use model::limits::PAGE_LIMIT_MAX;
 
 use crate::events_page::{PageRequest, Place};
+use crate::follow::Until;
 use crate::http::api::ClientConnection;
 use crate::problem::Problem;
-use crate::sse::Until;
 use crate::view::{Role, RunEvent, Runs, View};
 
 /// Events in the first page of a search. Most searches end at once, so pages begin small and grow.
