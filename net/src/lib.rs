@@ -1,103 +1,60 @@
-//! The network layer: listeners that turn bytes from clients and other nodes into requests for the
-//! shards, and replies into bytes.
+//! The APIs, and the listeners that serve them.
 //!
-//! In reading order: [`CoreListeners`] are those of one core; `http` serves connections, with TLS if
-//! a [`ServerTls`] is configured; `http::api` handles requests; `auth` authenticates callers;
-//! `audit` logs what they delete and what they are refused;
-//! `json_fields` and `params` parse what clients send, `event` and `session` validate it; `render`
-//! writes responses; `context` serves the two older APIs and `tokens` counts tokens for them;
-//! `tail` streams one session over `ws`, `channel` streams many; [`Exposition`] renders the
-//! metrics; `peer` connects nodes with each other; `operator` is the operators' overview and
-//! commands; [`StartupListener`] answers health checks until the listeners of the cores are open;
-//! [`ClientTls`] is the client side of TLS, for the programs of this repository that are clients.
+//! `router` passes each request to its API. An API is a folder with its routes, handlers, errors
+//! and OpenAPI description: `native`; `phoenix` for channels; `contexts` for the two older APIs;
+//! `openai`; `streams` and `subscriptions` for Durable Streams; `operator`. They stand on the crates
+//! `sessions` and `http`. This crate also exports what programs need of those, `peer` and `tls`.
 //!
-//! The program makes one [`Exposition`] per process, before anything is counted. On each core it
-//! opens [`CoreListeners`] and calls [`CoreListeners::serve`] with the core's gateway. That returns
-//! once the gateway reports that the server stops and the last connection has closed.
+//! The program creates one [`Exposition`] per process, before anything is counted. On each core it
+//! opens [`CoreListeners`] and calls [`CoreListeners::serve`] with the core's gateway. Until then
+//! a [`StartupListener`] responds to health checks.
 //!
 //! # Invariants
 //! - `answered-once`: a request gets exactly one response; a refusal of a request that may have
 //!   been carried out is a 503, never a 4xx.
-//! - `bytes-kept`: payload, metadata and refs are stored byte for byte as the client wrote them, or
-//!   refused.
-//! - `bounded`: heads, bodies, parameters, connections, and the bytes that a tail buffers for its
-//!   socket have bounds in `model::limits`; every wait for a client has a deadline.
 //! - `refused-before-101`: a refused tail gets a JSON response, before the protocol changes.
 //! - `rarely-1000`: a close frame that the server initiates has code 1000, which clients take for "do
 //!   not reconnect", only where nothing more can come. A close frame from the client is answered with
 //!   the client's code.
-//!
-//! # Absences
-//! No timer per request or client connection: `http::link` checks the deadlines of all of them in
-//! one sweep. No lock on the way of a request, except on what all cores share: the state of other
-//! nodes, the issuer's keys and the tenants' rates. No task that outlives its connection, no unsafe code, no direct use of
-//! glommio.
 #![forbid(unsafe_code)]
 
-mod audit;
-mod auth;
-mod changes_stream;
-mod channel;
-mod context;
-mod context_routes;
-mod core_cells;
-mod event;
-mod event_stream;
-mod events_page;
-mod exposition;
-mod follow;
-mod history;
-mod http;
-mod identity;
-mod json_error;
-mod json_fields;
-mod json_scan;
-mod last_events;
-mod life;
-mod lines;
-mod meters;
-mod multipart;
+mod contexts;
+mod native;
 mod openai;
-mod openapi;
 mod operator;
-mod page;
-mod params;
-mod problem;
-mod render;
-mod session;
-mod startup_listener;
+mod phoenix;
+mod router;
 mod streams;
-mod tail;
-mod tenant_labels;
-mod tenant_meters;
-mod tokens;
-mod upgrade;
-mod view;
-mod ws;
+mod subscriptions;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use contexts::Contexts;
+use http::server::Server;
 use model::config::ContextSettings;
 use node::Gateway;
+use openai::ItemIndexes;
+use operator::routes::Ops;
+use router::Router;
 use runtime::rt::{TcpListener, spawn_local};
+use sessions::Shared;
+use subscriptions::Subscriptions;
 
-pub use auth::Auth;
-pub use context::ContextSockets;
-pub use exposition::{Exposition, ExpositionError};
-pub use meters::AppendMeters;
+pub use contexts::ContextSockets;
+pub use http::meters::exposition::{Exposition, ExpositionError};
+pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
-    ArchiveBacklog, ArchiveState, ArchiveWatch, Bounds, Notices, Operator, OperatorConfig, Startup,
+    ArchiveBacklog, ArchiveState, ArchiveWatch, Bounds, Operator, OperatorConfig, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
-pub use startup_listener::{StartingNode, StartupListener};
-pub use streams::subscriptions::Webhooks;
+pub use sessions::Notices;
+pub use sessions::auth::Auth;
+pub use sessions::meters::AppendMeters;
+pub use subscriptions::Webhooks;
 pub use tls::{Announce, ClientStream, ClientTls, ClientTlsStream, ServerTls, certificates_end};
-
-use http::Shared;
-use http::api::Listener;
 
 /// Configuration of the listeners of one core.
 #[derive(Debug, Clone)]
@@ -191,14 +148,10 @@ impl CoreListeners {
     /// `drain` is cut off. Connections of operators are served until the end.
     pub async fn serve(self, gateway: Gateway) {
         let CoreListeners { public, ops, config } = self;
-        let drain = config.drain;
-        let shared = Rc::new(Shared::new(gateway.clone(), config));
-        shared.gate.report_keys(gateway.stopper().status());
-        spawn_local(http::sweep(Rc::clone(&shared)));
-        let sender = Rc::clone(&shared);
-        spawn_local(async move { sender.outbox.run().await });
-        if let Some(operator) = shared.operator.clone().filter(|_| gateway.core() == 0) {
-            operator::report(&gateway, operator.clone(), shared.exposition.history());
+        let router = Rc::new(router(&gateway, &config));
+        router.shared.gate.report_keys(gateway.stopper().status());
+        if let Some(operator) = config.operator.filter(|_| gateway.core() == 0) {
+            operator::report(&gateway, operator.clone(), config.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
             spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
@@ -206,25 +159,37 @@ impl CoreListeners {
             spawn_local(operator::follow(gateway.clone(), operator));
         }
         if gateway.core() == 0 {
-            spawn_local(streams::subscriptions::drive(Rc::clone(&shared)));
+            spawn_local(subscriptions::drive(Rc::clone(&router.subscriptions)));
         }
-        let operator = async {
-            match &ops {
-                Some(ops) => http::accept(&shared, ops, Listener::Ops).await,
-                None => std::future::pending().await,
-            }
-        };
-        let clients = async {
-            futures_lite::future::or(
-                http::accept(&shared, &public, Listener::Public),
-                gateway.stopped(),
-            )
-            .await;
-            http::drain(&shared, public, drain).await;
-        };
-        let others = futures_lite::future::or(operator, http::take_moved(&shared));
-        futures_lite::future::or(clients, others).await;
+        http::accept::serve(&router, public, ops, config.drain).await;
     }
+}
+
+fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
+    let ListenerConfig { exposition, local_only, connections_max, idle, .. } = config;
+    if config.ops_listen.is_some() {
+        exposition.tenants().tell_apart();
+    }
+    let meters = http::meters::Meters::new(gateway.core(), exposition);
+    let server = Server::new(gateway.clone(), meters, config.tls.clone(), *connections_max, *idle);
+    let (settings, sockets) = (config.contexts.clone(), config.context_sockets.clone());
+    let api_key = settings.api_key.clone();
+    let shared = Rc::new(Shared::new(server, config.auth.clone(), api_key, exposition));
+    let (operator, exposition) = (config.operator.clone(), exposition.clone());
+    Router {
+        contexts: Contexts { settings, sockets },
+        item_indexes: ItemIndexes::default(),
+        subscriptions: Rc::new(Subscriptions::new(Rc::clone(&shared), config.webhooks.clone())),
+        ops: Ops { shared: Rc::clone(&shared), operator, exposition, serves_demo: *local_only },
+        has_ops_listener: config.ops_listen.is_some(),
+        local_only: *local_only,
+        shared,
+    }
+}
+
+/// Whether one of the tables of routes has a method and path.
+pub fn has_route(method: &str, path: &str) -> bool {
+    method.parse().is_ok_and(|method| router::find(&method, path).is_ok())
 }
 
 #[cfg(test)]

@@ -8,8 +8,11 @@ mod items;
 pub(crate) use index::ItemIndexes;
 
 use bytes::Bytes;
+use http::body::unmarked;
+use http::params::percent_decode;
+use http::{Excerpt, Params, Problem, Reply, Request, reply};
 use hyper::header::HeaderValue;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, StatusCode};
 use item::{ITEM, ITEM_DELETED, Item};
 use items::{Among, Items, Order};
 use model::api::{self, SessionRow};
@@ -19,19 +22,13 @@ use model::error::{CarriedOut, Code, Refusal};
 use model::ids::SessionId;
 use model::limits::BATCH_EVENTS_MAX;
 use serde_json::{Value, json};
-
-use crate::audit::{self, Action, Actor, Entry};
-use crate::auth::Scope;
-use crate::event;
-use crate::http::api::input::{self, Input};
-use crate::http::api::{ClientConnection, append_batch, delete_session, new_session, unexpected};
-use crate::http::reply::{self, Reply};
-use crate::http::request_body::RequestBody;
-use crate::http::route;
-use crate::json_fields::{JsonFields, all, elements, given, unmarked};
-use crate::params::{Params, percent_decode};
-use crate::problem::{Excerpt, Problem};
-use crate::session;
+use sessions::append::append_batch;
+use sessions::audit::{Action, Actor, Entry};
+use sessions::creation::new_session;
+use sessions::deletion::delete_session;
+use sessions::json::{JsonFields, all, elements, given};
+use sessions::route::segments;
+use sessions::{Client, Input, Scope, audit, event, input, route, session, unexpected};
 
 /// Items of a list, unless the request says how many.
 const LIMIT_DEFAULT: usize = 20;
@@ -64,35 +61,35 @@ pub(crate) fn refusal(problem: &Problem, method: &Method) -> Reply {
 
 /// Handles a request whose path belongs to this API.
 pub(crate) async fn serve(
-    client: ClientConnection<'_>,
-    request: Request<RequestBody>,
+    client: Client<'_>,
+    indexes: &ItemIndexes,
+    request: Request,
 ) -> Result<Reply, Problem> {
     let method =
         if *request.method() == Method::HEAD { Method::GET } else { request.method().clone() };
     let path = request.uri().path().to_owned();
-    let reply = handle(&client, &method, &path, request).await;
-    audit::answered(audit::outcome(&reply), || {
-        (Actor::of(&client), Entry::of_openai(&method, &path))
-    });
+    let reply = handle(&client, indexes, &method, &path, request).await;
+    audit::answered(audit::outcome(&reply), || (Actor::of(&client), audit_entry(&method, &path)));
     reply
 }
 
 async fn handle(
-    client: &ClientConnection<'_>,
+    client: &Client<'_>,
+    indexes: &ItemIndexes,
     method: &Method,
     path: &str,
-    request: Request<RequestBody>,
+    request: Request,
 ) -> Result<Reply, Problem> {
-    let segments: Vec<&str> = path.split('/').filter(|it| !it.is_empty()).skip(2).collect();
+    let segments: Vec<&str> = segments(path).skip(2).collect();
     let ["conversations", below @ ..] = &segments[..] else { return Err(Code::NotFound.into()) };
     let Some((id, below)) = below.split_first() else {
         return match *method {
-            Method::POST => create(client, request).await,
+            Method::POST => create(client, indexes, request).await,
             _ => Err(Code::MethodNotAllowed.into()),
         };
     };
     let session = route::session(id)?;
-    let conversation = Conversation { client, session };
+    let conversation = Conversation { client, indexes, session };
     match (method, below) {
         (&Method::GET, []) => conversation.read().await,
         (&Method::POST, []) => conversation.change(request).await,
@@ -143,14 +140,15 @@ fn wrong(name: &str, value: &str, rule: &str) -> Problem {
 }
 
 async fn create(
-    client: &ClientConnection<'_>,
-    request: Request<RequestBody>,
+    client: &Client<'_>,
+    indexes: &ItemIndexes,
+    request: Request,
 ) -> Result<Reply, Problem> {
     let input = Input::read(client.connection, request).await?;
     let input_fields = ConversationInput::read(&input)?;
     let members = JsonFields { metadata: input_fields.metadata, ..JsonFields::default() };
     let create = new_session(client, &members)?;
-    let conversation = Conversation { client, session: create.session.clone() };
+    let conversation = Conversation { client, indexes, session: create.session.clone() };
     // Items that cannot be stored are refused before there is a conversation.
     let events = match &input_fields.items[..] {
         [] => None,
@@ -182,7 +180,8 @@ fn answer(value: &Value) -> Reply {
 
 /// One conversation, as a request reaches it.
 struct Conversation<'a> {
-    client: &'a ClientConnection<'a>,
+    client: &'a Client<'a>,
+    indexes: &'a ItemIndexes,
     session: SessionId,
 }
 
@@ -204,7 +203,7 @@ impl Conversation<'_> {
     }
 
     /// Adds metadata to that of the session.
-    async fn change(&self, request: Request<RequestBody>) -> Result<Reply, Problem> {
+    async fn change(&self, request: Request) -> Result<Reply, Problem> {
         self.may(Scope::Create)?;
         let input = Input::read(self.client.connection, request).await?;
         let Some(metadata) = ConversationInput::read(&input)?.metadata else {
@@ -239,7 +238,7 @@ impl Conversation<'_> {
         event::of_payloads(self.session.clone(), (kind, payloads), refs, identity)
     }
 
-    async fn append(&self, request: Request<RequestBody>) -> Result<Reply, Problem> {
+    async fn append(&self, request: Request) -> Result<Reply, Problem> {
         self.may(Scope::Append)?;
         let input = Input::read(self.client.connection, request).await?;
         let input_fields = ConversationInput::read(&input)?;
@@ -258,7 +257,7 @@ impl Conversation<'_> {
         self.may(Scope::Read)?;
         let ListParams { limit, order, after } = ListParams::read(query)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
-        let mut items = Items::open(self.client, &row).await?;
+        let mut items = Items::open(self.client, self.indexes, &row).await?;
         let after = match after {
             None => None,
             Some(id) => {
@@ -274,7 +273,7 @@ impl Conversation<'_> {
     /// The newest item that has the id in a path and is not deleted.
     async fn existing(&self, row: &SessionRow, id: &str) -> Result<Item, Problem> {
         let id = percent_decode(id).unwrap_or_default();
-        let mut items = Items::open(self.client, row).await?;
+        let mut items = Items::open(self.client, self.indexes, row).await?;
         if let Some(item) = items.find(&id, Among::Remaining).await? {
             return Ok(item);
         }
@@ -352,4 +351,19 @@ fn listed(items: &[Item], has_more: bool) -> Reply {
         place(items.last()),
     );
     reply::json(StatusCode::OK, Bytes::from(body))
+}
+
+pub(crate) fn audit_entry(method: &Method, path: &str) -> Entry {
+    let below: Vec<&str> = segments(path).skip(2).collect();
+    let action = match (method, &below[..]) {
+        (&Method::POST, ["conversations"]) => Action::SessionCreate,
+        (&Method::GET | &Method::HEAD, ["conversations", _, ..]) => Action::SessionRead,
+        (&Method::POST, ["conversations", _]) => Action::SessionChange,
+        (&Method::DELETE, ["conversations", _]) => Action::SessionDelete,
+        (&Method::POST, ["conversations", _, "items"]) => Action::SessionAppend,
+        (&Method::DELETE, ["conversations", _, "items", _]) => Action::ItemDelete,
+        _ => return Entry::default(),
+    };
+    let id = |place: usize| below.get(place).copied().and_then(percent_decode);
+    Entry { item: id(3).map(String::from), ..Entry::new(action, id(1).as_deref()) }
 }

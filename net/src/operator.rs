@@ -10,13 +10,16 @@ mod commands;
 pub(crate) mod doubling;
 mod follow;
 mod gauges;
+pub(crate) mod health;
 mod import;
 mod members;
-mod notices;
 mod overview;
+pub(crate) mod pages;
 mod problems;
+pub(crate) mod routes;
 mod session_store;
 mod start;
+pub(crate) mod startup_listener;
 mod tenants;
 mod upgrade;
 mod zone;
@@ -25,6 +28,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use gauges::OtherArchive;
 use model::api::GroupRow;
 use model::cluster::{MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
@@ -36,17 +40,16 @@ use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
 use peer::Links;
 use runtime::rt;
 use serde_json::{Map, Value, json};
+use sessions::Notices;
 
 pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
 pub(crate) use commands::{add, drain, prefer, release, remove, undrain};
 pub(crate) use follow::follow;
-use gauges::OtherArchive;
 pub(crate) use gauges::{follow_other_archive, measure};
 pub(crate) use import::{ArchivedEnd, Imported, import, parse as parse_import};
 pub(crate) use members::members;
 #[cfg(test)]
 pub(crate) use members::shares;
-pub use notices::Notices;
 pub(crate) use overview::{overview, reason, report, says_ready};
 #[cfg(test)]
 pub(crate) use problems::judge;

@@ -5,17 +5,18 @@ mod append;
 mod create;
 mod head;
 mod live;
-mod message;
-mod offset;
+pub(crate) mod message;
+pub(crate) mod offset;
 mod read;
-pub(crate) mod subscriptions;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use http::params::percent_decode;
+use http::{Problem, Reply, Request, body, forwarded, reply};
 use hyper::header::{
     CACHE_CONTROL, HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, StatusCode};
 use model::api::{self, List, SessionRow, Visibility};
 use model::ask::Query;
 use model::command::Command;
@@ -25,16 +26,12 @@ use model::intent::is_private;
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
+use sessions::audit::{Action, Actor, Entry};
+use sessions::clock::now;
+use sessions::deletion::delete_session;
+use sessions::{Client, Scope, Shared, audit, unexpected};
 
 use self::offset::Offsets;
-use crate::audit::{self, Actor, Entry};
-use crate::auth::Scope;
-use crate::http::api::{ClientConnection, delete_session, unexpected};
-use crate::http::reply::{self, Reply};
-use crate::http::request_body::RequestBody;
-use crate::http::{Shared, body, forwarded};
-use crate::params::percent_decode;
-use crate::problem::Problem;
 
 const NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
 const UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
@@ -43,7 +40,7 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
 /// Where streams are; the second is a name that some clients use.
-const ROOTS: [&str; 2] = ["/v1/stream/", "/streams/"];
+pub(crate) const ROOTS: [&str; 2] = ["/v1/stream/", "/streams/"];
 
 /// The first segment of paths that the protocol has for subscriptions.
 const RESERVED: &str = "__ds";
@@ -104,10 +101,7 @@ pub(crate) fn complete(reply: &mut Reply) {
 }
 
 /// Handles a request for a stream.
-pub(crate) async fn serve(
-    client: ClientConnection<'_>,
-    request: Box<Request<RequestBody>>,
-) -> Result<Reply, Problem> {
+pub(crate) async fn serve(client: Client<'_>, request: Box<Request>) -> Result<Reply, Problem> {
     let session = session(request.uri().path())?;
     let (scope, method) = match request.method().clone() {
         Method::POST => (Scope::Append, Method::POST),
@@ -117,7 +111,7 @@ pub(crate) async fn serve(
         _ => return Err(Code::MethodNotAllowed.into()),
     };
     let stream = Stream { client: &client, session };
-    let describe = || (Actor::of(&client), Entry::of_stream(&method, Some(&stream.session)));
+    let describe = || (Actor::of(&client), audit_entry(&method, Some(&stream.session)));
     if let Err(problem) = client.caller.may(scope, Some(&stream.session)) {
         audit::answered(Err(problem.code()), describe);
         return Err(problem);
@@ -136,7 +130,7 @@ pub(crate) async fn serve(
 
 /// One stream, as a request reaches it.
 struct Stream<'a> {
-    client: &'a ClientConnection<'a>,
+    client: &'a Client<'a>,
     session: SessionId,
 }
 
@@ -160,7 +154,7 @@ impl Stream<'_> {
     }
 
     fn offsets(&self, created_at: Micros) -> Offsets {
-        Offsets::of(&self.client.connection.shared.gateway, created_at)
+        Offsets::of(&self.client.shared.gateway, created_at)
     }
 
     async fn find(&self) -> Result<Found, Problem> {
@@ -191,7 +185,7 @@ impl Stream<'_> {
             ..List::default()
         };
         // The path is taken, also by forks of other clients.
-        match self.client.connection.shared.gateway.call(Query::List(list)).await {
+        match self.client.shared.gateway.call(Query::List(list)).await {
             api::Reply::Sessions { rows, .. } => Ok(rows.iter().any(|row| !is_over(row))),
             api::Reply::Refused(refusal) => Err(refusal.into()),
             _ => Err(Code::RaftUnavailable.into()),
@@ -254,11 +248,6 @@ fn is_over(row: &SessionRow) -> bool {
     row.expires_at.is_some_and(|end| end <= now())
 }
 
-fn now() -> Micros {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
-}
-
 /// Tells how far a stream goes.
 fn tell_end(reply: &mut Reply, offsets: Offsets, last: Seq, closed: bool) {
     let headers = reply.headers_mut();
@@ -269,8 +258,8 @@ fn tell_end(reply: &mut Reply, offsets: Offsets, last: Seq, closed: bool) {
 }
 
 /// The scheme and host by which a client has reached this server.
-fn origin(headers: &HeaderMap, shared: &Shared) -> String {
-    let scheme = forwarded::scheme(headers).unwrap_or(shared.scheme());
+pub(crate) fn origin(headers: &HeaderMap, shared: &Shared) -> String {
+    let scheme = forwarded::scheme(headers).unwrap_or(shared.server.scheme());
     let host = headers.get(HOST).and_then(|value| value.to_str().ok());
     format!("{scheme}://{}", host.unwrap_or("localhost"))
 }
@@ -287,4 +276,15 @@ fn no_store(reply: &mut Reply) {
 /// The time between a request and a moment.
 fn left(until: Micros) -> Duration {
     Duration::from_micros(until.0.saturating_sub(now().0))
+}
+
+pub(crate) fn audit_entry(method: &Method, session: Option<&SessionId>) -> Entry {
+    let action = match *method {
+        Method::GET | Method::HEAD => Action::SessionRead,
+        Method::PUT => Action::SessionCreate,
+        Method::POST => Action::SessionAppend,
+        Method::DELETE => Action::SessionDelete,
+        _ => Action::Unknown,
+    };
+    Entry::new(action, session.map(SessionId::as_str))
 }

@@ -1,34 +1,18 @@
 //! Tests of the listeners: requests of clients become commands and queries, and replies become
 //! responses.
 
-mod append;
-mod body;
-mod compress;
-mod core_cells;
-mod events_page;
 mod follow;
-mod json_error;
-mod json_scan;
+mod health;
 mod lines;
-mod link;
-mod list_turns;
-mod metric;
 mod openapi;
 mod operator;
 mod ordinary;
 mod origin;
 mod overview;
-mod params;
-mod render;
-mod reply;
 mod rest;
 mod room;
 mod route;
 mod server;
-mod session;
 mod startup_listener;
-mod tenant_labels;
 mod tls;
-mod view;
 mod wire;
-mod ws;

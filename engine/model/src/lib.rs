@@ -37,7 +37,6 @@ pub mod json;
 pub mod life;
 pub mod limits;
 pub mod metric;
-pub mod route;
 pub mod run;
 pub mod stream;
 

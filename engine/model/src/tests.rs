@@ -6,4 +6,3 @@ mod doubling;
 mod history;
 mod intent;
 mod json;
-mod route;

@@ -95,7 +95,7 @@ macro_rules! refusals {
 refusals! {
     /// The two nodes have no version of the peer protocol in common.
     Version = 1, "its version is not next to this one, or cannot serve doubled groups: replace nodes one at a time from one version to the next, \
-                  the oldest first; docs/operating/operations.md, \"Upgrades\", says which come between";
+                  the oldest first; docs/operating/upgrades.md has the steps";
     /// It belongs to another cluster.
     Cluster = 2, "it belongs to another cluster";
     /// Its cluster has another number of groups.

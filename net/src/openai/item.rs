@@ -5,13 +5,12 @@
 
 use std::borrow::Cow;
 
+use http::Problem;
 use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 use serde_json::{Value, json};
-
-use crate::json_fields::{JsonFields, all, integer, is_object, string};
-use crate::problem::Problem;
+use sessions::json::{JsonFields, all, integer, is_object, string};
 
 /// The type of an item's event.
 pub(super) const ITEM: &str = "item";

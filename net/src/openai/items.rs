@@ -4,18 +4,18 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use http::Problem;
 use model::api::{Event, SessionRow};
 use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
+use sessions::events_page::{PageRequest, Place};
+use sessions::{Client, View};
 
+use super::ItemIndexes;
 use super::index::Index;
 use super::item::{Item, seq_in};
-use crate::events_page::{PageRequest, Place};
-use crate::http::api::ClientConnection;
-use crate::problem::Problem;
-use crate::view::View;
 
 /// Events that a request first adds to the beginning of an index. Each further read takes twice as
 /// many, up to a page.
@@ -40,7 +40,8 @@ pub(super) enum Among {
 
 /// The items of one conversation, for one request.
 pub(super) struct Items<'a> {
-    client: &'a ClientConnection<'a>,
+    client: &'a Client<'a>,
+    indexes: &'a ItemIndexes,
     life: Life,
     last_seq: Seq,
     index: Rc<RefCell<Index>>,
@@ -50,12 +51,14 @@ pub(super) struct Items<'a> {
 impl<'a> Items<'a> {
     /// Brings the conversation's index up to the newest event of its row.
     pub(super) async fn open(
-        client: &'a ClientConnection<'a>,
+        client: &'a Client<'a>,
+        indexes: &'a ItemIndexes,
         row: &SessionRow,
     ) -> Result<Items<'a>, Problem> {
-        let index = client.connection.shared.item_indexes.of(row);
+        let index = indexes.of(row);
         let (life, last_seq) = (row.life(), row.last_seq);
-        let items = Items { client, life, last_seq, index, next_read_events: FIRST_READ_EVENTS };
+        let items =
+            Items { client, indexes, life, last_seq, index, next_read_events: FIRST_READ_EVENTS };
         loop {
             let next = items.index.borrow().covered().end;
             if last_seq < next {
@@ -164,7 +167,7 @@ impl<'a> Items<'a> {
     /// Adds events to the index. A request that is cancelled leaves its progress to the next one.
     fn add<'e>(&self, events: impl Iterator<Item = &'e Event>) {
         events.for_each(|event| self.index.borrow_mut().add(event));
-        self.client.connection.shared.item_indexes.keep(&self.life, &self.index);
+        self.indexes.keep(&self.life, &self.index);
     }
 
     async fn item_at(&self, seq: Seq) -> Result<Option<Item>, Problem> {

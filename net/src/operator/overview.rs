@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use http::meters::last_hour::History;
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName};
 use model::health::Cause;
 use node::storage::data_dir::provenance::Provenance;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
 use serde_json::{Value, json};
-
-use crate::history::History;
 
 use super::archive::archives;
 use super::members::{Share, place, shares};

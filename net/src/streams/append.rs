@@ -1,33 +1,27 @@
 //! Appends to a stream, and closes it.
 
+use http::{Problem, Reply, Request, RequestBody, body, reply};
+use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName};
-use hyper::{Request, StatusCode};
 use model::error::{Code, Refusal};
 use model::limits::{BODY_BYTES_MAX, PRODUCER_NUMBER_MAX};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
+use sessions::meters::Operation;
 
 use super::message::{Kind, common, events};
 use super::offset::Offsets;
 use super::{Stream, head, refusal, tell_end};
-use crate::http::body;
-use crate::http::reply::{self, Reply};
-use crate::http::request_body::RequestBody;
-use crate::meters::Operation;
-use crate::problem::Problem;
 
 impl Stream<'_> {
-    pub(super) async fn append(
-        &self,
-        request: Box<Request<RequestBody>>,
-    ) -> Result<Reply, Problem> {
+    pub(super) async fn append(&self, request: Box<Request>) -> Result<Reply, Problem> {
         let outcome = self.try_append(request).await;
         let client = self.client;
-        let meters = client.connection.shared.meters.of(&client.caller);
+        let meters = client.shared.meters.of(&client.caller);
         meters.ingested(Operation::AppendEvent, &outcome);
         outcome
     }
 
-    async fn try_append(&self, mut request: Box<Request<RequestBody>>) -> Result<Reply, Problem> {
+    async fn try_append(&self, mut request: Box<Request>) -> Result<Reply, Problem> {
         let headers = std::mem::take(request.headers_mut());
         let body = self.body(&headers, request.into_body()).await?;
         let producer = turn(&headers)?;
@@ -67,7 +61,7 @@ impl Stream<'_> {
             Err(problem) => return Err(Box::pin(self.missing(problem)).await),
         };
         if reply.outcome == StreamOutcome::Taken {
-            let meters = self.client.connection.shared.meters.of(&self.client.caller);
+            let meters = self.client.shared.meters.of(&self.client.caller);
             (0..count).for_each(|_| meters.appended(payload_bytes / count));
         }
         let offsets = match reply.created_at {
@@ -80,7 +74,7 @@ impl Stream<'_> {
     /// For a reply that names no life: an older node sent it, or its leader was lost. The append is
     /// stored, so a failure here yields offsets without a life, which still work.
     async fn present_offsets(&self) -> Offsets {
-        if !Offsets::have_lives(&self.client.connection.shared.gateway) {
+        if !Offsets::have_lives(&self.client.shared.gateway) {
             return Offsets::default();
         }
         self.row().await.map(|row| self.offsets(row.created_at)).unwrap_or_default()
@@ -94,7 +88,7 @@ impl Stream<'_> {
     ) -> Result<bytes::Bytes, Problem> {
         body::is_plain(headers)?;
         let connection = self.client.connection;
-        let bodies = &connection.shared.bodies;
+        let bodies = &connection.server.bodies;
         body::read(body, &connection.link, bodies, BODY_BYTES_MAX).await
     }
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use http::{Problem, Reply, Request, reply};
+use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
-use hyper::{Request, StatusCode};
 use model::api::SessionRow;
 use model::error::Code;
 use model::expiry::Expiry;
@@ -12,19 +13,16 @@ use model::ids::{Seq, SessionId};
 use model::limits::STREAM_ANCESTORS_MAX;
 use model::stream::{StreamFork, StreamSettings};
 use runtime::rt;
+use sessions::audit::{Action, Actor, Entry};
+use sessions::clock::now;
+use sessions::creation::{SessionBeginning, begin};
+use sessions::events_page::{PageRequest, Place};
+use sessions::{Scope, View, audit};
 
 use super::head::{self, Lifetime, describe};
 use super::message::{self, Kind, common, events};
 use super::offset::{self, Offset, Position};
-use super::{Found, Stream, content_type, now, origin};
-use crate::audit::{self, Action, Actor, Entry};
-use crate::auth::Scope;
-use crate::events_page::{PageRequest, Place};
-use crate::http::api::{SessionBeginning, begin};
-use crate::http::reply::{self, Reply};
-use crate::http::request_body::RequestBody;
-use crate::problem::Problem;
-use crate::view::View;
+use super::{Found, Stream, content_type, origin};
 
 const FORKED_FROM: HeaderName = HeaderName::from_static("stream-forked-from");
 const FORK_OFFSET: HeaderName = HeaderName::from_static("stream-fork-offset");
@@ -88,7 +86,7 @@ struct Source {
 
 impl Stream<'_> {
     /// Answers `PUT`: makes the stream, or confirms that it is there with the same settings.
-    pub(super) async fn create(&self, request: Request<RequestBody>) -> Result<Reply, Problem> {
+    pub(super) async fn create(&self, request: Request) -> Result<Reply, Problem> {
         let headers = request.headers().clone();
         let path = request.uri().path().to_owned();
         let lifetime = Lifetime::read(&headers)?;
@@ -167,9 +165,9 @@ impl Stream<'_> {
             row => row?,
         };
         let client = self.client;
-        client.connection.shared.meters.of(&client.caller).created();
+        client.shared.meters.of(&client.caller).created();
         let mut reply = self.made(StatusCode::CREATED, &row);
-        let location = origin(&headers, &client.connection.shared) + &path;
+        let location = origin(&headers, client.shared) + &path;
         if let Ok(location) = HeaderValue::from_str(&location) {
             reply.headers_mut().insert(LOCATION, location);
         }

@@ -1,5 +1,6 @@
 //! Headers of this protocol, and the answer that has nothing else.
 
+use http::{Problem, Reply, reply};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use model::api::SessionRow;
@@ -8,8 +9,6 @@ use model::ids::Micros;
 
 use super::offset::Offsets;
 use super::{CLOSED, Stream, content_type, header, no_store, tell_end};
-use crate::http::reply::{self, Reply};
-use crate::problem::Problem;
 
 pub(super) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
 pub(super) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");

@@ -10,23 +10,21 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use http::reply::StreamedBody;
+use http::{Reply, TailClosed, sse};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use model::api::{Event, SessionRow, TailEnd};
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::STREAM_EVENTS_SECONDS;
 use node::Tail;
+use sessions::follow::{Deadlines, Ending, Follower, Next};
+use sessions::meters::tenants::TenantMeters;
+use sessions::{Client, View};
 use whole_text::WholeText;
 
 use super::message::{Kind, joined};
 use super::offset::{Offsets, next_cursor};
-use crate::follow::{Deadlines, Ending, Follower, Next};
-use crate::http::api::ClientConnection;
-use crate::http::reply::{Reply, StreamedBody};
-use crate::http::sse;
-use crate::meters::TailClosed;
-use crate::tenant_meters::TenantMeters;
-use crate::view::View;
 
 const CLOSED: Ending = Ending::Tail(TailEnd::SessionClosed);
 
@@ -50,13 +48,13 @@ pub(super) struct MessageStream {
 impl MessageStream {
     /// `tail` is `None` if the stream is closed, and has nothing behind `from`.
     pub(super) fn new(
-        client: &ClientConnection<'_>,
+        client: &Client<'_>,
         tail: Option<Tail>,
         kind: Kind,
         (from, row): (Seq, &SessionRow),
         cursor: Option<&str>,
     ) -> MessageStream {
-        let shared = &client.connection.shared;
+        let shared = &client.shared;
         // The client reconnects after this time, or with a new token.
         let latest = client.connection.link.now() + Duration::from_secs(STREAM_EVENTS_SECONDS);
         let mut deadlines = Deadlines::of_response(client);
@@ -78,7 +76,7 @@ impl MessageStream {
     }
 
     /// The same stream with the beginning of a character that its offset cuts through.
-    pub(super) async fn resumed(mut self, client: &ClientConnection<'_>, life: &Life) -> Self {
+    pub(super) async fn resumed(mut self, client: &Client<'_>, life: &Life) -> Self {
         if self.kind == Kind::Text && !self.follower.is_closed() {
             self.text = WholeText::after(client, life, self.sent).await;
         }
@@ -86,7 +84,7 @@ impl MessageStream {
     }
 
     /// The response with this body.
-    pub(super) fn answer(self, client: &ClientConnection<'_>) -> Reply {
+    pub(super) fn answer(self, client: &Client<'_>) -> Reply {
         let is_encoded = self.kind == Kind::Bytes;
         let mut reply = sse::response(&client.connection.link, self);
         let headers = reply.headers_mut();

@@ -5,19 +5,18 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use http::Problem;
+use http::body::unmarked;
 use model::api::Event;
 use model::error::Code;
 use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
 use model::run::RUN_TYPES;
 use model::stream::JSON;
 use serde_json::Value;
-
-use crate::identity::Identity;
-use crate::json_error;
-use crate::json_fields::{JsonFields, is_object, string, unmarked};
-use crate::json_scan::{Scanner, scan};
-use crate::problem::Problem;
-use crate::view::RunEvent;
+use sessions::Identity;
+use sessions::json::scan::{Scanner, scan};
+use sessions::json::{JsonFields, error, is_object, string};
+use sessions::view::RunEvent;
 
 /// The type of events whose message names none.
 const MESSAGE: &str = "\"message\"";
@@ -26,7 +25,7 @@ const ITEM_DELETED: &str = "\"item.deleted\"";
 
 /// How a stream's messages are put together, by its content type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// As a list.
     Json,
     /// One after the other.
@@ -35,7 +34,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn of(content_type: &str) -> Kind {
+    pub(crate) fn of(content_type: &str) -> Kind {
         let kind = content_type.split(';').next().unwrap_or_default().trim();
         if kind.eq_ignore_ascii_case(JSON) {
             Kind::Json
@@ -48,7 +47,7 @@ impl Kind {
 }
 
 /// What is the same in all events that a client appends.
-pub(super) fn common(identity: &Identity) -> Box<str> {
+pub(crate) fn common(identity: &Identity) -> Box<str> {
     let Identity { actor_json, tenant_json, bare_metadata, .. } = identity;
     let rest = ",\"refs\":{},\"idempotency_key\":null";
     [
@@ -68,7 +67,7 @@ pub(super) fn common(identity: &Identity) -> Box<str> {
 ///
 /// # Errors
 /// `InvalidJson`, or `PayloadTooLarge` if they are too many.
-pub(super) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> {
+pub(crate) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> {
     if kind != Kind::Json {
         return Ok(if body.is_empty() { Vec::new() } else { vec![of_bytes(kind, body)] });
     }
@@ -88,7 +87,7 @@ pub(super) fn events(kind: Kind, body: &[u8]) -> Result<Vec<Box<str>>, Problem> 
         let cause = format_args!("it may have {STREAM_MESSAGES_MAX} messages");
         return Err(Problem::because(Code::PayloadTooLarge, cause));
     }
-    scanned.ok_or_else(|| json_error::explain(body))?;
+    scanned.ok_or_else(|| error::explain(body))?;
     Ok(values.into_iter().map(of_json).collect())
 }
 
@@ -110,7 +109,7 @@ fn of_json(value: &str) -> Box<str> {
     ["\"type\":", kind, ",\"payload\":", value, encoding].concat().into()
 }
 
-pub(super) fn of_bytes(kind: Kind, bytes: &[u8]) -> Box<str> {
+pub(crate) fn of_bytes(kind: Kind, bytes: &[u8]) -> Box<str> {
     let (name, text) = match std::str::from_utf8(bytes) {
         // Control characters take six bytes each.
         Ok(text) if kind == Kind::Text && escapes(bytes) <= bytes.len() / 8 => {
@@ -126,7 +125,7 @@ fn escapes(bytes: &[u8]) -> usize {
 }
 
 /// The message that an event holds; `None` for an event about the session.
-pub(super) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
+pub(crate) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
     let text = std::str::from_utf8(&event.json).expect("an event is JSON");
     let fields = JsonFields::read(text).unwrap_or_default();
     let payload = fields.payload.unwrap_or("null");
@@ -154,7 +153,7 @@ pub(super) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
 }
 
 /// The messages of some events, put together.
-pub(super) fn joined(kind: Kind, events: &[Event]) -> Vec<u8> {
+pub(crate) fn joined(kind: Kind, events: &[Event]) -> Vec<u8> {
     let messages = events.iter().filter_map(of_event);
     if kind != Kind::Json {
         return messages.fold(Vec::new(), |mut all, message| {

@@ -3,13 +3,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use http::Problem;
 use model::api::SessionRow;
 use model::cluster::PROTOCOL_5;
 use model::error::Code;
 use model::ids::{Micros, Seq};
 use node::Gateway;
-
-use crate::problem::Problem;
 
 const DIGITS: usize = 16;
 /// The first number with more digits.
@@ -22,27 +21,27 @@ const STEP_MAX: u64 = 180;
 
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Offset {
+pub(crate) enum Offset {
     After(Position),
     Now,
 }
 
 /// A place in a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Position {
+pub(crate) struct Position {
     /// The last digits of the stream's time of creation; 0 for any stream with its path.
-    pub(super) life: u64,
-    pub(super) seq: Seq,
+    pub(crate) life: u64,
+    pub(crate) seq: Seq,
 }
 
 impl Position {
     /// Whether it belongs to an earlier stream with the path of the one created at this time.
-    pub(super) fn is_stale(self, created_at: Micros) -> bool {
+    pub(crate) fn is_stale(self, created_at: Micros) -> bool {
         (1..created_at.0 % BEYOND_DIGITS).contains(&self.life)
     }
 
     /// Whether it sorts after the last message of a stream.
-    pub(super) fn is_beyond(self, created_at: Micros, last: Seq) -> bool {
+    pub(crate) fn is_beyond(self, created_at: Micros, last: Seq) -> bool {
         created_at.0 % BEYOND_DIGITS < self.life || last < self.seq
     }
 
@@ -50,7 +49,7 @@ impl Position {
     ///
     /// # Errors
     /// `ResumeInvalidated` if it is stale.
-    pub(super) fn within(self, row: &SessionRow) -> Result<Option<Seq>, Problem> {
+    pub(crate) fn within(self, row: &SessionRow) -> Result<Option<Seq>, Problem> {
         // A fork has the offsets of its sources up to where it begins. It does not know their lives.
         let stream_fork = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
         let inherited =
@@ -64,23 +63,23 @@ impl Position {
 
 /// Writes the offsets of one stream.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Offsets {
+pub(crate) struct Offsets {
     life: u64,
 }
 
 impl Offsets {
     /// Nodes of 0.2.0 refuse an offset with a life, so it has none until all nodes are upgraded.
-    pub(super) fn of(gateway: &Gateway, created_at: Micros) -> Offsets {
+    pub(crate) fn of(gateway: &Gateway, created_at: Micros) -> Offsets {
         Offsets {
             life: if Offsets::have_lives(gateway) { created_at.0 % BEYOND_DIGITS } else { 0 },
         }
     }
 
-    pub(super) fn have_lives(gateway: &Gateway) -> bool {
+    pub(crate) fn have_lives(gateway: &Gateway) -> bool {
         PROTOCOL_5 <= gateway.protocol()
     }
 
-    pub(super) fn text(self, last: Seq) -> String {
+    pub(crate) fn text(self, last: Seq) -> String {
         const ZEROS: &str = "0000000000000000";
         let (mut life, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
         let (life, seq) = (life.format(self.life), seq.format(last.0));
@@ -90,7 +89,7 @@ impl Offsets {
 
 /// # Errors
 /// `InvalidCursor`.
-pub(super) fn parse(text: &str) -> Result<Offset, Problem> {
+pub(crate) fn parse(text: &str) -> Result<Offset, Problem> {
     let part = |part: &str| {
         let is_number = part.len() == DIGITS && part.bytes().all(|byte| byte.is_ascii_digit());
         is_number.then(|| part.parse::<u64>().ok()).flatten()
@@ -108,7 +107,7 @@ pub(super) fn parse(text: &str) -> Result<Offset, Problem> {
 }
 
 /// The cursor that lets caches answer clients together which wait for the same. It is later than the client's own.
-pub(super) fn next_cursor(given: Option<&str>) -> u64 {
+pub(crate) fn next_cursor(given: Option<&str>) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = now.saturating_sub(EPOCH_SECONDS) / PERIOD_SECONDS;
     match given.and_then(|given| given.parse::<u64>().ok()) {

@@ -3,27 +3,25 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use http::params::percent_decode;
+use http::{Problem, Reply, Request, reply};
+use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
-use hyper::{Request, StatusCode};
 use model::api::{SessionRow, TailMessage};
 use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
 use node::Tail;
+use sessions::View;
+use sessions::events_page::{PageRequest, Place};
 
 use super::live::MessageStream;
 use super::message::{Kind, joined};
 use super::offset::{self, Offset, Position, next_cursor};
 use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_store, tell_end};
-use crate::events_page::{PageRequest, Place};
-use crate::http::reply::{self, Reply};
-use crate::http::request_body::RequestBody;
-use crate::params::percent_decode;
-use crate::problem::Problem;
-use crate::view::View;
 
 const CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
 
@@ -78,7 +76,7 @@ impl Query {
 }
 
 impl Stream<'_> {
-    pub(super) async fn read(&self, request: &Request<RequestBody>) -> Result<Reply, Problem> {
+    pub(super) async fn read(&self, request: &Request) -> Result<Reply, Problem> {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
         let row = self.row().await?;
         self.put_off_expiry(&row).await;
@@ -148,7 +146,7 @@ impl Stream<'_> {
             last = last.0
         );
         headers.insert(ETAG, header(&tag));
-        let is_private = self.client.connection.shared.needs_credentials();
+        let is_private = self.client.shared.needs_credentials();
         if is_private {
             // A browser's own cache must not give one user's response to the next user.
             headers.insert(VARY, HeaderValue::from_static("authorization"));

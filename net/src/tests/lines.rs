@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::lines::{Format, Piece, Splitter};
+use crate::native::lines::{Format, Piece, Splitter};
 
 /// The data of each event, and `!` with the cause of a refusal.
 fn check(format: Format, body: &str, expected: &[&str]) {

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::openapi::description;
+use crate::router::openapi::description;
 
 /// Calls `look` with each value within a value, and its path.
 fn walk(value: &Value, place: &str, look: &mut impl FnMut(&str, &Value)) {

@@ -10,8 +10,8 @@ use node::ShardStatus;
 use serde_json::{Value, json};
 use shard::effect::{Gauges, Lack};
 
-use crate::http::api::detail;
 use crate::operator::doubling::next_command;
+use crate::operator::health::detail;
 use crate::operator::{Operator, OperatorConfig, Startup, shares};
 
 fn tag(name: &str) -> NameTag {

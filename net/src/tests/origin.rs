@@ -1,8 +1,8 @@
+use http::origin::is_local;
 use hyper::HeaderMap;
 use hyper::header::{HOST, HeaderValue, ORIGIN};
 
 use super::server::{Server, Special};
-use crate::http::origin::is_local;
 
 #[test]
 fn pages_of_this_machine_are_distinguished_from_others() {

@@ -51,7 +51,7 @@ fn a_starting_server_lives_and_is_not_ready() {
         assert!(overview.contains("\"verdict\":\"starting\""), "{overview}");
         assert!(overview.contains("a is starting and waits for a cluster: b is away"));
         let refusal = ask(address, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-        assert_eq!(refusal.as_bytes(), crate::http::http2::preface::REFUSAL);
+        assert_eq!(refusal.as_bytes(), http::http2::preface::REFUSAL);
         let head = ask(address, "HEAD /health/ready HTTP/1.1\r\nhost: a\r\n\r\n");
         assert!(head.starts_with("HTTP/1.1 503") && head.ends_with("\r\n\r\n"), "{head}");
         let page =

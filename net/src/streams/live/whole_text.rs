@@ -12,8 +12,8 @@ use model::api::Event;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{SSE_COMMENT_SECONDS, STREAM_HELD_BYTES_MAX};
+use sessions::{AsksShards, events_page};
 
-use crate::events_page::{self, AsksShards};
 use crate::streams::message::of_event;
 
 /// The most bytes of a character that is not complete.

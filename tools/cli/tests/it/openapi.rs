@@ -4,7 +4,6 @@ mod clients;
 
 use std::process::Command;
 
-use model::route::{Access, Operation, ROUTES};
 use services::python_package;
 
 use crate::http::Request;
@@ -13,26 +12,6 @@ use crate::server::Server;
 
 /// The default number of requests for each operation; `OPENAPI_REQUESTS` overrides it.
 const REQUESTS: &str = "8";
-
-#[test]
-fn each_route_of_clients_is_described() {
-    let description = Server::shared().api().get("/openapi.json").expect(200);
-    assert_eq!(description["openapi"], "3.1.0");
-    let unsaid = [
-        Operation::ChangeSessionByForm,
-        Operation::OpenSocket,
-        Operation::OpenContextSocket,
-        Operation::Page,
-        Operation::Script,
-        Operation::Demo,
-        Operation::DemoFile,
-    ];
-    for route in ROUTES {
-        let is_described = route.access != Access::Operator && !unsaid.contains(&route.operation);
-        let described = &description["paths"][route.path][route.method.to_ascii_lowercase()];
-        assert_eq!(described["summary"] == route.summary, is_described, "{route:?}");
-    }
-}
 
 #[test]
 fn no_request_that_is_described_gets_an_answer_that_is_not() {

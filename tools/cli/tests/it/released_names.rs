@@ -7,7 +7,6 @@ use std::process::Command;
 use model::config::{self, Environment};
 use model::error::Code;
 use model::metric::{Metric, OLDER_NAMES};
-use model::route;
 use serde_json::json;
 use services::{node_project, python_requirements};
 
@@ -107,7 +106,7 @@ fn routes() {
     // The other APIs have no table, so a server must respond with something about the request.
     let is_served = |method: &str, path: &str| {
         let path = path.replace(['{', '}'], "");
-        route::find(method, &path).is_some() || {
+        net::has_route(method, &path) || {
             let response = server.api().call(&Request::new(method, &path).json(&json!({})));
             response.status != 405 && !response.text().to_lowercase().contains(r#""not_found""#)
         }

@@ -86,7 +86,7 @@ fn say(page: &mut Browser, text: &str) {
 
 #[test]
 fn the_demo_is_what_the_tutorial_builds() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net/src/page/chat");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net/src/operator/pages/chat");
     let read = |name| fs::read_to_string(page.join(name)).expect("the demo's page is there");
     assert_eq!(format!("{}\n", blocks("html").join("\n")), read("index.html"));
     assert_eq!(format!("{}\n", blocks("js").join("\n\n")), read("chat.js"));

@@ -1,0 +1,424 @@
+//! The accept loop, the limit on connections, and each connection from its first byte to its last.
+//! hyper implements HTTP/1.1; this module handles timeouts and connections that become WebSockets.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use futures_lite::future::or;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use model::error::Code;
+use model::limits::{HEAD_BYTES_MAX, HEAD_SECONDS, HEADERS_MAX, LINGER_BYTES_MAX, LINGER_SECONDS};
+use runtime::rt::{TcpListener, TcpStream};
+use rustls::ServerConnection;
+
+use crate::connection::{Connection, CountedConnection, Ended, Handler, Upgraded};
+use crate::http2::{self, preface};
+use crate::link::{Link, Overdue};
+use crate::problem::Problem;
+use crate::reply::{self, Reply};
+use crate::request_body::RequestBody;
+use crate::server::{Listener, Server};
+use crate::socket::Socket;
+use crate::socket::wire::{Disagreed, TlsWire, Wire};
+use crate::{first_request, sse};
+
+/// Between sweeps over the connections.
+const SWEEP: Duration = Duration::from_millis(500);
+/// After a stop has begun, how long a connection without a request yet may take to send one. Its
+/// client does not know of the stop, and would see a reset.
+const FIRST_REQUEST: Duration = Duration::from_millis(500);
+/// When the server stops, how long the listener stays open after the last connection came in. Other
+/// connections whose handshake has begun may still lack their client's last packet.
+const HANDSHAKE: Duration = Duration::from_millis(50);
+/// The longest that it stays open for this.
+const HANDSHAKES: Duration = Duration::from_millis(500);
+/// Interval between checks whether the last connection has closed.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Pause of an accept loop after `accept` failed.
+const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+
+/// The most connections that get a 503 at the same time because the core is full; others are closed
+/// without a response.
+const REFUSING_MAX: usize = 64;
+
+/// Serves connections until the gateway reports that the server stops, then drains those of
+/// clients for at most `drain_timeout`. Connections to `ops` are served until the end.
+pub async fn serve(
+    handler: &Rc<impl Handler>,
+    public: TcpListener,
+    ops: Option<TcpListener>,
+    drain_timeout: Duration,
+) {
+    runtime::rt::spawn_local(sweep(Rc::clone(handler.server())));
+    let sender = Rc::clone(handler.server());
+    runtime::rt::spawn_local(async move { sender.outbox.run().await });
+    let operators = async {
+        match &ops {
+            Some(ops) => accept(handler, ops, Listener::Ops).await,
+            None => std::future::pending().await,
+        }
+    };
+    let clients = async {
+        or(accept(handler, &public, Listener::Public), handler.server().gateway.stopped()).await;
+        drain(handler, public, drain_timeout).await;
+    };
+    or(clients, or(operators, take_moved(handler))).await;
+}
+
+/// Sweeps over the deadlines of a core's connections, for as long as it has any or may get one.
+async fn sweep(server: Rc<Server>) {
+    while !server.draining() || 0 < server.links.count() {
+        runtime::rt::sleep(SWEEP).await;
+        server.links.sweep(Instant::now());
+    }
+}
+
+/// Accepts connections, forever.
+async fn accept(handler: &Rc<impl Handler>, socket: &TcpListener, listener: Listener) {
+    let mut is_failing = false;
+    loop {
+        let accepted = socket.accept().await;
+        // Logged once, not twenty times a second, when the process is out of file descriptors.
+        if let Err(error) = &accepted
+            && !is_failing
+        {
+            tracing::warn!(%error, "connections cannot be accepted");
+        }
+        is_failing = accepted.is_err();
+        match accepted {
+            Ok(stream) => admit(handler, stream, listener),
+            Err(_) => runtime::rt::sleep(ACCEPT_RETRY).await,
+        }
+    }
+}
+
+/// Accepts the client connections that are waiting in the kernel. Returns whether there were any.
+fn accept_waiting(handler: &Rc<impl Handler>, listener: &TcpListener) -> bool {
+    let mut came = false;
+    while let Some(stream) = listener.accept_waiting() {
+        admit(handler, stream, Listener::Public);
+        came = true;
+    }
+    came
+}
+
+/// Closes the clients' listener once no more connections are coming in.
+async fn close(handler: &Rc<impl Handler>, listener: TcpListener) {
+    let (refuses, stopper) = (listener.begin_no_more(), handler.server().gateway.stopper());
+    stopper.listener_refuses();
+    if let Err(error) = refuses {
+        tracing::debug!(%error, "connections that begin now may be reset");
+        accept_waiting(handler, &listener);
+        return;
+    }
+    let began = Instant::now();
+    let mut last = began;
+    let may_come = |last: Instant| last.elapsed() < HANDSHAKE || !stopper.listeners_refuse();
+    while may_come(last) && began.elapsed() < HANDSHAKES {
+        if accept_waiting(handler, &listener) {
+            last = Instant::now();
+        }
+        runtime::rt::sleep(DRAIN_POLL_INTERVAL).await;
+    }
+    accept_waiting(handler, &listener);
+}
+
+/// Serves a connection, or refuses it if the core has too many.
+fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
+    let server = handler.server();
+    if !server.is_full(listener) {
+        runtime::rt::spawn_local(serve_one(Rc::clone(handler), stream, listener, true));
+        return;
+    }
+    server.meters.refused.increment(1);
+    server.log_full(listener);
+    if server.refusing.get() < REFUSING_MAX {
+        server.refusing.set(server.refusing.get() + 1);
+        runtime::rt::spawn_local(refuse(Rc::clone(server), stream, listener));
+    }
+}
+
+/// Serves the connections that other cores move here, forever.
+async fn take_moved(handler: &Rc<impl Handler>) {
+    loop {
+        let stream = handler.server().gateway.moved_here().await;
+        runtime::rt::spawn_local(serve_one(Rc::clone(handler), stream, Listener::Public, false));
+    }
+}
+
+/// Drains the client connections: requests in progress are answered, tails closed, idle connections
+/// dropped. Operators' connections stay open until the process ends, so that operators can follow
+/// its progress. Returns when no client connection is left or the deadline has passed.
+async fn drain(handler: &Rc<impl Handler>, listener: TcpListener, deadline: Duration) {
+    let (server, began) = (handler.server(), Instant::now());
+    server.draining.set(true);
+    close(handler, listener).await;
+    let closed = Instant::now();
+    // Requests that have arrived are read before idle connections are closed.
+    runtime::rt::sleep(DRAIN_POLL_INTERVAL).await;
+    server.links.poke_all();
+    while 0 < server.clients() {
+        if !server.ends_unused.get() && FIRST_REQUEST <= closed.elapsed() {
+            server.ends_unused.set(true);
+            server.links.poke_all();
+        }
+        if deadline <= began.elapsed() {
+            let connections = server.clients();
+            tracing::warn!(connections, "drain timed out: closing open connections");
+            return;
+        }
+        runtime::rt::sleep(DRAIN_POLL_INTERVAL).await;
+    }
+}
+
+/// Tells a client that the core has too many connections, in the format that the client accepts.
+async fn refuse(server: Rc<Server>, stream: TcpStream, listener: Listener) {
+    let told = async {
+        let link = server.links.loose();
+        let socket = match server.tls(listener) {
+            Some(tls) => secure(&server, &link, stream, || tls.accept_http1()).await,
+            None => Some(server.socket(&link, Wire::Plain(stream))),
+        };
+        if let Some(socket) = socket {
+            let head = runtime::rt::timeout(FIRST_REQUEST, first_head(&socket)).await;
+            let problem = Server::full(listener).into();
+            let reply = match head {
+                Some(head) if preface::begins(&head) => {
+                    return send_last(&socket, preface::REFUSAL).await;
+                }
+                Some(head) if sse::is_wanted_by(&head) => sse::problem(&problem),
+                _ => reply::problem(&problem),
+            };
+            tell(&socket, reply).await;
+        }
+    };
+    // A client that does not read the response is cut off.
+    let _ = runtime::rt::timeout(Duration::from_secs(LINGER_SECONDS), told).await;
+    server.refusing.set(server.refusing.get() - 1);
+}
+
+/// The head of a client's first request, or as much of it as arrives.
+async fn first_head(socket: &Socket) -> Vec<u8> {
+    let mut head = Vec::new();
+    while !head.windows(4).any(|end| end == b"\r\n\r\n")
+        && head.len() < HEAD_BYTES_MAX
+        && !socket.at_end()
+    {
+        let read =
+            poll_fn(|cx| socket.poll_take(cx, usize::MAX, |bytes| head.extend_from_slice(bytes)));
+        if read.await.is_err() {
+            break;
+        }
+    }
+    head
+}
+
+/// Sends a response without reading a request, and closes the connection.
+async fn tell(socket: &Socket, reply: Reply) {
+    send_last(socket, &reply::last(reply, true)).await;
+}
+
+async fn send_last(socket: &Socket, bytes: &[u8]) {
+    if poll_fn(|cx| socket.poll_put(cx, bytes)).await.is_ok() {
+        linger(socket).await;
+    }
+}
+
+/// Performs the TLS handshake with a client. A client that does not speak TLS gets an error in
+/// plain text.
+async fn secure(
+    server: &Server,
+    link: &Rc<Link>,
+    stream: TcpStream,
+    accept: impl FnOnce() -> ServerConnection,
+) -> Option<Socket> {
+    let mut wire = TlsWire::new(stream, accept());
+    let agreed = poll_fn(|cx| {
+        link.watch(cx.waker());
+        if server.ends_unused.get() {
+            return Poll::Ready(None);
+        }
+        wire.poll_agree(cx).map(Some)
+    });
+    let agreed = agreed.await?;
+    if agreed.is_err() {
+        server.meters.handshakes_failed.increment(1);
+    }
+    match agreed {
+        Ok(()) => return Some(server.socket(link, Wire::Tls(Box::new(wire)))),
+        Err(Disagreed::NotTls) => {
+            let socket = server.socket(link, Wire::Plain(wire.into_stream()));
+            let cause = "this port speaks TLS; use https:// or wss://";
+            let problem = Problem::because(Code::MalformedRequest, cause);
+            tell(&socket, reply::problem(&problem)).await;
+        }
+        Err(Disagreed::Broken(error)) => {
+            tracing::debug!(%error, "a client's TLS handshake failed");
+            linger(&server.socket(link, Wire::Plain(wire.into_stream()))).await;
+        }
+    }
+    None
+}
+
+/// Serves a connection until it closes, or until it moves to another core, if it may.
+async fn serve_one<H: Handler>(
+    handler: Rc<H>,
+    mut stream: TcpStream,
+    listener: Listener,
+    may_move: bool,
+) {
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "a connection ended before it began");
+        return;
+    }
+    let server = handler.server();
+    let (counted, link) = CountedConnection::take(server, listener);
+    let tls = server.tls(listener);
+    if may_move && listener == Listener::Public && tls.is_none() && 1 < server.gateway.cores() {
+        match first_request::settle::<H>(server, &link, stream).await {
+            Some(stays) => stream = stays,
+            None => return,
+        }
+    }
+    stream.read_ahead();
+    let socket = match tls {
+        None => server.socket(&link, Wire::Plain(stream)),
+        Some(tls) => {
+            let deadline = link.now() + Duration::from_secs(HEAD_SECONDS);
+            match link.until(deadline, pin!(secure(server, &link, stream, || tls.accept()))).await {
+                Some(Some(socket)) => {
+                    link.has_agreed();
+                    socket
+                }
+                Some(None) => return,
+                None => {
+                    server.meters.timed_out(Overdue::Head);
+                    return;
+                }
+            }
+        }
+    };
+    let connection = Rc::new(Connection {
+        server: Rc::clone(server),
+        link: Rc::clone(&link),
+        listener,
+        upgrade: Cell::default(),
+    });
+    let speaks_http2 = match tls {
+        Some(_) => socket.speaks_http2(),
+        None => preface::is_sent(&connection, &socket).await,
+    };
+    let ended = if speaks_http2 {
+        // Boxed, so that a connection with HTTP/1.1 keeps no room for it.
+        Box::pin(http2::serve(&handler, &connection, &socket)).await
+    } else {
+        http1(&handler, &connection, &socket).await
+    };
+    let early = match ended {
+        Ended::Done(early) => early,
+        Ended::Late(overdue) => {
+            server.meters.timed_out(overdue);
+            return;
+        }
+        Ended::Broken => return,
+        Ended::Unused => {
+            let _ = poll_fn(|cx| socket.poll_end(cx)).await;
+            return;
+        }
+    };
+    let upgrade = connection.upgrade.take();
+    drop(connection);
+    match upgrade {
+        Some(upgrade) => upgrade(Upgraded { counted, link, socket, early }),
+        None => {
+            let time = Duration::from_secs(LINGER_SECONDS);
+            let _ = link.until(link.now() + time, pin!(linger(&socket))).await;
+        }
+    }
+}
+
+/// Serves HTTP until the client disconnects, the server stops, or the connection becomes a tail.
+async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: &Socket) -> Ended {
+    let service = service_fn(|request: hyper::Request<_>| {
+        let request = Box::new(request.map(RequestBody::Http1));
+        let (handler, connection) = (Rc::clone(handler), Rc::clone(connection));
+        // hyper wants a future that can be moved.
+        Box::pin(async move { Ok::<_, Infallible>(handler.respond(&connection, request).await) })
+    });
+    // The limit on the number of headers is hyper's own, which it checks without filling a table
+    // for each request.
+    const _: () = assert!(HEADERS_MAX == 100);
+    let mut protocol = http1::Builder::new()
+        .max_buf_size(HEAD_BYTES_MAX)
+        // A client that has closed its sending half still waits for its response.
+        .half_close(true)
+        .header_read_timeout(None)
+        .serve_connection(socket.clone(), service);
+    let (link, mut told, mut is_done, mut is_unused) = (&connection.link, false, false, false);
+    let may_leave =
+        || connection.must_end() && (link.is_used() || connection.server.ends_unused.get());
+    let ended = poll_fn(|cx| {
+        link.watch(cx.waker());
+        if link.take_poke()
+            && let Some(late @ (Overdue::Idle | Overdue::Head | Overdue::Write)) = link.overdue()
+        {
+            return Poll::Ready(Err(Ended::Late(late)));
+        }
+        loop {
+            if !is_done && let Poll::Ready(outcome) = protocol.poll_without_shutdown(cx) {
+                is_done = true;
+                if let Err(error) = outcome {
+                    // hyper's own response to a request that is not HTTP must still be flushed.
+                    tracing::debug!(%error, "a connection broke");
+                }
+            }
+            if !is_done
+                && !connection.must_end()
+                && connection.server.outbox.takes(socket, cx.waker())
+            {
+                return Poll::Pending;
+            }
+            match socket.poll_flush_gathered(cx) {
+                Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended::Broken)),
+                Poll::Ready(Ok(())) if is_done => return Poll::Ready(Ok(())),
+                Poll::Ready(Ok(())) if socket.take_full() => {}
+                // A response that was written in this turn carried `connection: close` and ended the
+                // protocol. So a connection that is idle here was idle before this turn.
+                Poll::Ready(Ok(())) | Poll::Pending if !told && may_leave() => {
+                    told = true;
+                    is_unused = link.is_idle();
+                    Pin::new(&mut protocol).graceful_shutdown();
+                }
+                Poll::Ready(Ok(())) | Poll::Pending => return Poll::Pending,
+            }
+        }
+    })
+    .await;
+    match ended {
+        Ok(()) if is_unused => Ended::Unused,
+        Ok(()) => Ended::Done(protocol.into_parts().read_buf),
+        Err(ended) => ended,
+    }
+}
+
+/// Closes the sending half and reads on for a moment. Closing with unread bytes would reset the
+/// connection, and the client might not see its last response.
+async fn linger(socket: &Socket) {
+    if poll_fn(|cx| socket.poll_close_notify(cx)).await.is_err() || socket.at_end() {
+        return;
+    }
+    if poll_fn(|cx| socket.poll_end(cx)).await.is_err() {
+        return;
+    }
+    let mut left = LINGER_BYTES_MAX;
+    while 0 < left && !socket.at_end() {
+        let Ok(read) = poll_fn(|cx| socket.poll_take(cx, left, <[u8]>::len)).await else { return };
+        left -= read;
+    }
+}

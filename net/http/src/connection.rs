@@ -1,0 +1,116 @@
+//! One connection as its requests see it, and the [`Handler`] that responds to them.
+
+use std::cell::Cell;
+use std::fmt;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use hyper::{Method, Request};
+use model::ids::SessionId;
+
+use crate::compress;
+use crate::link::{Link, Overdue};
+use crate::reply::Reply;
+use crate::request_body::RequestBody;
+use crate::server::{Listener, Server};
+use crate::socket::Socket;
+
+/// Responds to the requests of one core's connections.
+pub trait Handler: 'static {
+    fn server(&self) -> &Rc<Server>;
+
+    /// The request is boxed, since each future on its way would otherwise have room for two copies.
+    fn respond(
+        &self,
+        connection: &Connection,
+        request: Box<Request<RequestBody>>,
+    ) -> impl Future<Output = Reply>;
+
+    /// The session that a request appends to. A new connection moves to the core that hosts it.
+    fn appends_to(method: &Method, path: &str) -> Option<SessionId>;
+}
+
+/// One connection, as its requests see it.
+pub struct Connection {
+    /// What all connections of the core share.
+    pub server: Rc<Server>,
+    /// The connection's deadlines.
+    pub link: Rc<Link>,
+    /// Where it came in.
+    pub listener: Listener,
+    /// Starts what the connection becomes after its last response.
+    pub(crate) upgrade: Cell<Option<Upgrade>>,
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").field("link", &self.link).finish_non_exhaustive()
+    }
+}
+
+impl Connection {
+    /// Whether the connection is to end as soon as it can: the operator's outlive the clients'.
+    #[inline]
+    pub fn must_end(&self) -> bool {
+        self.listener == Listener::Public && self.server.draining()
+    }
+
+    /// An answer that may be long, as the client wants it.
+    pub fn compressed(&self, request: &Request<RequestBody>, reply: Reply) -> Reply {
+        compress::compressed(request, reply, &self.server.compressors, &self.link)
+    }
+}
+
+/// Spawns the task that takes a connection over.
+pub(crate) type Upgrade = Box<dyn FnOnce(Upgraded)>;
+
+/// A connection after the response that changes its protocol.
+pub(crate) struct Upgraded {
+    pub(crate) counted: CountedConnection,
+    pub(crate) link: Rc<Link>,
+    pub(crate) socket: Socket,
+    /// What the client sent directly after its request.
+    pub(crate) early: Bytes,
+}
+
+/// How the HTTP part of a connection ended.
+pub(crate) enum Ended {
+    /// Nothing more follows in HTTP. Holds the bytes that the client sent after its last request.
+    Done(Bytes),
+    /// A deadline passed.
+    Late(Overdue),
+    /// The socket failed.
+    Broken,
+    /// The server stops while the client has no request in progress.
+    Unused,
+}
+
+/// A connection that counts towards its core's limit until it is dropped.
+pub(crate) struct CountedConnection {
+    pub(crate) server: Rc<Server>,
+    number: u64,
+    listener: Listener,
+}
+
+impl CountedConnection {
+    pub(crate) fn take(server: &Rc<Server>, listener: Listener) -> (CountedConnection, Rc<Link>) {
+        let (number, link) = server.links.open();
+        match listener {
+            Listener::Public => server.gateway.client_came(),
+            Listener::Ops => server.operators.set(server.operators.get() + 1),
+        }
+        server.meters.connections.set(server.links.count() as f64);
+        (CountedConnection { server: Rc::clone(server), number, listener }, link)
+    }
+}
+
+impl Drop for CountedConnection {
+    fn drop(&mut self) {
+        self.server.links.close(self.number);
+        match self.listener {
+            Listener::Public => self.server.gateway.client_left(),
+            Listener::Ops => self.server.operators.set(self.server.operators.get() - 1),
+        }
+        self.server.meters.connections.set(self.server.links.count() as f64);
+    }
+}

@@ -1,0 +1,48 @@
+//! Moves a connection whose first request is an append to the core that hosts the session. The session
+//! is looked up before the first request is read, while the connection can still change cores.
+
+use std::future::poll_fn;
+use std::task::{Poll, ready};
+
+use hyper::Method;
+use model::ids::SessionId;
+use runtime::rt::TcpStream;
+
+use crate::connection::Handler;
+use crate::link::Link;
+use crate::server::Server;
+
+/// How many bytes are inspected: enough for the request lines that clients send.
+const PEEK_BYTES: usize = 1024;
+
+/// Waits for a client's first request. Returns the connection if it stays on this core.
+pub(crate) async fn settle<H: Handler>(
+    server: &Server,
+    link: &Link,
+    stream: TcpStream,
+) -> Option<TcpStream> {
+    let session = poll_fn(|cx| {
+        link.watch(cx.waker());
+        // The code that reads the request sees the same state and handles it.
+        if server.draining() || link.overdue().is_some() {
+            return Poll::Ready(None);
+        }
+        let mut begin = [0; PEEK_BYTES];
+        let peeked = ready!(stream.poll_peek(cx, &mut begin));
+        Poll::Ready(peeked.ok().and_then(|bytes| appends_to::<H>(&begin[..bytes])))
+    });
+    match session.await {
+        Some(session) => server.gateway.move_to(&session, stream, server.connections_max),
+        None => Some(stream),
+    }
+}
+
+/// The session that a request appends to, from its first bytes; `None` for any other request, and
+/// if the request line is incomplete.
+pub fn appends_to<H: Handler>(begin: &[u8]) -> Option<SessionId> {
+    let end = begin.iter().position(|byte| *byte == b'\r')?;
+    let mut words = std::str::from_utf8(&begin[..end]).ok()?.split(' ');
+    let method = Method::from_bytes(words.next()?.as_bytes()).ok()?;
+    let path = words.next()?.split('?').next()?;
+    H::appends_to(&method, path)
+}

@@ -1,0 +1,234 @@
+//! HTTP/2, which clients choose in the TLS handshake or by their first bytes ([`preface`]). The crate
+//! `h2` implements the protocol. This module drives it
+//! for one connection and starts a task for each stream; `stream` answers one request there, with the handlers of
+//! HTTP/1.1 and a [`Link`] of its own. A stream counts as a connection, since it costs as much memory.
+//!
+//! Absences: no WebSocket over HTTP/2 (RFC 8441), since browsers open a connection with HTTP/1.1 for each. No timer:
+//! the sweep over the links finds idle connections and stalled streams.
+
+pub mod preface;
+mod stream;
+
+use std::cell::Cell;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use h2::Reason;
+use h2::server::{Builder, Connection as Protocol};
+use model::limits::{
+    HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_COOKIES_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS,
+    HTTP2_SEND_BYTES, HTTP2_SMALL_FRAMES_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
+    HTTP2_WINDOW_BYTES,
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::connection::{Connection, Ended, Handler};
+use crate::link::{Link, Overdue};
+use crate::socket::Socket;
+
+/// What the protocol adds to each header when it measures a head.
+const HEADER_OVERHEAD_BYTES: usize = 32;
+/// The largest head by that measure: whatever head fits over HTTP/1.1 does here.
+const MEASURED_HEAD_BYTES_MAX: usize = HEAD_BYTES_MAX + HEADERS_MAX * HEADER_OVERHEAD_BYTES;
+/// The most bytes that a connection reads in one turn of its task: others wait meanwhile, and a client can send without
+/// end what needs no answer.
+const TURN_BYTES: usize = 256 * 1024;
+
+/// Serves HTTP/2 until the client disconnects or is idle, or the server stops.
+pub(crate) async fn serve(
+    handler: &Rc<impl Handler>,
+    connection: &Rc<Connection>,
+    socket: &Socket,
+) -> Ended {
+    let link = &connection.link;
+    link.carries_streams();
+    let turn = Rc::new(Cell::new(0));
+    let transport = Transport { socket: socket.clone(), turn: Rc::clone(&turn) };
+    let mut protocol = match begin(connection, transport, &turn).await {
+        Ok(protocol) => protocol,
+        Err(ended) => return ended,
+    };
+    let (resets, open) = (Rc::new(Resets::new(link)), Rc::new(Cell::new(0)));
+    let (mut is_told, mut is_refused, mut idle_since) = (false, false, None);
+    poll_fn(|cx| {
+        link.watch(cx.waker());
+        turn.set(0);
+        if link.take_poke()
+            && let Some(late) = link.overdue()
+        {
+            if late == Overdue::Idle {
+                // The client learns that a request under way was not carried out.
+                protocol.abrupt_shutdown(Reason::NO_ERROR);
+                let _ = protocol.poll_closed(cx);
+            }
+            return Poll::Ready(Ended::Late(late));
+        }
+        if connection.must_end() && !std::mem::replace(&mut is_told, true) {
+            protocol.graceful_shutdown();
+        }
+        if resets.are_many() && !std::mem::replace(&mut is_refused, true) {
+            tracing::debug!("a client resets too many requests");
+            protocol.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
+        }
+        loop {
+            match protocol.poll_accept(cx) {
+                Poll::Ready(Some(Ok((request, respond)))) => {
+                    stream::begin(handler, connection, (&resets, &open), request, respond);
+                }
+                Poll::Ready(Some(Err(error))) => {
+                    tracing::debug!(%error, "a connection with HTTP/2 broke");
+                    return Poll::Ready(Ended::Done(Bytes::new()));
+                }
+                Poll::Ready(None) => return Poll::Ready(Ended::Done(Bytes::new())),
+                Poll::Pending => break,
+            }
+        }
+        if 0 < open.get() {
+            idle_since = None;
+            link.look_at(None);
+        } else if connection.server.ends_unused.get() && !protocol.has_streams() {
+            return Poll::Ready(Ended::Unused);
+        } else {
+            // Pings and settings do not keep a connection open, nor does an answer that its client never takes.
+            link.is_idle_since(*idle_since.get_or_insert_with(|| link.now()));
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+/// Exchanges the first messages of the protocol.
+async fn begin(
+    connection: &Connection,
+    transport: Transport,
+    turn: &Cell<usize>,
+) -> Result<Protocol<Transport, Bytes>, Ended> {
+    let link = &connection.link;
+    let mut agreed = pin!(settings().handshake(transport));
+    poll_fn(|cx| {
+        link.watch(cx.waker());
+        turn.set(0);
+        if link.take_poke()
+            && let Some(late) = link.overdue()
+        {
+            return Poll::Ready(Err(Ended::Late(late)));
+        }
+        if connection.server.ends_unused.get() {
+            return Poll::Ready(Err(Ended::Unused));
+        }
+        agreed.as_mut().poll(cx).map_err(|error| {
+            tracing::debug!(%error, "a client does not speak the HTTP/2 that it has chosen");
+            Ended::Done(Bytes::new())
+        })
+    })
+    .await
+}
+
+/// The bounds of a connection.
+fn settings() -> Builder {
+    // The protocol measures each cookie as a header. `stream` checks the head with one for all.
+    let cookie_bytes = HTTP2_COOKIES_MAX * (HEADER_OVERHEAD_BYTES + "cookie".len());
+    let head_bytes_max = MEASURED_HEAD_BYTES_MAX + cookie_bytes;
+    let mut settings = Builder::new();
+    settings
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        .initial_window_size(HTTP2_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+        .data_frame_budget(HTTP2_SMALL_FRAMES_BYTES)
+        .max_send_buffer_size(HTTP2_SEND_BYTES)
+        .max_header_list_size(u32::try_from(head_bytes_max).expect("a head is small"))
+        // Requests that are reset before this task has seen them.
+        .max_pending_accept_reset_streams(HTTP2_STREAMS_MAX as usize)
+        // Streams that the server resets, since the client breaks the protocol or its request is refused early.
+        .max_local_error_reset_streams(Some(HTTP2_RESETS_MAX as usize));
+    settings
+}
+
+/// Counts the requests that a client has reset before it was answered. Each was begun for nothing, and the bound on
+/// streams does not hold them back.
+struct Resets {
+    link: Rc<Link>,
+    since: Cell<Instant>,
+    count: Cell<u32>,
+}
+
+impl Resets {
+    fn new(link: &Rc<Link>) -> Resets {
+        Resets { link: Rc::clone(link), since: Cell::new(link.now()), count: Cell::new(0) }
+    }
+
+    fn add(&self) {
+        let now = self.link.now();
+        if self.since.get() + Duration::from_secs(HTTP2_RESETS_SECONDS) <= now {
+            self.since.set(now);
+            self.count.set(0);
+        }
+        self.count.set(self.count.get() + 1);
+        if self.are_many() {
+            self.link.poke();
+        }
+    }
+
+    fn are_many(&self) -> bool {
+        HTTP2_RESETS_MAX < self.count.get()
+    }
+}
+
+/// A client's socket for `h2`, which asks for the traits of another runtime.
+struct Transport {
+    socket: Socket,
+    /// Bytes that were read in this turn of the connection's task.
+    turn: Rc<Cell<usize>>,
+}
+
+impl AsyncRead for Transport {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if TURN_BYTES <= self.turn.get() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.socket.poll_take(cx, into.remaining(), |bytes| {
+            self.turn.set(self.turn.get() + bytes.len());
+            into.put_slice(bytes);
+        })
+    }
+}
+
+impl AsyncWrite for Transport {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.socket.gather(cx, std::iter::once(bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.socket.gather(cx, pieces.iter().map(|piece| &**piece))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll_flush_gathered(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll_end(cx)
+    }
+}

@@ -1,0 +1,315 @@
+//! The deadlines of one connection. Nothing here arms a timer: a connection records what it is
+//! waiting for; twice a second one sweep of its core checks all connections and wakes those whose
+//! deadline has passed. So a request costs no timer, an idle connection no task of its own, and a
+//! timeout fires late by at most two sweeps.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::{Future, poll_fn};
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+
+use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
+
+#[derive(Debug, Clone, Copy)]
+enum Phase {
+    /// The first byte of a request, since this time.
+    Idle(Instant),
+    /// The rest of a request's head, since this time.
+    Head(Instant),
+    /// Its own handler, which wants to be woken at this time, if at all.
+    Handler(Option<Instant>),
+}
+
+/// A socket whose send buffer is full: since when, and how many bytes it has taken since.
+#[derive(Debug, Clone, Copy)]
+struct Blocked {
+    since: Instant,
+    bytes: u64,
+}
+
+/// Which deadline of a connection has passed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overdue {
+    /// The client sent no request.
+    Idle,
+    /// The head of a request, or the TLS handshake, is incomplete.
+    Head,
+    /// The client reads too slowly.
+    Write,
+    /// The handler asked to be woken, and checks its own deadlines.
+    Handler,
+}
+
+/// The time that the connections of a core share.
+#[derive(Debug)]
+struct Clock {
+    /// The time of the last sweep.
+    now: Cell<Instant>,
+    /// Idle timeout of connections.
+    idle: Duration,
+}
+
+/// The deadlines of one connection, shared by its task, its socket and the sweep.
+#[derive(Debug)]
+pub struct Link {
+    clock: Rc<Clock>,
+    phase: Cell<Phase>,
+    blocked: Cell<Option<Blocked>>,
+    write_seconds: Cell<u64>,
+    is_used: Cell<bool>,
+    /// Whether the response is a tail.
+    is_tail: Cell<bool>,
+    /// Whether the client has closed its sending half.
+    has_finished: Cell<bool>,
+    client: Cell<Option<IpAddr>>,
+    /// Whether a part of some long work was done in this turn of the connection's task.
+    has_worked: Cell<bool>,
+    poked: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl Link {
+    /// The current time, late by at most one sweep.
+    pub fn now(&self) -> Instant {
+        self.clock.now.get()
+    }
+
+    /// Whether the client has no request in progress and nothing waits to be written to it.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.phase.get(), Phase::Idle(_)) && self.blocked.get().is_none()
+    }
+
+    /// Whether the client has sent a request.
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.get()
+    }
+
+    /// Whether a tail is being sent as the response to a request.
+    pub(crate) fn is_tail(&self) -> bool {
+        self.is_tail.get()
+    }
+
+    /// Records that the client has closed its sending half. It may still read.
+    pub(crate) fn client_finished(&self) {
+        self.has_finished.set(true);
+    }
+
+    /// Whether the client has closed its sending half.
+    pub fn has_finished(&self) -> bool {
+        self.has_finished.get()
+    }
+
+    /// The client's address, if it is known.
+    pub fn client(&self) -> Option<IpAddr> {
+        self.client.get()
+    }
+
+    pub(crate) fn set_client(&self, client: Option<IpAddr>) {
+        self.client.set(client);
+    }
+
+    /// Keeps the waker of the connection's task. Called on every turn of the task.
+    #[inline]
+    pub fn watch(&self, waker: &Waker) {
+        self.has_worked.set(false);
+        let mut kept = self.waker.borrow_mut();
+        if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
+            *kept = Some(waker.clone());
+        }
+    }
+
+    /// Whether a part of some long work may be done now. One may in each turn of the connection's task: hyper asks for
+    /// more of a body several times within one.
+    pub(crate) fn may_work(&self) -> bool {
+        !self.has_worked.replace(true)
+    }
+
+    /// Wakes the connection's task, so that it checks its state.
+    pub(crate) fn poke(&self) {
+        self.poked.set(true);
+        if let Some(waker) = &*self.waker.borrow() {
+            waker.wake_by_ref();
+        }
+    }
+
+    /// Whether the task was woken by [`Link::poke`] since the last call.
+    pub(crate) fn take_poke(&self) -> bool {
+        self.poked.take()
+    }
+
+    /// The deadline that has passed, if any.
+    #[inline]
+    pub(crate) fn overdue(&self) -> Option<Overdue> {
+        let now = self.now();
+        if let Some(Blocked { since, bytes }) = self.blocked.get() {
+            let seconds = self.write_seconds.get() + bytes / WRITE_BYTES_PER_SECOND;
+            if since + Duration::from_secs(seconds) <= now {
+                return Some(Overdue::Write);
+            }
+        }
+        let (due, what) = match self.phase.get() {
+            // While a response is being sent, the write deadline applies instead.
+            Phase::Idle(_) if self.blocked.get().is_some() => return None,
+            Phase::Idle(since) => (since + self.clock.idle, Overdue::Idle),
+            Phase::Head(since) => (since + Duration::from_secs(HEAD_SECONDS), Overdue::Head),
+            Phase::Handler(due) => (due?, Overdue::Handler),
+        };
+        (due <= now).then_some(what)
+    }
+
+    /// Bytes were read from the socket.
+    pub(crate) fn has_read(&self) {
+        if let Phase::Idle(_) = self.phase.get() {
+            self.phase.set(Phase::Head(self.now()));
+        }
+    }
+
+    /// The socket accepted bytes.
+    pub(crate) fn has_written(&self, bytes: u64) {
+        if let Some(blocked) = self.blocked.get() {
+            self.blocked.set(Some(Blocked { bytes: blocked.bytes + bytes, ..blocked }));
+        }
+    }
+
+    /// The socket's send buffer is full.
+    pub(crate) fn is_blocked(&self) {
+        if self.blocked.get().is_none() {
+            self.blocked.set(Some(Blocked { since: self.now(), bytes: 0 }));
+        }
+    }
+
+    /// The socket has accepted everything written so far.
+    pub(crate) fn is_flushed(&self) {
+        self.blocked.set(None);
+    }
+
+    /// The head of a request is complete; its handler runs.
+    pub fn request_begins(&self) {
+        self.is_used.set(true);
+        self.phase.set(Phase::Handler(None));
+    }
+
+    /// The handler has its response ready.
+    pub fn request_ends(&self) {
+        self.is_tail.set(false);
+        self.phase.set(Phase::Idle(self.now()));
+    }
+
+    /// The TLS handshake is done: a request may follow.
+    pub(crate) fn has_agreed(&self) {
+        self.phase.set(Phase::Idle(self.now()));
+    }
+
+    /// The connection carries streams of HTTP/2, each with a link of its own. One that stalls ends before the connection
+    /// does.
+    pub(crate) fn carries_streams(&self) {
+        self.write_seconds.set(TAIL_WRITE_SECONDS);
+    }
+
+    /// The connection has carried no stream since a time.
+    pub(crate) fn is_idle_since(&self, since: Instant) {
+        self.phase.set(Phase::Idle(since));
+    }
+
+    /// A tail begins: from now on its own task says when it wants to be woken.
+    pub(crate) fn tail_begins(&self, write_seconds: u64) {
+        self.is_tail.set(true);
+        self.phase.set(Phase::Handler(None));
+        self.write_seconds.set(write_seconds);
+    }
+
+    /// Sets when the handler wants to be woken next.
+    pub fn look_at(&self, due: Option<Instant>) {
+        self.phase.set(Phase::Handler(due));
+    }
+
+    /// Runs a future until a deadline; `None` if it is not done by then. Works only within the
+    /// connection's own task, since that is what a poke wakes. The future is borrowed: passed by
+    /// value, it would take its memory twice in every future around this one.
+    pub async fn until<T>(
+        &self,
+        deadline: Instant,
+        mut future: Pin<&mut impl Future<Output = T>>,
+    ) -> Option<T> {
+        self.look_at(Some(deadline));
+        let outcome = poll_fn(|cx| match future.as_mut().poll(cx) {
+            Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
+            Poll::Pending if deadline <= self.now() => Poll::Ready(None),
+            Poll::Pending => Poll::Pending,
+        })
+        .await;
+        self.look_at(None);
+        outcome
+    }
+}
+
+/// All connections of one core.
+#[derive(Debug)]
+pub struct Links {
+    clock: Rc<Clock>,
+    open: RefCell<BTreeMap<u64, Rc<Link>>>,
+    next: Cell<u64>,
+}
+
+impl Links {
+    /// `idle` is the idle timeout of connections.
+    pub fn new(now: Instant, idle: Duration) -> Links {
+        Links {
+            clock: Rc::new(Clock { now: Cell::new(now), idle }),
+            open: RefCell::default(),
+            next: Cell::new(0),
+        }
+    }
+
+    pub fn count(&self) -> usize {
+        self.open.borrow().len()
+    }
+
+    /// A connection that is not counted.
+    pub(crate) fn loose(&self) -> Rc<Link> {
+        Rc::new(Link {
+            clock: Rc::clone(&self.clock),
+            phase: Cell::new(Phase::Idle(self.clock.now.get())),
+            blocked: Cell::new(None),
+            write_seconds: Cell::new(WRITE_SECONDS),
+            is_used: Cell::new(false),
+            is_tail: Cell::new(false),
+            has_finished: Cell::new(false),
+            client: Cell::new(None),
+            has_worked: Cell::new(false),
+            poked: Cell::new(false),
+            waker: RefCell::default(),
+        })
+    }
+
+    /// Adds a connection. [`Links::close`] removes it.
+    pub fn open(&self) -> (u64, Rc<Link>) {
+        let link = self.loose();
+        let number = self.next.get();
+        self.next.set(number + 1);
+        self.open.borrow_mut().insert(number, Rc::clone(&link));
+        (number, link)
+    }
+
+    pub fn close(&self, number: u64) {
+        let known = self.open.borrow_mut().remove(&number);
+        assert!(known.is_some(), "a connection closes once");
+    }
+
+    /// Sets the time and wakes the connections whose deadline has passed.
+    pub(crate) fn sweep(&self, now: Instant) {
+        self.clock.now.set(now);
+        for link in self.open.borrow().values().filter(|link| link.overdue().is_some()) {
+            link.poke();
+        }
+    }
+
+    /// Wakes the task of every connection.
+    pub(crate) fn poke_all(&self) {
+        self.open.borrow().values().for_each(|link| link.poke());
+    }
+}

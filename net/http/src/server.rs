@@ -1,0 +1,150 @@
+//! The state that all HTTP connections of one core share.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use model::config::MAX_CONNECTIONS;
+use model::error::{Code, Refusal};
+use node::Gateway;
+use tls::ServerTls;
+
+use crate::body::Bodies;
+use crate::compress::Compressors;
+use crate::link::{Link, Links};
+use crate::meters::Meters;
+use crate::socket::outbox::Outbox;
+use crate::socket::wire::Wire;
+use crate::socket::{Scratch, Socket};
+
+/// The most connections to the operators' listener. Clients do not use them up: a full server must
+/// still answer health checks.
+const OPS_CONNECTIONS_MAX: usize = 16;
+/// The least time between two log lines about refused connections.
+const LOG_PAUSE: Duration = Duration::from_secs(10);
+
+/// Which of the listeners a connection came through.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listener {
+    /// The clients' and, unless it has one of its own, the operator's.
+    Public,
+    /// The operator's.
+    Ops,
+}
+
+/// The state that all HTTP connections of one core share.
+#[derive(Debug)]
+pub struct Server {
+    pub gateway: Gateway,
+    pub meters: Meters,
+    /// TLS at the clients' listener; `None` for plain text.
+    tls: Option<ServerTls>,
+    pub bodies: Bodies,
+    pub compressors: Compressors,
+    pub outbox: Outbox,
+    pub links: Links,
+    scratch: Scratch,
+    pub connections_max: usize,
+    /// The connections in `links` that came through the operators' listener.
+    pub operators: Cell<usize>,
+    /// Connections that are being refused because there are too many.
+    pub refusing: Cell<usize>,
+    /// When a refused connection was last logged.
+    logged_full: Cell<Option<Instant>>,
+    pub draining: Cell<bool>,
+    /// Whether connections without a request yet are closed too.
+    pub ends_unused: Cell<bool>,
+}
+
+impl Server {
+    /// `idle` is how long a connection may stay open without a request.
+    pub fn new(
+        gateway: Gateway,
+        meters: Meters,
+        tls: Option<ServerTls>,
+        connections_max: usize,
+        idle: Duration,
+    ) -> Server {
+        Server {
+            gateway,
+            meters,
+            tls,
+            bodies: Bodies::default(),
+            compressors: Compressors::default(),
+            links: Links::new(Instant::now(), idle),
+            scratch: Scratch::default(),
+            outbox: Outbox::default(),
+            connections_max,
+            operators: Cell::new(0),
+            refusing: Cell::new(0),
+            logged_full: Cell::new(None),
+            draining: Cell::new(false),
+            ends_unused: Cell::new(false),
+        }
+    }
+
+    /// Whether connections are closed as soon as they have no request in progress.
+    #[inline]
+    pub fn draining(&self) -> bool {
+        self.draining.get()
+    }
+
+    /// The scheme of clients' addresses, unless a proxy says otherwise.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    /// TLS at a listener. The operators' listener is always plain text, since most health checks
+    /// and metrics collectors expect that.
+    pub(crate) fn tls(&self, listener: Listener) -> Option<&ServerTls> {
+        self.tls.as_ref().filter(|_| listener == Listener::Public)
+    }
+
+    /// Wraps a client's connection for hyper.
+    pub(crate) fn socket(&self, link: &Rc<Link>, wire: Wire) -> Socket {
+        link.set_client(wire.client());
+        Socket::new(wire, Rc::clone(link), self.scratch.clone())
+    }
+
+    /// The number of open client connections.
+    pub(crate) fn clients(&self) -> usize {
+        self.links.count() - self.operators.get()
+    }
+
+    /// Whether a listener has as many connections as it may have.
+    pub(crate) fn is_full(&self, listener: Listener) -> bool {
+        match listener {
+            Listener::Public => self.connections_max <= self.clients(),
+            Listener::Ops => OPS_CONNECTIONS_MAX <= self.operators.get(),
+        }
+    }
+
+    /// The refusal for connections beyond the limit. The code is that of an unreachable node:
+    /// clients try another node, or retry.
+    pub(crate) fn full(listener: Listener) -> Refusal {
+        let message = match listener {
+            Listener::Public => {
+                let setting = MAX_CONNECTIONS.name;
+                format!("Too many connections: the node serves as many as {setting} allows")
+            }
+            Listener::Ops => {
+                format!("Too many connections: the operator's port serves {OPS_CONNECTIONS_MAX}")
+            }
+        };
+        Refusal { message: message.into(), ..Code::RaftUnavailable.into() }
+    }
+
+    /// Logs that connections are refused, at most once every [`LOG_PAUSE`].
+    pub(crate) fn log_full(&self, listener: Listener) {
+        let now = Instant::now();
+        if self.logged_full.get().is_none_or(|last| last + LOG_PAUSE <= now) {
+            self.logged_full.set(Some(now));
+            let connections = self.links.count();
+            tracing::warn!(
+                connections,
+                "connections are refused: {}",
+                Server::full(listener).message
+            );
+        }
+    }
+}

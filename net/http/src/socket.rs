@@ -1,0 +1,333 @@
+//! Adapts a connection's socket to hyper and to tails. hyper's traits do not ask for `Send` here,
+//! and need no unsafe code.
+//!
+//! Bytes are read into a buffer that the connections of a core share, and only the bytes that
+//! arrived are copied: the buffer that hyper reserves for an idle connection stays untouched
+//! memory. Bytes that hyper writes are buffered until the end of its turn. So responses to
+//! pipelined requests leave in one write, and a response leaves even if hyper ends with unread
+//! bytes from the client, in which case hyper would hold back its own flush.
+
+pub(crate) mod outbox;
+pub(crate) mod wire;
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use hyper::rt::{Read, ReadBufCursor, Write};
+use runtime::rt::send_to_many;
+
+use crate::link::{Link, Overdue};
+use crate::socket::wire::Wire;
+
+/// The most bytes of one read.
+const READ_BYTES: usize = 16 * 1024;
+/// The most bytes that are buffered before they are written within hyper's turn.
+const GATHER_BYTES: usize = 64 * 1024;
+/// The capacity that an idle connection's write buffer keeps.
+const KEEP_BYTES: usize = 4 * 1024;
+
+/// A read buffer that the connections of a core share. Each uses it within one call.
+#[derive(Debug, Clone)]
+pub struct Scratch(Rc<RefCell<Vec<u8>>>);
+
+impl Default for Scratch {
+    fn default() -> Scratch {
+        Scratch(Rc::new(RefCell::new(vec![0; READ_BYTES])))
+    }
+}
+
+/// A socket that reports to its [`Link`] what it waits for. Clones are the same socket: hyper holds
+/// one and the connection's task another.
+#[derive(Debug, Clone)]
+pub struct Socket(Rc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    wire: RefCell<Wire>,
+    link: Rc<Link>,
+    scratch: Scratch,
+    /// Bytes that were read before they were asked for.
+    early: RefCell<Vec<u8>>,
+    /// The write buffer.
+    gathered: RefCell<Vec<u8>>,
+    /// Whether hyper waits for room in the write buffer.
+    is_full: Cell<bool>,
+    flusher: Cell<Flusher>,
+    /// Whether the client has closed its sending half.
+    at_end: Cell<bool>,
+}
+
+/// Who writes the buffered bytes to the socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Flusher {
+    Either,
+    /// The socket is in the core's outbox. The connection may still flush before.
+    Outbox,
+    /// The connection alone, from now on: its client reads slowly, or its socket has failed.
+    Connection,
+}
+
+impl Socket {
+    pub fn new(wire: Wire, link: Rc<Link>, scratch: Scratch) -> Socket {
+        Socket(Rc::new(Inner {
+            wire: RefCell::new(wire),
+            link,
+            scratch,
+            early: RefCell::default(),
+            gathered: RefCell::default(),
+            is_full: Cell::new(false),
+            flusher: Cell::new(Flusher::Either),
+            at_end: Cell::new(false),
+        }))
+    }
+
+    /// Whether the client has closed its sending half.
+    pub(crate) fn at_end(&self) -> bool {
+        self.0.at_end.get()
+    }
+
+    /// Reads the bytes that are available, at most `most` and at most what the scratch buffer
+    /// holds, and passes them to `take`; an empty slice at the end of the stream.
+    pub(crate) fn poll_take<T>(
+        &self,
+        cx: &mut Context<'_>,
+        most: usize,
+        take: impl FnOnce(&[u8]) -> T,
+    ) -> Poll<io::Result<T>> {
+        let mut early = self.0.early.borrow_mut();
+        if !early.is_empty() {
+            self.0.link.has_read();
+            let taken = most.min(early.len());
+            let outcome = take(&early[..taken]);
+            // An idle connection keeps no buffer.
+            *early = early.split_off(taken);
+            return Poll::Ready(Ok(outcome));
+        }
+        let mut scratch = self.0.scratch.0.borrow_mut();
+        let room = most.min(scratch.len());
+        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch[..room]))?;
+        if read == 0 {
+            self.0.at_end.set(true);
+        } else {
+            self.0.link.has_read();
+        }
+        Poll::Ready(Ok(take(&scratch[..read])))
+    }
+
+    /// Reads the bytes that are available, and keeps them for [`Socket::poll_take`]. Returns their
+    /// number; 0 at the end of the stream.
+    pub(crate) fn poll_peek_more(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut scratch = self.0.scratch.0.borrow_mut();
+        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch))?;
+        if 0 < read {
+            self.0.link.has_read();
+            self.0.early.borrow_mut().extend_from_slice(&scratch[..read]);
+        }
+        Poll::Ready(Ok(read))
+    }
+
+    /// Shows the bytes that were read and not yet taken.
+    pub(crate) fn peeked<T>(&self, inspect: impl FnOnce(&[u8]) -> T) -> T {
+        inspect(&self.0.early.borrow())
+    }
+
+    /// Detects that the client closes its sending half. hyper reads nothing while it sends a
+    /// response, which lasts hours for a tail. Bytes that arrive before that are kept for the next
+    /// read.
+    fn look_ahead(&self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut early = self.0.early.borrow_mut();
+        let mut scratch = self.0.scratch.0.borrow_mut();
+        while !self.0.link.has_finished() && early.len() < READ_BYTES {
+            match self.0.wire.borrow_mut().poll_read(cx, &mut scratch)? {
+                Poll::Pending => break,
+                Poll::Ready(0) => {
+                    self.0.link.client_finished();
+                    cx.waker().wake_by_ref();
+                }
+                Poll::Ready(read) => early.extend_from_slice(&scratch[..read]),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes some bytes and updates the link. If it is pending, the next call must begin with the
+    /// same bytes.
+    pub(crate) fn poll_put(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let put = self.0.wire.borrow_mut().poll_write(cx, bytes);
+        match &put {
+            Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+            Poll::Ready(Ok(written)) => self.0.link.has_written(*written as u64),
+            Poll::Ready(Err(_)) => {}
+            Poll::Pending => self.0.link.is_blocked(),
+        }
+        put
+    }
+
+    /// Reports that the socket accepted everything written so far.
+    pub(crate) fn flushed(&self) {
+        self.0.link.is_flushed();
+    }
+
+    /// Writes the buffered bytes. Ready once none are left.
+    pub(crate) fn poll_flush_gathered(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.0.link.is_tail() {
+            self.look_ahead(cx)?;
+        }
+        let mut gathered = self.0.gathered.borrow_mut();
+        if gathered.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        let mut written = 0;
+        let outcome = loop {
+            match self.poll_put(cx, &gathered[written..]) {
+                Poll::Ready(Ok(more)) => written += more,
+                Poll::Ready(Err(error)) => break Poll::Ready(Err(error)),
+                Poll::Pending => break Poll::Pending,
+            }
+            if written == gathered.len() {
+                self.flushed();
+                break Poll::Ready(Ok(()));
+            }
+        };
+        gathered.drain(..written);
+        if gathered.is_empty() && KEEP_BYTES < gathered.capacity() {
+            *gathered = Vec::new();
+        }
+        outcome
+    }
+
+    /// Whether a short response is buffered that the core's outbox can send.
+    pub(crate) fn may_postpone_flush(&self) -> bool {
+        self.0.flusher.get() == Flusher::Either && self.has_short_response()
+    }
+
+    /// Whether a short response is buffered, and the connection waits for nothing else.
+    fn has_short_response(&self) -> bool {
+        (1..=KEEP_BYTES).contains(&self.0.gathered.borrow().len())
+            && self.0.link.is_idle()
+            && !self.0.link.is_tail()
+            && !self.0.is_full.get()
+    }
+
+    pub(crate) fn postpone_flush(&self) {
+        self.0.flusher.set(Flusher::Outbox);
+    }
+
+    /// Sends the buffered bytes of many sockets together, as far as that is possible. Each must still be flushed.
+    pub(crate) fn send_together<'a>(sockets: impl Iterator<Item = &'a Socket>) {
+        let mut parts: Vec<_> = sockets
+            .filter(|it| it.has_short_response())
+            .map(|it| (it.0.wire.borrow(), it.0.gathered.borrow_mut()))
+            .collect();
+        parts.retain(|(wire, _)| wire.plain().is_some());
+        let sends =
+            parts.iter().filter_map(|(wire, gathered)| Some((wire.plain()?, &gathered[..])));
+        let taken = send_to_many(&sends.collect::<Vec<_>>());
+        for ((_, gathered), taken) in parts.iter_mut().zip(taken) {
+            gathered.drain(..taken);
+        }
+    }
+
+    /// Flushes for the outbox. Returns whether that has left nothing for the connection to do.
+    pub(crate) fn flush_postponed(&self, cx: &mut Context<'_>) -> bool {
+        let is_flushed = matches!(self.poll_flush_gathered(cx), Poll::Ready(Ok(())));
+        self.0.flusher.set(if is_flushed { Flusher::Either } else { Flusher::Connection });
+        is_flushed && !self.0.is_full.get()
+    }
+
+    /// Whether hyper had to wait for room in the buffer since the last call.
+    pub(crate) fn take_full(&self) -> bool {
+        self.0.is_full.take()
+    }
+
+    /// Tells the client that nothing follows, if its protocol can (TLS `close_notify`). Does not
+    /// wait for a client that reads too slowly.
+    pub(crate) fn poll_close_notify(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let said = self.0.wire.borrow_mut().poll_close_notify(cx);
+        if said.is_pending() {
+            self.0.link.is_blocked();
+            if self.0.link.overdue() == Some(Overdue::Write) {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
+        said
+    }
+
+    /// Does the same, then closes the sending half.
+    pub(crate) fn poll_end(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let _ = ready!(self.poll_close_notify(cx));
+        self.0.wire.borrow_mut().poll_close(cx)
+    }
+
+    /// Whether the client has chosen HTTP/2 in its TLS handshake.
+    pub(crate) fn speaks_http2(&self) -> bool {
+        self.0.wire.borrow().speaks_http2()
+    }
+
+    /// Copies slices to the write buffer as far as there is room.
+    pub(crate) fn gather<'a>(
+        &self,
+        cx: &mut Context<'_>,
+        pieces: impl Iterator<Item = &'a [u8]>,
+    ) -> Poll<io::Result<usize>> {
+        if GATHER_BYTES <= self.0.gathered.borrow().len() {
+            let flushed = self.poll_flush_gathered(cx)?;
+            if flushed.is_pending() && GATHER_BYTES <= self.0.gathered.borrow().len() {
+                self.0.is_full.set(true);
+                return Poll::Pending;
+            }
+        }
+        let mut gathered = self.0.gathered.borrow_mut();
+        let before = gathered.len();
+        for piece in pieces {
+            let room = GATHER_BYTES - gathered.len();
+            gathered.extend_from_slice(&piece[..piece.len().min(room)]);
+        }
+        Poll::Ready(Ok(gathered.len() - before))
+    }
+}
+
+impl Read for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        mut into: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = into.remaining();
+        self.poll_take(cx, room, |bytes| into.put_slice(bytes))
+    }
+}
+
+impl Write for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.gather(cx, std::iter::once(bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.gather(cx, pieces.iter().map(|piece| &**piece))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // The connection's task flushes at the end of hyper's turn.
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_end(cx)
+    }
+}

@@ -1,0 +1,161 @@
+//! Server-sent events: which requests want them, their framing, and the response that carries them.
+
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue};
+use model::error::Code;
+use model::limits::TAIL_WRITE_SECONDS;
+
+use crate::headers::offers_websocket;
+use crate::link::Link;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::reply::{self, Body, Reply, StreamedBody};
+
+/// Tells browsers to reconnect after a second. Their default is three or more.
+const RETRY: &[u8] = b"retry: 1000\n\n";
+
+/// Whether a client asks for events in this form.
+pub fn is_wanted(headers: &HeaderMap) -> bool {
+    let is_stream = |range: &[u8]| {
+        let range = range.split(|byte| *byte == b';').next().unwrap_or_default();
+        range.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
+    };
+    let mut accepts = headers.get_all(ACCEPT).iter();
+    !offers_websocket(headers)
+        && accepts.any(|value| value.as_bytes().split(|byte| *byte == b',').any(is_stream))
+}
+
+/// The same by the head of a request that no HTTP library has read.
+pub fn is_wanted_by(head: &[u8]) -> bool {
+    let header = |line: &[u8]| {
+        let colon = line.iter().position(|byte| *byte == b':')?;
+        let name = HeaderName::from_bytes(&line[..colon]).ok()?;
+        Some((name, HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?))
+    };
+    head.starts_with(b"GET ")
+        && is_wanted(&head.split(|byte| *byte == b'\n').filter_map(header).collect())
+}
+
+/// The last `id` that a reconnecting client has received. Polyfills of `EventSource` send it in the
+/// query, since a header of their own would need a preflight request.
+///
+/// # Errors
+/// `InvalidCursor`.
+pub fn last_event_id(headers: &HeaderMap, query: &Params) -> Result<Option<String>, Code> {
+    let header = headers.get("last-event-id").filter(|id| !id.is_empty());
+    let id = match (header, query.get("lastEventId")) {
+        (Some(id), _) => id.to_str().ok(),
+        (None, Some(id)) => id.as_str(),
+        (None, None) => return Ok(None),
+    };
+    Ok(Some(id.ok_or(Code::InvalidCursor)?.to_owned()).filter(|id| !id.is_empty()))
+}
+
+/// The response whose body is a stream of events. Its connection counts as a tail until it ends.
+pub fn response(link: &Rc<Link>, events: impl StreamedBody + 'static) -> Reply {
+    let tail = TailBody { link: Rc::clone(link), events, has_begun: false };
+    with_headers(Body::Streamed(Box::new(tail)))
+}
+
+/// The refusal for a client that wants events. A temporary one is a stream that ends at once:
+/// `EventSource` reconnects after the end of a stream, but gives up at any status other than 200.
+pub fn problem(problem: &Problem) -> Reply {
+    match problem {
+        Problem::Refused(refusal) if refusal.code.retry_after_seconds().is_some() => {
+            let why = refusal.message.replace(['\r', '\n'], " ");
+            let comment = format!(": {}: {why}\n", refusal.code.name());
+            with_headers(Bytes::from([comment.as_bytes(), RETRY].concat()).into())
+        }
+        _ => reply::problem(problem),
+    }
+}
+
+/// A stream of events, which no proxy may hold back.
+fn with_headers(events: Body) -> Reply {
+    const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream; charset=utf-8");
+    let mut reply = reply::typed(StatusCode::OK, EVENTS, events);
+    let headers = reply.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-cache, no-transform"));
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    reply
+}
+
+struct TailBody<S> {
+    link: Rc<Link>,
+    events: S,
+    has_begun: bool,
+}
+
+impl<S: StreamedBody> StreamedBody for TailBody<S> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.link.tail_begins(TAIL_WRITE_SECONDS);
+        }
+        let part = ready!(self.events.poll_next(cx));
+        if part.is_none() {
+            self.link.request_ends();
+        }
+        Poll::Ready(part)
+    }
+}
+
+/// Writes the beginning of a stream. A client that reconnects sends the last `id` back.
+pub fn beginning(out: &mut Vec<u8>, id: Option<u64>) {
+    fields(out, None, id);
+    out.extend_from_slice(RETRY);
+}
+
+/// Writes a comment, which clients ignore.
+pub fn comment(out: &mut Vec<u8>, id: Option<u64>, text: &str) {
+    fields(out, None, id);
+    out.extend([": ", text, "\n\n"].map(str::bytes).into_iter().flatten());
+}
+
+/// Writes an event whose data is JSON, on one line.
+#[inline]
+pub fn json(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>, json: &[u8]) {
+    fields(out, name, id);
+    out.extend_from_slice(b"data: ");
+    out.extend(json.iter().map(|byte| on_one_line(*byte)));
+    out.extend_from_slice(b"\n\n");
+}
+
+/// A byte of JSON without line breaks. They stand between members, never within a string.
+#[inline]
+pub fn on_one_line(byte: u8) -> u8 {
+    if matches!(byte, b'\n' | b'\r') { b' ' } else { byte }
+}
+
+/// Writes an event with a `data` field for each line of a text, so no line looks like a field.
+pub fn text(out: &mut Vec<u8>, name: &str, mut text: &[u8]) {
+    fields(out, Some(name), None);
+    loop {
+        let end = memchr::memchr2(b'\n', b'\r', text);
+        // Clients drop one blank after the colon.
+        out.extend_from_slice(if text.first() == Some(&b' ') { b"data: " } else { b"data:" });
+        out.extend_from_slice(&text[..end.unwrap_or(text.len())]);
+        out.push(b'\n');
+        let Some(end) = end else { return out.push(b'\n') };
+        let is_pair = text[end..].starts_with(b"\r\n");
+        text = &text[end + if is_pair { 2 } else { 1 }..];
+    }
+}
+
+#[inline]
+fn fields(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>) {
+    let mut put = |field: &[u8], value: &str| {
+        out.extend_from_slice(field);
+        out.extend_from_slice(value.as_bytes());
+        out.push(b'\n');
+    };
+    if let Some(name) = name {
+        put(b"event: ", name);
+    }
+    if let Some(id) = id {
+        put(b"id: ", itoa::Buffer::new().format(id));
+    }
+}

@@ -1,0 +1,11 @@
+//! Tests of the parts. `net` tests whole connections, since they need an API.
+
+mod body;
+mod compress;
+mod core_cells;
+mod link;
+mod metric;
+mod params;
+mod reply;
+mod tenant_labels;
+mod ws;

@@ -1,0 +1,65 @@
+//! Sends appends to their shards, and counts them.
+
+use std::time::Instant;
+
+use http::{Problem, body};
+use model::api::{self, Appended};
+use model::ask::Ask;
+use model::command::Command;
+use model::ids::Micros;
+use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
+use runtime::rt;
+
+use crate::client::{Client, unexpected};
+use crate::event;
+use crate::meters::Operation;
+use crate::meters::tenants::TenantMeters;
+
+/// Appends a batch that the server has put together. With `created_at`, only the session that was
+/// created then takes it.
+pub async fn append_batch(
+    client: &Client<'_>,
+    parsed: event::ParsedBatch,
+    created_at: Option<Micros>,
+) -> Result<Vec<Appended>, Problem> {
+    let event::ParsedBatch { batch, payload_bytes } = parsed;
+    let outcome = match ask(client, Command::AppendBatch(Box::new(batch)), created_at).await {
+        Ok(api::Reply::AppendedBatch(receipts)) => Ok(receipts),
+        Ok(_) => Err(unexpected()),
+        Err(problem) => Err(problem),
+    };
+    client.shared.meters.of(&client.caller).ingested(Operation::AppendEvent, &outcome);
+    let receipts = outcome?;
+    count_all(client, &receipts, &payload_bytes);
+    Ok(receipts)
+}
+
+/// Sends an append to its shard, and measures how long it takes.
+pub async fn ask(
+    client: &Client<'_>,
+    command: Command,
+    created_at: Option<Micros>,
+) -> Result<api::Reply, Problem> {
+    // Field names of a form are longer as JSON, and are stored twice.
+    if RECORD_BYTES_MAX < command.bytes() {
+        return Err(body::too_large(BODY_BYTES_MAX));
+    }
+    let asked = Instant::now();
+    let answer = client.ask(Ask { created_at, ..command.into() }).await;
+    client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
+    answer
+}
+
+pub fn count_all(client: &Client<'_>, receipts: &[Appended], payload_bytes: &[usize]) {
+    let meters = client.shared.meters.of(&client.caller);
+    for (appended, bytes) in receipts.iter().zip(payload_bytes) {
+        count(&meters, appended, *bytes);
+    }
+}
+
+#[inline]
+pub fn count(meters: &TenantMeters, appended: &Appended, payload_bytes: usize) {
+    if !appended.deduped {
+        meters.appended(payload_bytes);
+    }
+}

@@ -1,0 +1,285 @@
+//! Authentication and authorization. A [`Gate`] turns the head of a request into a [`Caller`]
+//! before anything else of the request is read. Handlers check the caller's permissions, and reach
+//! sessions only through the caller. So no request can read, tail or change a session of another
+//! tenant.
+//!
+//! `head` finds the token. `token` parses an issuer's JWT, `key` verifies its signature and
+//! `claims` reads its claims; `keys` holds the issuer's keys (JWKS), which `fetch` fetches and
+//! `kept_keys` keeps on disk. `principal` signs and verifies this server's own tokens. `gate`
+//! caches verified tokens. `rights` decides what a caller may do, `expiry` who may let a session
+//! expire, and `fence` restricts lists to the sessions that their caller may see. `refusals` and
+//! `rates` are rate limits.
+
+pub(crate) mod api_key;
+mod claims;
+mod expiry;
+mod fence;
+mod fetch;
+mod gate;
+mod head;
+mod kept_keys;
+mod key;
+mod keys;
+mod principal;
+mod rates;
+mod recent;
+mod refusals;
+mod rights;
+mod token;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use claims::Claims;
+use model::api::{Reply, TailOpen};
+use model::ask::{Ask, Query, What};
+use model::claims::Reach;
+use model::command::{Command, Principal};
+use model::error::{Code, Refusal};
+use model::fence::{Creators, Fence};
+use model::ids::{Seq, SessionId};
+use model::life::Life;
+use node::{Gateway, Tail};
+use principal::Grant;
+use rates::{Rate, Rates};
+use refusals::{Digest, Refusals};
+use rights::{Role, contexts_need_key};
+
+use crate::changes::Audience;
+use crate::identity::Identity;
+
+pub use gate::Auth;
+pub(crate) use gate::Gate;
+pub(crate) use head::Head;
+pub use model::claims::Scope;
+
+/// How a caller was authenticated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// Not at all: the server takes no tokens.
+    Anybody,
+    /// By a token of an issuer (JWT).
+    Issuer,
+    /// By a token that this server signed.
+    Server,
+}
+
+/// The principal that a request acts for, passed along from the listener to the shards. Made once
+/// per token, shared by all requests with that token.
+#[derive(Debug)]
+pub struct Caller {
+    /// The principal, as events record it.
+    pub identity: Identity,
+    source: Source,
+    role: Role,
+    scopes: Vec<Scope>,
+    /// The sessions that the token is limited to, ordered by id; empty if it is not limited.
+    only: Vec<SessionId>,
+    /// The sessions that the caller may reach; `None` if it may reach all.
+    fence: Option<Fence>,
+    /// When the token expires. Whatever lasts longer than a request, such as a tail, ends then too.
+    pub expires_at: Option<SystemTime>,
+    /// The token's hash.
+    token: Digest,
+    refusals: Rc<Refusals>,
+    /// The rate limit of the caller's tenant, if there is one.
+    rate: Option<Rate>,
+}
+
+impl Caller {
+    /// How long the token is still valid; `None` if it never expires.
+    pub fn time_left(&self) -> Option<Duration> {
+        let left = |end: SystemTime| end.duration_since(SystemTime::now()).unwrap_or_default();
+        self.expires_at.map(left)
+    }
+
+    /// When the token expires, by the clock of connections.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.time_left().map(|left| Instant::now() + left)
+    }
+
+    /// The caller of every request on a server without tokens.
+    fn anybody(refusals: &Rc<Refusals>) -> Caller {
+        Caller {
+            identity: Identity::service(),
+            source: Source::Anybody,
+            role: Role::Service,
+            scopes: Scope::ALL.to_vec(),
+            only: Vec::new(),
+            fence: None,
+            expires_at: None,
+            token: Digest::default(),
+            refusals: Rc::clone(refusals),
+            rate: None,
+        }
+    }
+
+    /// The caller with the key of the older APIs, which have no tenants and no scopes. Requests for
+    /// sessions refuse this caller.
+    fn with_key(refusals: &Rc<Refusals>) -> Caller {
+        Caller { scopes: Vec::new(), ..Caller::anybody(refusals) }
+    }
+
+    /// The caller of an issuer's token.
+    fn of(claims: Claims, reach: Reach, token: Digest, refusals: &Rc<Refusals>) -> Caller {
+        let role = match (&*claims.principal.kind, reach) {
+            ("service", _) => Role::Service,
+            ("agent", Reach::Own) => Role::ConfinedAgent,
+            ("agent", Reach::Tenant) => Role::Agent,
+            _ => Role::User,
+        };
+        let fence = if reach == Reach::Own && role != Role::Service && claims.session.is_none() {
+            created_by(&claims.principal)
+        } else {
+            Fence::tenant(&claims.principal.tenant_id)
+        };
+        Caller {
+            source: Source::Issuer,
+            role,
+            scopes: claims.scopes,
+            only: claims.session.into_iter().collect(),
+            fence: Some(fence),
+            expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(claims.expires_at)),
+            identity: Identity::proven(claims.principal),
+            token,
+            ..Caller::anybody(refusals)
+        }
+    }
+
+    /// The caller of a token of this server.
+    fn granted(grant: &Grant, token: Digest, refusals: &Rc<Refusals>) -> Caller {
+        let principal = grant.principal();
+        Caller {
+            source: Source::Server,
+            role: if *principal.kind == *"agent" { Role::ConfinedAgent } else { Role::User },
+            scopes: grant.scopes(),
+            only: grant.sessions(),
+            fence: Some(grant.fence()),
+            expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(grant.exp)),
+            identity: Identity::proven(principal),
+            token,
+            ..Caller::anybody(refusals)
+        }
+    }
+
+    /// Applies the rate limit of the caller's tenant, if there is one.
+    fn bound(&mut self, rates: Option<&Arc<Rates>>) {
+        self.rate = rates.map(|rates| rates.of(&self.identity.principal.tenant_id));
+    }
+
+    /// Counts a request towards the rate limit.
+    fn take_turn(&self) -> Result<(), Code> {
+        self.rate.as_ref().map_or(Ok(()), Rate::take)
+    }
+
+    /// The kind of its token, as audit lines name it; `None` without a token.
+    pub(crate) fn token_kind(&self) -> Option<&'static str> {
+        match self.source {
+            Source::Anybody => None,
+            Source::Issuer => Some("jwt"),
+            Source::Server => Some("issued_token"),
+        }
+    }
+
+    /// The one session that the token is limited to, if there is one.
+    pub fn lock(&self) -> Option<&SessionId> {
+        if let [only] = &self.only[..] { Some(only) } else { None }
+    }
+
+    /// Whether the caller reaches the sessions of a principal.
+    pub(crate) fn reaches(&self, creator: &Principal) -> bool {
+        self.fence.as_ref().is_none_or(|fence| fence.admits(creator).is_ok())
+    }
+
+    /// The sessions that lists show to the caller.
+    pub fn audience(&self) -> Audience {
+        let fence = self.fence.as_ref();
+        Audience {
+            tenant: fence.map(|fence| fence.tenant_id.clone()),
+            creators: fence.and_then(|fence| fence.creators.clone()),
+            only: self.only.clone(),
+        }
+    }
+
+    /// Sends a request to the shard that leads its session, if the caller may reach the session.
+    pub async fn call(&self, gateway: &Gateway, ask: impl Into<Ask>) -> Reply {
+        let ask = ask.into();
+        let Some(fence) = &self.fence else { return gateway.call(ask).await };
+        match ask.what {
+            What::See(Query::List(list)) => fence::list(gateway, fence, &self.only, list).await,
+            What::See(Query::Context(_))
+            | What::Do(Command::Context(_) | Command::NumberedContext(_)) => {
+                contexts_need_key().into()
+            }
+            What::Do(ref command)
+                if self.role == Role::ConfinedAgent && command.makes_session() =>
+            {
+                Refusal::because(Code::Forbidden, "this agent's token creates no session").into()
+            }
+            What::Do(Command::PatchExpiry(ref change))
+                if change.expiry.is_some() && !self.may_expire_any() =>
+            {
+                // Boxed, so that an append keeps no room for it.
+                Box::pin(expiry::change(self, gateway, fence, change)).await
+            }
+            // The id of an existing session is refused with `session_exists`, also if another client created the session.
+            What::Do(Command::CreateSession(_)) => gateway.call(ask).await,
+            What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
+        }
+    }
+
+    /// Sends a request about one session. The shard that holds the session compares it with the
+    /// fence.
+    async fn reach(&self, gateway: &Gateway, fence: &Fence, ask: Ask) -> Reply {
+        let Some(session) = ask.session().cloned() else {
+            return Refusal::from(Code::Forbidden).into();
+        };
+        if let Err(code) = self.refusals.check(&self.token, session.as_str().as_bytes()) {
+            return Refusal::from(code).into();
+        }
+        let reply = gateway.call(ask.within(fence.clone())).await;
+        if matches!(&reply, Reply::Refused(refusal) if refusal.code.status() == 403) {
+            self.refusals.note(&self.token, session.as_str().as_bytes());
+        }
+        reply
+    }
+
+    /// Opens a tail of a session, if the caller may reach the session.
+    ///
+    /// # Errors
+    /// Why the tail cannot be opened.
+    pub async fn follow(
+        &self,
+        gateway: &Gateway,
+        life: &Life,
+        cursor: Seq,
+    ) -> Result<Tail, Refusal> {
+        let session = life.session.clone();
+        if self.fence.is_some() {
+            self.refusals.check(&self.token, session.as_str().as_bytes())?;
+        }
+        let tail = gateway.follow(TailOpen { session: session.clone(), cursor }).await;
+        if let Err(refusal) = &tail
+            && refusal.code != Code::SessionClosed
+        {
+            return tail;
+        }
+        // Checked after the tail is open: if the session is deleted or moves to another tenant from
+        // now on, the shard that serves the tail ends it.
+        match self.call(gateway, life.ask(Query::Session(session))).await {
+            Reply::Session(_) => tail,
+            Reply::Refused(refusal) => Err(*refusal),
+            _ => Err(Code::RaftUnavailable.into()),
+        }
+    }
+}
+
+/// The fence around the sessions that one principal created.
+fn created_by(creator: &Principal) -> Fence {
+    let Principal { tenant_id, id, kind } = creator.clone();
+    Fence { tenant_id, creators: Some(Creators { kind, id, others: Vec::new() }) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Changes of an expiry by users and agents that lack `session:delete`. Setting or shortening an
+//! expiry amounts to deleting, so they may do it only to sessions that they created. They may
+//! extend any expiry that they reach, or remove it.
+//!
+//! The decision needs the session's row. The shard then refuses the change unless the session still
+//! has the life, the creator and, for an extension, the version that the decision was based on.
+
+use model::api::{Reply, SessionRow};
+use model::ask::Query;
+use model::error::{Code, Refusal};
+use model::expiry::{Expiry, PatchExpiry};
+use model::fence::Fence;
+use model::ids::Micros;
+use node::Gateway;
+
+use super::{Caller, created_by};
+use crate::clock;
+
+/// How often an extension is tried while other requests change the session.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Sends a change that names an expiry, if the caller may make it.
+pub(super) async fn change(
+    caller: &Caller,
+    gateway: &Gateway,
+    fence: &Fence,
+    change: &PatchExpiry,
+) -> Reply {
+    let expected = change.patch.expected_version;
+    for _ in 0..ATTEMPTS_MAX {
+        let query = Query::Session(change.patch.session.clone());
+        let row = match caller.reach(gateway, fence, query.into()).await {
+            Reply::Session(row) => row,
+            reply => return reply,
+        };
+        let mut checked = change.clone();
+        if row.creator != caller.identity.principal {
+            if shortens(&row, change.expiry, clock::now()) {
+                let cause = "setting or shortening the expiry of a session that another principal \
+                             created needs session:delete";
+                return Refusal::because(Code::ForbiddenScope, cause).into();
+            }
+            if let Some(expected) = expected.filter(|expected| *expected != row.version) {
+                return Refusal::expected_version(expected, row.version).into();
+            }
+            checked.patch.expected_version = Some(row.version);
+        }
+        let narrowed = created_by(&row.creator);
+        match caller.reach(gateway, &narrowed, row.life().ask(checked)).await {
+            Reply::Refused(refusal)
+                if refusal.code == Code::ExpectedVersionConflict && expected.is_none() => {}
+            reply => return reply,
+        }
+    }
+    Refusal::because(Code::RaftUnavailable, "other requests keep changing the session").into()
+}
+
+/// Whether the session can end earlier with this expiry than with its present one.
+fn shortens(row: &SessionRow, expiry: Option<Expiry>, now: Micros) -> bool {
+    let Some(expiry) = expiry else { return false };
+    // The expiry of a session that is being copied only removes a copy that is never completed.
+    let Some(end) = row.expires_at.filter(|_| !row.importing) else { return true };
+    match (row.ttl_seconds, expiry) {
+        (Some(present), Expiry::After(seconds)) => seconds < present,
+        // Events can postpone the present end beyond any fixed time.
+        (Some(_), Expiry::At(_)) => true,
+        (None, Expiry::After(seconds)) => now.0 + u64::from(seconds) * 1_000_000 < end.0,
+        (None, Expiry::At(time)) => time < end,
+    }
+}

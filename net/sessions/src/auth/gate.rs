@@ -1,0 +1,246 @@
+//! Authenticates requests. Each core verifies a token once and then caches it by its hash, until it
+//! expires or its issuer's keys change.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
+
+use http::{Challenge, Excerpt, Problem};
+use model::claims::Reach;
+use model::command::Principal;
+use model::config::{AuthMode, JwtSettings, TokenSettings};
+use model::error::{Code, Refusal};
+use model::limits::TOKENS_PER_CORE;
+use node::NodeStatus;
+use serde_json::Value;
+
+use super::Caller;
+use super::claims::{Claims, Flaw};
+use super::head::Head;
+use super::keys::{Found, KeySet, Lack};
+use super::principal::Signer;
+use super::rates::Rates;
+use super::recent::Recent;
+use super::refusals::{Digest, Refusals};
+use super::token::Jwt;
+use crate::notices::Notices;
+
+/// The authentication settings and keys of a node. Made once per process, cheap to clone.
+#[derive(Clone)]
+pub struct Auth {
+    /// The tokens that are accepted; `None` if the server takes none.
+    tokens: Option<Tokens>,
+    /// Signs this server's own tokens, if a secret for that is configured.
+    signer: Option<Arc<Signer>>,
+    /// The rate limits of tenants, if there are any.
+    rates: Option<Arc<Rates>>,
+}
+
+/// Which tokens are accepted.
+#[derive(Clone)]
+struct Tokens {
+    settings: Arc<JwtSettings>,
+    keys: Arc<KeySet>,
+}
+
+impl Tokens {
+    fn reach(&self) -> Reach {
+        self.settings.claims.reach.unwrap_or(Reach::Tenant)
+    }
+}
+
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.tokens.is_some() { "Auth(jwt)" } else { "Auth(none)" })
+    }
+}
+
+impl Auth {
+    /// Applies the settings. Starts to fetch the issuer's keys, and keeps a copy in `data_dir`.
+    /// Without settings for its own tokens, the server signs none.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub fn start(
+        mode: &AuthMode,
+        own_tokens: Option<&TokenSettings>,
+        tenant_requests_per_second: Option<u32>,
+        data_dir: &Path,
+    ) -> io::Result<Auth> {
+        let tokens = match mode {
+            AuthMode::None => None,
+            AuthMode::Jwt(settings) => {
+                let keys = KeySet::start(settings, data_dir)?;
+                Some(Tokens { settings: Arc::new((**settings).clone()), keys })
+            }
+        };
+        let signer = own_tokens.map(|own| Arc::new(Signer::new(own, mode.name())));
+        Ok(Auth { tokens, signer, rates: tenant_requests_per_second.map(Rates::new) })
+    }
+
+    /// Warnings for operators about the issuer's keys and the reach of its tokens.
+    pub fn notices(&self) -> Notices {
+        let Some(Tokens { settings, keys }) = &self.tokens else { return Notices::default() };
+        keys.notices().with_advice(settings.claims.reach_warning())
+    }
+}
+
+/// Authenticates the requests of one core.
+#[derive(Debug)]
+pub struct Gate {
+    auth: Auth,
+    anybody: Rc<Caller>,
+    key_holder: Rc<Caller>,
+    known: RefCell<Recent<Digest, Known>>,
+    refusals: Rc<Refusals>,
+}
+
+/// A cached token that was valid.
+#[derive(Debug, Clone)]
+struct Known {
+    caller: Rc<Caller>,
+    /// The revision of the issuer's keys that it was verified with; `None` for a token of this
+    /// server.
+    revision: Option<u64>,
+    /// The last second at which it is valid, leeway included.
+    last: u64,
+}
+
+impl Gate {
+    pub fn new(auth: Auth) -> Gate {
+        let refusals = Rc::new(Refusals::new());
+        let mut anybody = Caller::anybody(&refusals);
+        anybody.bound(auth.rates.as_ref());
+        let key_holder = Rc::new(Caller::with_key(&refusals));
+        let (anybody, known) = (Rc::new(anybody), RefCell::new(Recent::new(TOKENS_PER_CORE)));
+        Gate { auth, anybody, key_holder, known, refusals }
+    }
+
+    /// Whether callers need a token.
+    pub fn takes_tokens(&self) -> bool {
+        self.auth.tokens.is_some()
+    }
+
+    /// Whether a subscription may go on that this principal created. Earlier versions let an
+    /// issuer's users and agents create them, and a subscription sees its whole tenant.
+    pub fn allows_subscription_of(&self, creator: &Principal) -> bool {
+        let is_fenced = self.auth.tokens.as_ref().is_some_and(|it| it.reach() == Reach::Own);
+        !is_fenced || *creator.kind == *"service"
+    }
+
+    /// Makes the node's readiness wait until the issuer's keys have been there once: before that,
+    /// no token can be verified.
+    pub fn report_keys(&self, status: &NodeStatus) {
+        if let Some(Tokens { keys, .. }) = &self.auth.tokens {
+            status.set_keyed(keys.has_had_keys());
+        }
+    }
+
+    /// The caller with the key of the older APIs, on a server that takes tokens.
+    pub(crate) fn key_holder(&self) -> Rc<Caller> {
+        Rc::clone(&self.key_holder)
+    }
+
+    /// Authenticates a request.
+    ///
+    /// # Errors
+    /// `Unauthorized`, with what is wrong with the token; `TooManyRefusals` if that was answered
+    /// too often; `IssuerUnavailable` if the token cannot be verified now; `TenantRateLimited`.
+    pub async fn admit(&self, head: &Head<'_>) -> Result<Rc<Caller>, Problem> {
+        let caller = self.caller(head).await?;
+        caller.take_turn()?;
+        Ok(caller)
+    }
+
+    async fn caller(&self, head: &Head<'_>) -> Result<Rc<Caller>, Problem> {
+        let Some(Tokens { keys, .. }) = &self.auth.tokens else {
+            return Ok(Rc::clone(&self.anybody));
+        };
+        let token = head.token()?.ok_or(Challenge::Missing)?;
+        let hash = *blake3::hash(token.as_bytes()).as_bytes();
+        let now = seconds();
+        let known = self.known.borrow_mut().get(&hash);
+        if let Some(known) = known
+            && now <= known.last
+            && known.revision.is_none_or(|revision| keys.revision() == Some(revision))
+        {
+            return Ok(known.caller);
+        }
+        self.refusals.check(&hash, b"")?;
+        match self.verify(&token, hash, now).await {
+            Ok(known) => {
+                let caller = Rc::clone(&known.caller);
+                self.known.borrow_mut().put(hash, known);
+                Ok(caller)
+            }
+            Err(problem) => {
+                // A token that cannot be verified now may be valid, so it does not count as
+                // refused.
+                if problem.code() != Code::IssuerUnavailable {
+                    self.refusals.note(&hash, b"");
+                }
+                Err(problem)
+            }
+        }
+    }
+
+    /// Verifies a token that is not in the cache.
+    async fn verify(&self, token: &str, hash: Digest, now: u64) -> Result<Known, Problem> {
+        let invalid = |flaw: Flaw| Problem::from(Challenge::Invalid(flaw));
+        let tokens = self.auth.tokens.as_ref().expect("a token was asked for");
+        let Tokens { settings, keys } = tokens;
+        let leeway = settings.leeway_seconds;
+        let (mut caller, revision, expires_at) = if Signer::is_own(token) {
+            let signer = self.auth.signer.as_ref();
+            let signer = signer.ok_or("This server takes no tokens of its own");
+            let grant = signer.and_then(|signer| signer.read(token, now, leeway));
+            let grant = grant.map_err(|flaw| invalid(flaw.into()))?;
+            (Caller::granted(&grant, hash, &self.refusals), None, grant.exp)
+        } else {
+            let Jwt { kid, algorithm, signed, signature, claims } =
+                Jwt::parse(token).map_err(invalid)?;
+            let found = keys.find(&kid, algorithm).await;
+            let is_signed = |(keys, _): &Found| {
+                keys.iter().any(|key| key.signed(algorithm, signed, &signature))
+            };
+            if found.as_ref().is_ok_and(|found| !is_signed(found)) {
+                return Err(invalid("The token's signature is wrong".into()));
+            }
+            // If the claims are invalid, the token is refused for good, even while the key for its
+            // signature is missing.
+            let claims = Claims::read(&claims, settings, now).map_err(invalid)?;
+            let (_, revision) = found.map_err(|lack| match lack {
+                Lack::Unknown => {
+                    let (kid, name) = (Excerpt(&kid).to_string(), algorithm.name);
+                    invalid(format!("The issuer shows no key {kid:?} for {name}").into())
+                }
+                Lack::Unavailable(why) => Problem::because(Code::IssuerUnavailable, why),
+            })?;
+            let expires_at = claims.expires_at;
+            (Caller::of(claims, tokens.reach(), hash, &self.refusals), Some(revision), expires_at)
+        };
+        caller.bound(self.auth.rates.as_ref());
+        Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })
+    }
+
+    /// Issues a token for a user or an agent.
+    ///
+    /// # Errors
+    /// `NotFound` if this server signs no tokens; `InvalidIssueRequest`, or the permission that the
+    /// caller lacks.
+    pub fn issue(&self, caller: &Caller, body: &[u8]) -> Result<Value, Problem> {
+        const CAUSE: &str = "Tokens are issued only where SECRET_KEY_BASE has 32 bytes or more";
+        let signer = self.auth.signer.as_ref();
+        let signer =
+            signer.ok_or_else(|| Refusal { message: CAUSE.into(), ..Code::NotFound.into() })?;
+        signer.issue(caller, body, seconds())
+    }
+}
+
+/// Seconds since 1970.
+fn seconds() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
+}

@@ -1,0 +1,142 @@
+//! Where a request's token stands: in its `Authorization` header, or where browsers can put it if they
+//! cannot set one.
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::{Challenge, Params, params};
+use hyper::header::{ACCEPT, AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+use hyper::{HeaderMap, Request};
+use serde_json::Value;
+
+/// What the client of Phoenix channels puts before a token in base64, as one of the protocols it offers.
+const OFFERED_TOKEN: &str = "base64url.bearer.phx.";
+
+/// Where a token may stand besides its header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InQuery {
+    Nowhere,
+    /// In `access_token`: the request is to last, or a page sends it while it is being closed.
+    AccessToken,
+    /// In `token` or among the protocols offered, and only there: what the channels' clients send.
+    Token,
+}
+
+/// What a gate looks at.
+#[derive(Debug, Clone, Copy)]
+pub struct Head<'a> {
+    headers: &'a HeaderMap,
+    query: &'a str,
+    in_query: InQuery,
+}
+
+impl<'a> Head<'a> {
+    pub fn of<B>(request: &'a Request<B>) -> Head<'a> {
+        let (headers, uri) = (request.headers(), request.uri());
+        let streams = |value: &hyper::header::HeaderValue| {
+            let value = value.as_bytes().to_ascii_lowercase();
+            value.windows(17).any(|part| part == b"text/event-stream")
+        };
+        let path: Vec<&str> =
+            uri.path().split('/').filter(|part| !part.is_empty()).take(7).collect();
+        // A page that is being closed can send a request, but no header with it.
+        let stops_run = matches!(path[..], ["v1", "sessions", _, "runs", _, "stop"]);
+        let in_query = if path == ["v1", "socket", "websocket"] {
+            InQuery::Token
+        } else if stops_run
+            // Official clients read the URL they are given, and set no header.
+            || matches!(path[..], ["v1", "stream", ..] | ["streams", _, ..])
+            || headers.contains_key(UPGRADE)
+            || headers.get_all(ACCEPT).iter().any(streams)
+        {
+            InQuery::AccessToken
+        } else {
+            InQuery::Nowhere
+        };
+        Head { headers, query: uri.query().unwrap_or_default(), in_query }
+    }
+
+    /// The token, if there is one.
+    ///
+    /// # Errors
+    /// `Malformed` if there are two, or what stands there is none.
+    pub fn token(&self) -> Result<Option<Cow<'a, str>>, Challenge> {
+        let header = self.header()?;
+        match self.in_query {
+            InQuery::Nowhere => Ok(header.map(Cow::Borrowed)),
+            InQuery::AccessToken => match (header, parameter(&mut self.params()?, "access_token")?)
+            {
+                (header, None) => Ok(header.map(Cow::Borrowed)),
+                (None, token) => Ok(token.map(Cow::Owned)),
+                (Some(_), Some(_)) => Err(Challenge::Malformed),
+            },
+            InQuery::Token => {
+                let mut params = self.params()?;
+                if params.contains_key("access_token") {
+                    return Err(Challenge::Malformed);
+                }
+                match (header, parameter(&mut params, "token")?, self.offered()?) {
+                    (None, Some(token), Some(offered)) if token != offered => {
+                        Err(Challenge::Malformed)
+                    }
+                    (Some(_), Some(_), _) | (Some(_), _, Some(_)) => Err(Challenge::Malformed),
+                    (_, token, offered) => Ok(token.or(offered).map(Cow::Owned)),
+                }
+            }
+        }
+    }
+
+    fn params(&self) -> Result<Params, Challenge> {
+        params::decode(self.query).map_err(|_| Challenge::Malformed)
+    }
+
+    /// The token among the protocols that a WebSocket's client offers. It encodes with either alphabet.
+    fn offered(&self) -> Result<Option<String>, Challenge> {
+        let offers = self.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+        let offers = offers.filter_map(|value| value.to_str().ok());
+        let offers = offers.flat_map(|value| value.split(','));
+        let mut tokens = offers.filter_map(|offer| offer.trim().strip_prefix(OFFERED_TOKEN));
+        let Some(token) = tokens.next() else { return Ok(None) };
+        let token = token.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        let token = URL_SAFE_NO_PAD.decode(token).ok().map(String::from_utf8);
+        match (token, tokens.next()) {
+            (Some(Ok(token)), None) if is_token(&token) => Ok(Some(token)),
+            _ => Err(Challenge::Malformed),
+        }
+    }
+
+    /// The token of the one `Authorization` header.
+    fn header(&self) -> Result<Option<&'a str>, Challenge> {
+        let mut headers = self.headers.get_all(AUTHORIZATION).iter();
+        let Some(header) = headers.next() else { return Ok(None) };
+        if headers.next().is_some() {
+            return Err(Challenge::Malformed);
+        }
+        let (scheme, token) = header
+            .to_str()
+            .ok()
+            .and_then(|text| text.split_once(' '))
+            .ok_or(Challenge::Malformed)?;
+        let token = token.trim_matches(' ');
+        if scheme.eq_ignore_ascii_case("bearer") && is_token(token) {
+            Ok(Some(token))
+        } else {
+            Err(Challenge::Malformed)
+        }
+    }
+}
+
+/// The token that a parameter holds, if there is one.
+fn parameter(params: &mut Params, name: &str) -> Result<Option<String>, Challenge> {
+    match params.remove(name) {
+        None => Ok(None),
+        Some(Value::String(token)) if is_token(&token) => Ok(Some(token)),
+        Some(_) => Err(Challenge::Malformed),
+    }
+}
+
+/// Whether a text is one token.
+fn is_token(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
+}

@@ -1,0 +1,140 @@
+//! Decides what a caller may do, for all APIs. Handlers ask before they read a request's body.
+//! [`Caller::call`] applies the rules that depend on the command, so no handler can omit them.
+//!
+//! | operation | who |
+//! | --- | --- |
+//! | on one session | the scope, and a token that reaches the session |
+//! | list, follow changes | the scope; no confined agent |
+//! | create | `session:create`; no confined agent |
+//! | set or shorten an expiry | `session:create`; see `expiry` for users and agents |
+//! | subscriptions, the topic `lifecycle` | the scope; a service that reaches its whole tenant |
+//! | issue tokens | a service that reaches its whole tenant |
+//! | contexts and conversations | no token |
+
+use http::{Challenge, Problem};
+use model::claims::Scope;
+use model::config::FASTPACA_API_KEY;
+use model::error::{Code, Refusal};
+use model::ids::SessionId;
+
+use super::{Caller, Source};
+
+/// The kind of principal that a caller acts as.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// A service, or any caller of a server without tokens.
+    Service,
+    User,
+    /// An agent that reaches its whole tenant.
+    Agent,
+    /// An agent whose token this server signed, or any agent if the issuer's reach is `own`.
+    ConfinedAgent,
+}
+
+impl Caller {
+    /// Checks that the token allows an operation, on one session or on none in particular.
+    ///
+    /// # Errors
+    /// `ForbiddenScope`, `ForbiddenSession`, or `Forbidden` for confined agents that name no
+    /// session; `TooManyRefusals` if the caller repeats refused requests too often.
+    pub fn may(&self, scope: Scope, session: Option<&SessionId>) -> Result<(), Problem> {
+        let code = match session {
+            _ if !self.has(scope) => Code::ForbiddenScope,
+            None if self.role == Role::ConfinedAgent => Code::Forbidden,
+            Some(session) if !self.only.is_empty() && !self.only.contains(session) => {
+                Code::ForbiddenSession
+            }
+            _ => return Ok(()),
+        };
+        self.refusals.check(&self.token, scope.name().as_bytes())?;
+        self.refusals.note(&self.token, scope.name().as_bytes());
+        Err(code.into())
+    }
+
+    /// Checks that the caller may create a session with this id.
+    ///
+    /// # Errors
+    /// As for [`Caller::may`].
+    pub fn may_create(&self, session: &SessionId) -> Result<(), Problem> {
+        self.may(Scope::Create, None)?;
+        self.may(Scope::Create, Some(session))
+    }
+
+    /// Checks that the caller may use subscriptions, which see all streams of a tenant. Returns that
+    /// tenant; `None` for all. Each operation needs its scopes too.
+    ///
+    /// # Errors
+    /// `Forbidden`.
+    pub fn may_subscribe(&self) -> Result<Option<Box<str>>, Problem> {
+        if self.role != Role::Service || !self.only.is_empty() {
+            let cause = "subscriptions need the token of a service, for all sessions of its tenant";
+            return Err(Problem::because(Code::Forbidden, cause));
+        }
+        Ok(self.fence.as_ref().map(|fence| fence.tenant_id.clone()))
+    }
+
+    /// Checks that the caller may follow the changes of all sessions of its tenant.
+    ///
+    /// # Errors
+    /// The permission that it lacks.
+    pub fn may_follow_tenant(&self) -> Result<(), Problem> {
+        if self.lock().is_some() {
+            return Err(Code::ForbiddenSession.into());
+        }
+        if self.role != Role::Service {
+            return Err(Code::Forbidden.into());
+        }
+        self.may(Scope::Read, None)
+    }
+
+    /// Checks that the caller may use contexts and conversations.
+    ///
+    /// # Errors
+    /// `Forbidden` for a caller with a token.
+    pub fn may_use_contexts(&self) -> Result<(), Code> {
+        if self.source == Source::Anybody { Ok(()) } else { Err(Code::Forbidden) }
+    }
+
+    /// Checks that the caller may have tokens issued.
+    ///
+    /// # Errors
+    /// The permission that it lacks.
+    pub(super) fn may_issue(&self) -> Result<(), Problem> {
+        let because = |code, cause: &str| Err(Problem::because(code, cause));
+        match self.source {
+            Source::Anybody => Ok(()),
+            Source::Server => {
+                Err(Challenge::Invalid("A token that was issued here issues no others".into())
+                    .into())
+            }
+            Source::Issuer if self.role != Role::Service => {
+                because(Code::Forbidden, "only a service may have tokens issued")
+            }
+            Source::Issuer if !self.only.is_empty() => {
+                because(Code::ForbiddenSession, "a token for one session issues no others")
+            }
+            Source::Issuer if !self.has(Scope::Issue) && !self.has(Scope::Create) => {
+                because(Code::ForbiddenScope, "issuing needs auth:issue or session:create")
+            }
+            Source::Issuer => Ok(()),
+        }
+    }
+
+    /// Whether the caller may let any session expire that it may change.
+    pub(super) fn may_expire_any(&self) -> bool {
+        self.role == Role::Service || self.has(Scope::Delete)
+    }
+
+    /// Whether the token has a scope. A token that may append to a session may also stop its runs.
+    pub fn has(&self, scope: Scope) -> bool {
+        self.scopes.contains(&scope)
+            || (scope == Scope::Stop && self.scopes.contains(&Scope::Append))
+    }
+}
+
+/// The refusal of a token's request about a context or a conversation.
+pub(super) fn contexts_need_key() -> Refusal {
+    let key = FASTPACA_API_KEY.name;
+    let cause = format!("contexts and conversations have no tenant; beside tokens they need {key}");
+    Refusal::because(Code::Forbidden, cause)
+}

@@ -1,0 +1,128 @@
+//! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use http::{Connection, Problem};
+use model::api::{Reply, SessionRow};
+use model::ask::Ask;
+use model::error::Code;
+use model::ids::Seq;
+use model::life::Life;
+use model::limits::ANSWER_SECONDS;
+use node::{Gateway, Tail};
+
+use crate::auth::Caller;
+use crate::shared::Shared;
+
+/// A client's request as its handler sees it: where it came in, and on whose behalf it acts.
+#[derive(Debug)]
+pub struct Client<'a> {
+    pub connection: &'a Connection,
+    pub shared: &'a Rc<Shared>,
+    /// Who asks; its scopes and its lock have been compared with the route.
+    pub caller: Rc<Caller>,
+}
+
+impl Client<'_> {
+    /// Asks a shard, and waits for its answer no longer than [`ANSWER_SECONDS`]: by then the outcome
+    /// is unknown.
+    pub async fn ask(&self, ask: impl Into<Ask>) -> Result<Reply, Problem> {
+        let ask = ask.into();
+        let (shared, link) = (self.shared, &self.connection.link);
+        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
+        let is_read = ask.is_read();
+        let _write = (!is_read).then(|| shared.list_turns.write());
+        let call = pin!(self.caller.call(&shared.gateway, ask));
+        let answer = link.until(deadline, call).await;
+        let timed_out = match &answer {
+            None => true,
+            Some(Reply::Refused(refusal)) => refusal.code == Code::RaftTimeout,
+            Some(_) => false,
+        };
+        if timed_out && !is_read {
+            shared.gateway.stopper().status().note_write_timeout();
+        }
+        match answer {
+            None => Err(Code::RaftTimeout.into()),
+            Some(Reply::Refused(refusal)) => Err(refusal.into()),
+            Some(Reply::NotLeader { .. }) => Err(Code::RaftUnavailable.into()),
+            Some(Reply::Session(row)) if is_read && row.is_unfinished_copy() => {
+                Err(Code::SessionNotFound.into())
+            }
+            Some(reply) => Ok(reply),
+        }
+    }
+
+    /// The same connection for requests about the server's own sessions, which no token reaches.
+    pub(crate) fn as_server(&self) -> Client<'_> {
+        Client { caller: self.shared.gate.key_holder(), ..*self }
+    }
+
+    /// The same for a request whose reply is a session's row.
+    pub async fn row(&self, ask: impl Into<Ask>) -> Result<Box<SessionRow>, Problem> {
+        row(self, ask.into()).await
+    }
+
+    /// Opens a tail, and waits no longer for that than for a reply.
+    pub async fn follow(&self, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
+        let (shared, link) = (self.shared, &self.connection.link);
+        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
+        let opening = pin!(self.caller.follow(&shared.gateway, life, cursor));
+        Ok(link.until(deadline, opening).await.ok_or(Code::RaftTimeout)?.map_err(Box::new)?)
+    }
+}
+
+/// Asks a shard on behalf of a client.
+pub trait AsksShards {
+    /// The answer to a question that changes nothing.
+    fn ask(&self, query: Ask) -> impl Future<Output = Result<Reply, Problem>>;
+}
+
+impl AsksShards for Client<'_> {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
+        Client::ask(self, query).await
+    }
+}
+
+/// Without a connection that gives up waiting: its caller does.
+impl AsksShards for (&Gateway, &Caller) {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
+        let (gateway, caller) = self;
+        answered(caller.call(gateway, query).await)
+    }
+}
+
+/// On behalf of an operator, who reaches all sessions.
+impl AsksShards for Gateway {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
+        answered(self.call(query).await)
+    }
+}
+
+fn answered(reply: Reply) -> Result<Reply, Problem> {
+    match reply {
+        Reply::Refused(refusal) => Err(refusal.into()),
+        Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),
+        Reply::Session(row) if row.is_unfinished_copy() => Err(Code::SessionNotFound.into()),
+        reply => Ok(reply),
+    }
+}
+
+/// Sends a request whose reply is a session's row.
+///
+/// # Errors
+/// The shard's refusal.
+pub(crate) async fn row(shards: &impl AsksShards, ask: Ask) -> Result<Box<SessionRow>, Problem> {
+    match shards.ask(ask).await? {
+        Reply::Session(row) => Ok(row),
+        _ => Err(unexpected()),
+    }
+}
+
+/// A shard answered another question than it was asked.
+pub fn unexpected() -> Problem {
+    tracing::error!("a shard gave an answer of another kind than was asked for");
+    Code::InternalError.into()
+}

@@ -1,0 +1,148 @@
+//! Deletes a session, and the forks that keep its events.
+
+mod bridge;
+pub mod keeping_forks;
+
+use http::Problem;
+use model::api;
+use model::ask::{Ask, Query};
+use model::ending::{Delete, Deletion};
+use model::error::Code;
+use model::ids::{Micros, SessionId};
+use model::life::Life;
+
+use crate::audit::{self, Action, Actor, Entry};
+use crate::auth::Scope;
+use crate::client::{Client, unexpected};
+use crate::creation::holder;
+use crate::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
+
+/// Which forks are deleted with a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// Its forks, their forks, and so on, as far as the forks between them exist.
+    Connected,
+    /// All that its receipt names.
+    All,
+}
+
+/// Deletes the forks of a session.
+pub async fn delete_forks(
+    client: &Client<'_>,
+    session: &SessionId,
+    created_at: Option<Micros>,
+    reach: Reach,
+) -> Result<(), Problem> {
+    // The last ones first, so that a repetition finds those that are left.
+    let forks = forks_to_delete(client, session, created_at, reach).await?;
+    for KeepingFork { life, .. } in forks.into_iter().rev() {
+        delete_one(client, life.session, Some(life.created_at), Some(session)).await?;
+    }
+    Ok(())
+}
+
+/// Deletes one session, for any API. A failure of its bridge does not keep it from being deleted:
+/// a node that is full must still take deletions.
+///
+/// # Errors
+/// The shard's refusal.
+pub async fn delete_session(
+    client: &Client<'_>,
+    session: SessionId,
+    created_at: Option<Micros>,
+) -> Result<Box<Deletion>, Problem> {
+    delete_one(client, session, created_at, None).await
+}
+
+/// `with` is the session that the request names, if this one is deleted as its fork.
+async fn delete_one(
+    client: &Client<'_>,
+    session: SessionId,
+    created_at: Option<Micros>,
+    with: Option<&SessionId>,
+) -> Result<Box<Deletion>, Problem> {
+    let fork = holder(client, &session).await?.filter(|row| {
+        let is_it = created_at.is_none_or(|at| at == row.created_at);
+        is_it && row.forked_from.is_some() && client.caller.reaches(&row.creator)
+    });
+    if let Some(fork) = &fork
+        && let Err(problem) = bridge::build(client, fork).await
+    {
+        let (session, cause) = (session.as_str(), problem.code().name());
+        tracing::warn!(session, cause, "receipts of this fork's origin may miss its copied forks");
+    }
+    let created_at = created_at.map(|time| time.0);
+    let entry = Entry::new(Action::SessionDelete, Some(session.as_str()));
+    let mut change =
+        Entry { deleted_with: with.map(SessionId::to_string), ..entry }.begin(Actor::of(client));
+    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await;
+    if let Ok(deletion) = &deletion {
+        change.entry.tenant = Some(deletion.creator.tenant_id.to_string());
+        change.entry.created_at = Some(deletion.created_at.to_string());
+    }
+    change.end(audit::outcome(&deletion));
+    let deletion = deletion?;
+    if let Some(fork) = &fork {
+        // A bridge that stays holds no text.
+        let _ = bridge::prune(client, fork).await;
+    }
+    Ok(deletion)
+}
+
+/// Sends a request whose reply is the receipt of a deletion.
+pub async fn receipt(client: &Client<'_>, ask: impl Into<Ask>) -> Result<Box<Deletion>, Problem> {
+    match client.ask(ask).await? {
+        api::Reply::Deletion(deletion) => Ok(deletion),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The forks that keep events of a session, each after the one through which it was found. With
+/// `created_at` only those of the session that was created then.
+///
+/// # Errors
+/// `ForbiddenSession` if the caller does not reach one of them.
+async fn forks_to_delete(
+    client: &Client<'_>,
+    session: &SessionId,
+    created_at: Option<Micros>,
+    reach: Reach,
+) -> Result<Vec<KeepingFork>, Problem> {
+    let Some(origin) = life(client, session, created_at).await? else { return Ok(Vec::new()) };
+    let mut found = keeping_forks::find(&client.shared.gateway, origin.clone()).await?;
+    if reach == Reach::Connected {
+        found.retain_connected(origin);
+    }
+    for fork in &found.forks {
+        client.caller.may(Scope::Delete, Some(&fork.life.session))?;
+        if !client.caller.reaches(&fork.creator) {
+            let cause = "one of its forks is not the caller's; nothing was deleted";
+            return Err(Problem::because(Code::ForbiddenSession, cause));
+        }
+    }
+    if found.has_more {
+        let cause = format_args!("it has more than {FORKS_MAX} forks; delete some of them first");
+        return Err(Problem::because(Code::InvalidParameter, cause));
+    }
+    Ok(found.forks)
+}
+
+/// The session that a deletion is about. It may have expired or been deleted before its forks.
+async fn life(
+    client: &Client<'_>,
+    session: &SessionId,
+    created_at: Option<Micros>,
+) -> Result<Option<Life>, Problem> {
+    match client.row(Query::Session(session.clone())).await {
+        Ok(row) if created_at.is_none_or(|at| at == row.created_at) => return Ok(Some(row.life())),
+        Err(problem) if problem.code() != Code::SessionNotFound => return Err(problem),
+        Ok(_) | Err(_) => {}
+    }
+    match receipt(client, Query::Deletion(session.clone(), created_at)).await {
+        Ok(deletion) => {
+            Ok(Some(Life { session: deletion.session, created_at: deletion.created_at }))
+        }
+        Err(problem) if problem.code() == Code::SessionNotFound => Ok(None),
+        Err(problem) => Err(problem),
+    }
+}

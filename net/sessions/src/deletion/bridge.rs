@@ -1,0 +1,75 @@
+//! Keeps the path from a session to the forks of a deleted fork.
+//!
+//! A fork names only its own origin. Before a fork with forks is deleted, a hidden session without
+//! events takes its place among the forks of its origin. The id of this bridge names the deleted
+//! life. The bridge is deleted with the last fork that it leads to.
+
+use http::Problem;
+use model::api::SessionRow;
+use model::cluster::PROTOCOL_5;
+use model::ending::Delete;
+use model::error::Code;
+use model::fork::{BRIDGE_PREFIX, ForkOrigin};
+use model::history::{ImportedExtras, ImportedSession};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
+
+use super::keeping_forks;
+use crate::client::Client;
+use crate::clock::now;
+use crate::creation::{SessionBeginning, begin, holder};
+
+/// The deleted life that a session is the bridge of.
+pub(super) fn bridged(bridge: &SessionId) -> Option<Life> {
+    let (created_at, session) = bridge.as_str().strip_prefix(BRIDGE_PREFIX)?.split_once('/')?;
+    Some(Life { session: SessionId::new(session)?, created_at: Micros(created_at.parse().ok()?) })
+}
+
+fn id(life: &Life) -> SessionId {
+    let id = format!("{BRIDGE_PREFIX}{}/{}", life.created_at.0, life.session);
+    SessionId::new(id).expect("it has a prefix")
+}
+
+/// Creates the bridge of a fork that is about to be deleted, unless it has no forks.
+pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
+    let gateway = &client.shared.gateway;
+    // Nodes of 0.2.0 would list a bridge.
+    let Some(origin) = fork.forked_from.as_deref().filter(|_| PROTOCOL_5 <= gateway.protocol())
+    else {
+        return Ok(());
+    };
+    if !keeping_forks::may_exist(gateway, fork.life()).await {
+        return Ok(());
+    }
+    let made = ImportedSession {
+        title: None,
+        metadata: "{}".into(),
+        creator: fork.creator.clone(),
+        created_at: now().0,
+        updated_at: now().0,
+        version: 1,
+        hidden: true,
+        context: None,
+    };
+    let forked_from = Some(ForkOrigin { seq: Seq(0), ..origin.clone() });
+    let extras = ImportedExtras { forked_from, ..ImportedExtras::default() };
+    let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
+    match begin(&client.as_server(), &id(&fork.life()), made, beginning).await {
+        Err(problem) if problem.code() != Code::SessionExists => Err(problem),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Deletes the bridges that led only to a fork that is deleted now.
+pub(super) async fn prune(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
+    let (server, mut origin) = (client.as_server(), fork.forked_from.clone());
+    while let Some(life) = origin.map(|origin| origin.life())
+        && let Some(bridge) = holder(client, &id(&life)).await?
+        && !keeping_forks::may_exist(&client.shared.gateway, life).await
+    {
+        let created_at = Some(bridge.created_at.0);
+        server.ask(Delete { session: bridge.id, created_at, life: 0, at: 0 }).await?;
+        origin = bridge.forked_from;
+    }
+    Ok(())
+}

@@ -1,0 +1,256 @@
+//! Finds the forks that keep events of a session: its forks, their forks, and so on.
+//!
+//! | kind of fork | found by | after a fork between them was deleted |
+//! | --- | --- | --- |
+//! | shared | [`Query::Sharers`], and its origin | always |
+//! | of a stream | its ancestors | while that deletion has a receipt |
+//! | copied | its origin | by the [bridge](super::bridge) of that fork |
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+
+use http::Problem;
+use model::api::{List, Reply, SessionRow, Visibility};
+use model::ask::Query;
+use model::command::Principal;
+use model::ending::Deletion;
+use model::error::Code;
+use model::ids::{Micros, SessionId};
+use model::life::Life;
+use model::limits::LIST_LIMIT_MAX;
+use node::Gateway;
+
+use super::bridge::bridged;
+use crate::clock::now;
+
+/// A search ends once it has found more forks than this.
+pub(crate) const FORKS_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub struct KeepingFork {
+    pub life: Life,
+    pub creator: Principal,
+    /// The session that it is a fork of; `None` for a fork of a stream.
+    origin: Option<Life>,
+    has_expired: bool,
+}
+
+#[derive(Debug)]
+pub struct KeepingForks {
+    /// Each fork comes after the one through which it was found.
+    pub forks: Vec<KeepingFork>,
+    /// Whether the search has ended at its limit.
+    pub(crate) has_more: bool,
+}
+
+impl KeepingForks {
+    /// Keeps the forks to which a client gets from a session by listing forks, and expired ones among
+    /// those. A fork of a deleted fork has outlived it on purpose.
+    pub(crate) fn retain_connected(&mut self, origin: Life) {
+        let mut by_origin: BTreeMap<Option<Life>, Vec<KeepingFork>> = BTreeMap::new();
+        for fork in std::mem::take(&mut self.forks) {
+            by_origin.entry(fork.origin.clone()).or_default().push(fork);
+        }
+        let mut parents = vec![origin];
+        while let Some(parent) = parents.pop() {
+            for fork in by_origin.remove(&Some(parent)).unwrap_or_default() {
+                parents.extend((!fork.has_expired).then(|| fork.life.clone()));
+                self.forks.push(fork);
+            }
+        }
+    }
+}
+
+/// Finds the forks of a session that exists or was deleted, including those of other clients and
+/// those that have expired.
+pub async fn find(gateway: &Gateway, origin: Life) -> Result<KeepingForks, Problem> {
+    search(gateway, origin, FORKS_MAX).await
+}
+
+/// Whether a session has such a fork, or the search fails.
+pub(crate) async fn may_exist(gateway: &Gateway, origin: Life) -> bool {
+    !search(gateway, origin, 0).await.is_ok_and(|found| !found.has_more)
+}
+
+async fn search(gateway: &Gateway, origin: Life, limit: usize) -> Result<KeepingForks, Problem> {
+    let mut search = Search {
+        gateway,
+        limit,
+        found: KeepingForks { forks: Vec::new(), has_more: false },
+        named: BTreeSet::from([origin.clone()]),
+        queued: BTreeSet::from([origin.clone()]),
+        queue: VecDeque::from([(origin, Sharers::Unknown)]),
+        is_upgrading: false,
+    };
+    while !search.found.has_more
+        && let Some((life, sharers)) = search.queue.pop_front()
+    {
+        if sharers == Sharers::Unknown {
+            search.add_sharers(&life).await?;
+        }
+        search.add_direct_forks(&life).await?;
+        search.add_stream_forks(&life).await?;
+    }
+    Ok(search.found)
+}
+
+struct Search<'a> {
+    gateway: &'a Gateway,
+    /// The most forks to find.
+    limit: usize,
+    found: KeepingForks,
+    /// The origin and the forks that were found.
+    named: BTreeSet<Life>,
+    /// Sessions whose forks have yet to be listed, and all that were ever among them.
+    queue: VecDeque<(Life, Sharers)>,
+    queued: BTreeSet<Life>,
+    /// Whether a node of the previous release has refused a query. It lists no expired forks and
+    /// no sharers.
+    is_upgrading: bool,
+}
+
+/// Whether the sessions that share events of a session were found with those of its base.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Sharers {
+    Known,
+    Unknown,
+}
+
+impl Search<'_> {
+    async fn add_sharers(&mut self, life: &Life) -> Result<(), Problem> {
+        if self.is_upgrading {
+            return Ok(());
+        }
+        let (rows, more) = match self.rows(Query::Sharers(life.clone())).await {
+            Err(problem) if problem.code() == Code::ClusterUpgrading => {
+                self.is_upgrading = true;
+                return Ok(());
+            }
+            page => page?,
+        };
+        self.found.has_more |= more;
+        for row in rows {
+            // That session may be deleted, and have copied forks too.
+            if let Some(origin) = &row.forked_from {
+                self.enqueue(origin.life(), Sharers::Known);
+            }
+            self.add(row, Sharers::Known);
+        }
+        Ok(())
+    }
+
+    async fn add_direct_forks(&mut self, life: &Life) -> Result<(), Problem> {
+        let mut list = Some(List { forked_from: Some(life.session.clone()), ..List::default() });
+        while let Some(rows) = self.next_page(&mut list).await? {
+            let is_fork = |row: &SessionRow| {
+                row.forked_from.as_ref().is_some_and(|origin| origin.created_at == life.created_at)
+            };
+            rows.into_iter().filter(is_fork).for_each(|row| self.add(row, Sharers::Unknown));
+        }
+        Ok(())
+    }
+
+    /// A stream names its ancestors by their ids alone. So it counts only if its branch began while
+    /// this life had the id.
+    async fn add_stream_forks(&mut self, life: &Life) -> Result<(), Problem> {
+        let mut list = Some(List { descendants_of: Some(life.session.clone()), ..List::default() });
+        while let Some(rows) = self.next_page(&mut list).await? {
+            if rows.is_empty() {
+                continue;
+            }
+            let Some(lifetime) = self.lifetime(life).await? else { break };
+            for row in rows {
+                let fork = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
+                let ancestors = fork.into_iter().flat_map(|fork| &fork.ancestors);
+                // If the first fork of the branch still exists, its own list has this row.
+                let began_at = match ancestors.take_while(|id| **id != life.session).last() {
+                    None => Some(row.created_at),
+                    Some(first) => self.deletion(first, None).await?.map(|it| it.created_at),
+                };
+                if began_at.is_some_and(|at| lifetime.contains(&at) && at <= row.created_at) {
+                    self.add(row, Sharers::Unknown);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// When a session had its id; `None` if its deletion is forgotten.
+    async fn lifetime(&self, life: &Life) -> Result<Option<RangeInclusive<Micros>>, Problem> {
+        let end = match self.gateway.call(Query::Session(life.session.clone())).await {
+            Reply::Session(row) if row.created_at == life.created_at => Some(Micros(u64::MAX)),
+            Reply::Refused(refusal) if refusal.code != Code::SessionNotFound => {
+                return Err(refusal.into());
+            }
+            _ => self.deletion(&life.session, Some(life.created_at)).await?.map(|it| it.deleted_at),
+        };
+        Ok(end.map(|end| life.created_at..=end))
+    }
+
+    async fn deletion(
+        &self,
+        session: &SessionId,
+        created_at: Option<Micros>,
+    ) -> Result<Option<Box<Deletion>>, Problem> {
+        match self.gateway.call(Query::Deletion(session.clone(), created_at)).await {
+            Reply::Deletion(deletion) => Ok(Some(deletion)),
+            Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => Ok(None),
+            Reply::Refused(refusal) => Err(refusal.into()),
+            _ => Err(Code::RaftUnavailable.into()),
+        }
+    }
+
+    /// Reads a page of a list, and leaves the request for the next page in its place.
+    async fn next_page(
+        &mut self,
+        next: &mut Option<List>,
+    ) -> Result<Option<Vec<SessionRow>>, Problem> {
+        let Some(list) = next.take().filter(|_| !self.found.has_more) else { return Ok(None) };
+        let (rows, more) = loop {
+            let visibility =
+                if self.is_upgrading { Visibility::All } else { Visibility::WithExpired };
+            let page = List { limit: LIST_LIMIT_MAX, visibility, ..list.clone() };
+            match self.rows(Query::List(page)).await {
+                Err(problem) if problem.code() == Code::ClusterUpgrading && !self.is_upgrading => {
+                    self.is_upgrading = true;
+                }
+                page => break page?,
+            }
+        };
+        let last = rows.last().filter(|_| more);
+        *next = last.map(|last| List { cursor: Some(last.id.as_str().into()), ..list });
+        Ok(Some(rows))
+    }
+
+    async fn rows(&self, query: Query) -> Result<(Vec<SessionRow>, bool), Problem> {
+        match self.gateway.call(query).await {
+            Reply::Sessions { rows, more, .. } => Ok((rows, more)),
+            Reply::Refused(refusal) => Err(refusal.into()),
+            _ => Err(Code::RaftUnavailable.into()),
+        }
+    }
+
+    fn add(&mut self, row: SessionRow, sharers: Sharers) {
+        if let Some(deleted) = bridged(&row.id) {
+            return self.enqueue(deleted, Sharers::Unknown);
+        }
+        let life = row.life();
+        if !self.named.insert(life.clone()) {
+            return;
+        }
+        if self.found.forks.len() == self.limit {
+            self.found.has_more = true;
+            return;
+        }
+        self.enqueue(life.clone(), sharers);
+        let origin = row.forked_from.map(|origin| origin.life());
+        let has_expired = row.expires_at.is_some_and(|at| at <= now());
+        self.found.forks.push(KeepingFork { life, creator: row.creator, origin, has_expired });
+    }
+
+    fn enqueue(&mut self, life: Life, sharers: Sharers) {
+        if self.queued.insert(life.clone()) {
+            self.queue.push_back((life, sharers));
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The loop of a live reader, for every API. A [`Follower`] yields events, a gap, a keep-alive or
+//! an end with its reason, and returns credit to the shard. An API only formats what it yields.
+
+mod deadlines;
+
+use std::future::Future;
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
+use std::vec::IntoIter;
+
+use model::api::{Event, Gap, TailEnd, TailMessage};
+use model::ids::Seq;
+use model::run::RunId;
+use node::Tail;
+
+use crate::view::{Role, RunEvent, View};
+
+pub use deadlines::{Deadlines, Ending};
+
+/// What a reader gets next.
+#[derive(Debug)]
+pub enum Next {
+    /// [`Follower::take_event`] has at least one event.
+    Events,
+    /// The events after the cursor do not exist. The follower continues after the gap.
+    Gap(Box<Gap>),
+    /// Nothing was sent for a while, or the client may have disconnected.
+    KeepAlive,
+    End(Ending),
+}
+
+/// The last event of a stream of runs.
+#[derive(Debug, Clone, Copy)]
+pub enum Until {
+    /// The end of the run that is active.
+    EndOf(RunId),
+    Seq(Seq),
+}
+
+/// Where a follower's messages come from: a tail, or a buffer in front of one.
+pub trait Source {
+    /// The next message; `None` after the last one.
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TailMessage>>;
+
+    /// Frees `bytes` bytes of the tail's window.
+    fn credit(&mut self, bytes: u64);
+}
+
+impl Source for Tail {
+    #[inline]
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TailMessage>> {
+        pin!(self.next()).poll(cx)
+    }
+
+    #[inline]
+    fn credit(&mut self, bytes: u64) {
+        self.written(bytes);
+    }
+}
+
+/// One session's events for one reader.
+#[derive(Debug)]
+pub struct Follower<S = Tail> {
+    pub deadlines: Deadlines,
+    /// `None` if the session is closed and has no event after the first cursor.
+    source: Option<S>,
+    view: View,
+    until: Option<Until>,
+    /// Events that the view shows and the reader has not taken.
+    events: IntoIter<Event>,
+    is_replay: bool,
+    /// The last event that came with `events`, shown or not.
+    received: Seq,
+    cursor: Seq,
+    /// Whether the event that `until` names was received.
+    is_complete: bool,
+    /// Bytes of events that were encoded and not yet credited.
+    owed: u64,
+}
+
+impl<S: Source> Follower<S> {
+    /// Follows a source that begins after `cursor`.
+    pub fn new(deadlines: Deadlines, source: Option<S>, cursor: Seq, view: View) -> Self {
+        Follower {
+            deadlines,
+            source,
+            view,
+            until: None,
+            events: Vec::new().into_iter(),
+            is_replay: true,
+            received: cursor,
+            cursor,
+            is_complete: false,
+            owed: 0,
+        }
+    }
+
+    /// Sets the last event.
+    pub fn end_at(&mut self, until: Until) {
+        self.until = Some(until);
+    }
+
+    /// What the reader gets next. A deadline comes before the events that wait.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
+        if let Some(ending) = self.deadlines.ending() {
+            return Poll::Ready(Next::End(ending));
+        }
+        loop {
+            match self.poll_source(cx) {
+                Poll::Ready(Some(next)) => {
+                    self.deadlines.end_silence();
+                    return Poll::Ready(next);
+                }
+                Poll::Ready(None) if self.is_complete || !self.deadlines.is_response() => {}
+                // The view hides these events. Other connections get a turn before the next ones.
+                Poll::Ready(None) if !self.deadlines.is_silence_long() => {
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
+                Poll::Ready(None) | Poll::Pending => {
+                    return self.deadlines.poll_keep_alive(cx).map(|()| Next::KeepAlive);
+                }
+            }
+        }
+    }
+
+    /// One step of [`Follower::poll`] without the deadlines; `None` if the view hides what came.
+    pub fn poll_source(&mut self, cx: &mut Context<'_>) -> Poll<Option<Next>> {
+        let end = |end| Next::End(Ending::Tail(end));
+        Poll::Ready(Some(match &mut self.source {
+            _ if !self.events.as_slice().is_empty() => Next::Events,
+            _ if self.is_complete => Next::End(Ending::Complete),
+            None => end(TailEnd::SessionClosed),
+            Some(source) => match ready!(source.poll_next(cx)) {
+                Some(TailMessage::Events { events, replay }) => {
+                    return Poll::Ready(self.receive(events, replay).then_some(Next::Events));
+                }
+                Some(TailMessage::Gap(gap)) => {
+                    (self.cursor, self.received) = (gap.next, gap.next);
+                    Next::Gap(gap)
+                }
+                Some(TailMessage::Closed(why)) => end(why),
+                // The core that served the tail is gone.
+                None => end(TailEnd::Lost),
+                Some(
+                    TailMessage::Opened
+                    | TailMessage::Refused(_)
+                    | TailMessage::Elsewhere { .. }
+                    | TailMessage::Change(_)
+                    | TailMessage::Notice(_),
+                ) => {
+                    tracing::error!("a tail received an unexpected message");
+                    end(TailEnd::Unreadable)
+                }
+            },
+        }))
+    }
+
+    /// Keeps the events that the view shows. Returns whether there are any.
+    fn receive(&mut self, mut events: Vec<Event>, is_replay: bool) -> bool {
+        self.deadlines.shared.meters.tail_received(is_replay);
+        if let Some(last) = self.until.and_then(|until| until.position(&events)) {
+            events.truncate(last + 1);
+            self.is_complete = true;
+        }
+        self.received = events.last().map_or(self.received, |last| last.seq);
+        let (shown, hidden_bytes) = self.view.shown(events, is_replay);
+        self.credit(hidden_bytes);
+        let shows_any = !shown.is_empty();
+        if !shows_any {
+            self.cursor = self.received;
+        }
+        (self.events, self.is_replay) = (shown.into_iter(), is_replay);
+        shows_any
+    }
+
+    /// The next of the events that [`Next::Events`] announced.
+    #[inline]
+    pub fn take_event(&mut self) -> Option<Event> {
+        let event = self.events.next()?;
+        self.cursor = if self.events.as_slice().is_empty() { self.received } else { event.seq };
+        Some(event)
+    }
+
+    /// Where a reader continues after the events that it has taken, and those that the view hides.
+    pub fn cursor(&self) -> Seq {
+        self.cursor
+    }
+
+    /// Whether the present events are read from the log.
+    pub fn is_replay(&self) -> bool {
+        self.is_replay
+    }
+
+    /// Whether the session was closed at the cursor before the follower began.
+    pub fn is_closed(&self) -> bool {
+        self.source.is_none()
+    }
+
+    /// Records that `bytes` more bytes of events are on their way to the client.
+    pub fn encoded(&mut self, bytes: u64) {
+        self.owed += bytes;
+    }
+
+    /// All encoded bytes were written, so the shard may send as many again.
+    pub fn written(&mut self) {
+        let owed = std::mem::take(&mut self.owed);
+        self.credit(owed);
+    }
+
+    fn credit(&mut self, bytes: u64) {
+        if let Some(source) = &mut self.source {
+            source.credit(bytes);
+        }
+    }
+}
+
+impl Until {
+    fn position(self, events: &[Event]) -> Option<usize> {
+        events.iter().position(|event| match self {
+            Until::EndOf(run) => {
+                RunEvent::by_server(event) == Some(RunEvent { run, role: Role::Ended })
+            }
+            Until::Seq(last) => last <= event.seq,
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! A request's parameters: those of its body, and those of its query string that the body lacks.
+
+use bytes::Bytes;
+use http::body::unmarked;
+use http::link::Overdue;
+use http::{Connection, Params, Problem, Request, body, params};
+use model::error::Code;
+use model::limits::BODY_BYTES_MAX;
+use serde_json::Value;
+
+use crate::json::{JsonFields, error};
+
+/// Parameters as JSON text, from which the fields are borrowed.
+#[derive(Debug, Default)]
+pub struct Input {
+    body: Bytes,
+    query: Option<Vec<u8>>,
+    /// Whether a form field overrides the method with `PATCH`.
+    says_patch: bool,
+}
+
+impl Input {
+    /// Reads the body and the query string.
+    ///
+    /// # Errors
+    /// Those of [`body::read`].
+    pub async fn read(connection: &Connection, request: Request) -> Result<Input, Problem> {
+        Input::read_within(connection, Box::new(request), BODY_BYTES_MAX).await
+    }
+
+    /// The same, with a limit on the bytes of JSON that a form may become.
+    pub async fn read_within(
+        connection: &Connection,
+        request: Box<Request>,
+        form_bytes_max: usize,
+    ) -> Result<Input, Problem> {
+        let form = body::form(request.headers())?;
+        body::is_plain(request.headers())?;
+        let query = match request.uri().query() {
+            None | Some("") => None,
+            Some(query) => Some(Value::from(params::decode(query)?).to_string().into_bytes()),
+        };
+        let bodies = &connection.server.bodies;
+        let read = body::read(request.into_body(), &connection.link, bodies, BODY_BYTES_MAX).await;
+        let meters = &connection.server.meters;
+        match read.as_ref().map_err(Problem::code) {
+            Err(Code::EventStoreBackpressure) => meters.bodies_refused.increment(1),
+            Err(Code::RequestTimeout) => meters.timed_out(Overdue::Handler),
+            Ok(_) | Err(_) => {}
+        }
+        let raw = read?;
+        let Some(pairs) = body::pairs(&form, &raw)? else {
+            return Ok(Input { body: raw, query, says_patch: false });
+        };
+        let method = pairs.get("_method").and_then(Value::as_str);
+        let says_patch = method.is_some_and(|method| method.eq_ignore_ascii_case("PATCH"));
+        Ok(Input { body: body::form_as_json(pairs, form_bytes_max)?, query, says_patch })
+    }
+
+    /// The fields, each as its JSON text.
+    ///
+    /// # Errors
+    /// `InvalidJson`.
+    pub fn members(&self) -> Result<JsonFields<'_>, Problem> {
+        let body = JsonFields::parse(&self.body)?;
+        match &self.query {
+            None => Ok(body),
+            Some(query) => Ok(body.over(JsonFields::parse(query)?)),
+        }
+    }
+
+    /// Adds to a refusal without a position what is wrong with the body, and where: some strings
+    /// are decoded only when their field is read.
+    pub fn explain(&self, problem: Problem) -> Problem {
+        if problem == Code::InvalidJson.into() {
+            return error::explain(unmarked(&self.body));
+        }
+        problem
+    }
+
+    /// The JSON text of the body alone.
+    pub fn body(&self) -> &[u8] {
+        &self.body
+    }
+
+    /// The parameters of the query string alone; `None` if there is none.
+    pub fn query(&self) -> Option<Params> {
+        let query = self.query.as_ref()?;
+        Some(serde_json::from_slice(query).expect("it was written from parameters"))
+    }
+
+    /// Whether a form asks for its `POST` to be treated as a `PATCH`.
+    pub fn says_patch(&self) -> bool {
+        self.says_patch
+    }
+}
+
+/// The parameters of a request without a body.
+///
+/// # Errors
+/// `InvalidParameters` or `PayloadTooLarge`.
+pub fn query(request: &Request) -> Result<Params, Problem> {
+    params::decode(request.uri().query().unwrap_or_default())
+}

@@ -1,0 +1,249 @@
+//! The fields of a JSON object, each as the client's original text, so that what is stored is what
+//! was sent.
+//!
+//! A body is parsed once, in place, and no tree of values is built. If a name occurs twice, the
+//! last value counts. Unknown fields are skipped.
+
+pub mod error;
+pub mod scan;
+
+use std::borrow::Cow;
+
+use http::Problem;
+use http::body::unmarked;
+use memchr::memchr;
+use model::error::Code;
+use model::json::lossy_text;
+use model::limits::JSON_DEPTH_MAX;
+
+use crate::json::scan::{Scanner, scan};
+
+macro_rules! members {
+    ($($field:ident $name:literal,)*) => {
+        /// Known fields by name, as JSON text without surrounding white space.
+        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+        pub struct JsonFields<'a> {
+            $(#[doc = concat!("`", $name, "`")] pub $field: Option<&'a str>,)*
+        }
+
+        impl<'a> JsonFields<'a> {
+            /// Where the value of a field goes; `None` for an unknown field.
+            fn slot(&mut self, name: &str) -> Option<&mut Option<&'a str>> {
+                match name {
+                    $($name => Some(&mut self.$field),)*
+                    _ => None,
+                }
+            }
+
+            /// These fields, with those of `below` where a field is absent.
+            pub(crate) fn over(self, below: JsonFields<'a>) -> JsonFields<'a> {
+                JsonFields { $($field: self.$field.or(below.$field),)* }
+            }
+        }
+    };
+}
+
+members! {
+    kind "type",
+    payload "payload",
+    actor "actor",
+    producer_id "producer_id",
+    producer_seq "producer_seq",
+    producer_epoch "producer_epoch",
+    source "source",
+    metadata "metadata",
+    refs "refs",
+    idempotency_key "idempotency_key",
+    expected_seq "expected_seq",
+    events "events",
+    id "id",
+    title "title",
+    creator_principal "creator_principal",
+    expected_version "expected_version",
+    tenant_id "tenant_id",
+    to_seq "to_seq",
+    step "step",
+    request_id "request_id",
+    sequence_id "sequence_id",
+    close "close",
+    run "run",
+    ttl_seconds "ttl_seconds",
+    expires_at "expires_at",
+    starcite_run "starcite_run",
+    starcite_client "starcite_client",
+    fork "fork",
+    share "share",
+    session "session",
+    seq "seq",
+    encoding "encoding",
+}
+
+/// The most levels of a text that this program has written: a client's text may lie in it.
+const WRITTEN_DEPTH_MAX: usize = 2 * JSON_DEPTH_MAX;
+
+impl<'a> JsonFields<'a> {
+    /// Parses a JSON object; an empty body counts as an object without fields.
+    ///
+    /// # Errors
+    /// `InvalidJson`, with the cause and its position.
+    pub fn parse(body: &'a [u8]) -> Result<JsonFields<'a>, Problem> {
+        let body = unmarked(body);
+        if body.is_empty() {
+            return Ok(JsonFields::default());
+        }
+        let fields = std::str::from_utf8(body).ok().and_then(|text| {
+            let mut fields = JsonFields::default();
+            scan(text, JSON_DEPTH_MAX, |scanner| fields.fill(scanner))?;
+            Some(fields)
+        });
+        fields.ok_or_else(|| error::explain(body))
+    }
+
+    /// The fields of an object that this program has written or checked. `None` for any other text.
+    pub fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
+        let text = std::str::from_utf8(text.as_ref()).ok()?;
+        let mut fields = JsonFields::default();
+        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill(scanner))?;
+        Some(fields)
+    }
+
+    /// Takes the fields of the object that comes next.
+    fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
+        scanner.object(|name, value| {
+            // No known name has an unpaired surrogate.
+            if let Ok(Some(name)) = string(name)
+                && let Some(slot) = self.slot(&name)
+            {
+                *slot = Some(value);
+            }
+            Some(())
+        })
+    }
+
+    /// The fields of each object in a list that has passed [`JsonFields::parse`]. `None` for any other text, and if there
+    /// are more than `most`.
+    pub(crate) fn list(text: &'a str, most: usize) -> Option<Vec<JsonFields<'a>>> {
+        let mut objects = Vec::new();
+        scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+            scanner.list(|scanner| {
+                objects.push(JsonFields::default());
+                if most < objects.len() {
+                    return None;
+                }
+                objects.last_mut()?.fill(scanner)
+            })
+        })?;
+        Some(objects)
+    }
+}
+
+/// The elements of a list that has passed [`JsonFields::parse`]. `None` for any other text, and if there are more than
+/// `most`: a body has room for millions.
+pub fn elements(text: &str, most: usize) -> Option<Vec<&str>> {
+    let mut elements = Vec::new();
+    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+        scanner.list(|scanner| {
+            elements.push(scanner.passed(Scanner::value)?);
+            (elements.len() <= most).then_some(())
+        })
+    })?;
+    Some(elements)
+}
+
+/// A field that is present and not `null`: most fields treat both alike.
+pub fn given(member: Option<&str>) -> Option<&str> {
+    member.filter(|text| *text != "null")
+}
+
+/// Decodes a JSON string; `None` if the text is of another type.
+///
+/// # Errors
+/// `InvalidJson` if it contains an unpaired surrogate.
+pub fn string(text: &str) -> Result<Option<Cow<'_, str>>, Code> {
+    let Some(inner) = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
+        return Ok(None);
+    };
+    if memchr(b'\\', inner.as_bytes()).is_none() {
+        return Ok(Some(Cow::Borrowed(inner)));
+    }
+    let decoded = serde_json::from_str::<String>(text).map_err(|_| Code::InvalidJson)?;
+    Ok(Some(Cow::Owned(decoded)))
+}
+
+/// The fields of an object whose JSON text has passed [`JsonFields::parse`]; `None` if it is of
+/// another type.
+///
+/// # Errors
+/// `InvalidJson` if it is not valid.
+pub fn object(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
+    if !is_object(text) {
+        return Ok(None);
+    }
+    JsonFields::read(text).map(Some).ok_or(Code::InvalidJson)
+}
+
+pub fn is_object(text: &str) -> bool {
+    text.starts_with('{')
+}
+
+/// Whether an object, given as text, has no fields.
+pub(crate) fn is_empty(text: &str) -> bool {
+    let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    inner.is_some_and(|inner| inner.trim_ascii().is_empty())
+}
+
+/// All fields of an object in their order, with decoded names. An unpaired surrogate in a name
+/// becomes U+FFFD.
+///
+/// # Errors
+/// `InvalidJson` if it is not an object.
+pub fn all(text: &str) -> Result<Vec<(Cow<'_, str>, &str)>, Code> {
+    let members = raw_members(text).ok_or(Code::InvalidJson)?.into_iter();
+    members.map(|(name, value)| Ok((lossy_text(name).ok_or(Code::InvalidJson)?, value))).collect()
+}
+
+/// All fields of an object in their order, with names as JSON strings. `None` for any other text.
+pub(crate) fn raw_members(text: &str) -> Option<Vec<(&str, &str)>> {
+    let mut members = Vec::new();
+    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+        scanner.object(|name, value| {
+            members.push((name, value));
+            Some(())
+        })
+    })?;
+    Some(members)
+}
+
+/// Parses an integer: a JSON number without fraction or exponent, or a string of digits with an
+/// optional sign. `None` if it is anything else or exceeds 63 bits. With that limit, the successor
+/// of a stored number fits into 64 bits, and the archive's databases can hold it.
+///
+/// # Errors
+/// `InvalidJson` as for [`string`].
+pub fn integer(text: &str) -> Result<Option<i64>, Code> {
+    match string(text)? {
+        Some(inner) => Ok(digits(&inner)),
+        None => Ok(digits(text)),
+    }
+}
+
+/// A decimal integer: an optional sign and at least one digit.
+pub fn digits(text: &str) -> Option<i64> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if unsigned.is_empty() || !unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok()
+}
+
+/// An integer field of at least `least`.
+///
+/// # Errors
+/// `refusal` if it is anything else, `InvalidJson` as for [`string`].
+pub fn integer_from(name: &str, text: &str, least: i64, refusal: Code) -> Result<u64, Problem> {
+    let value = integer(text)?.filter(|value| least <= *value);
+    value.and_then(|value| u64::try_from(value).ok()).ok_or_else(|| {
+        let rule = format!("an integer from {least} to {}", i64::MAX);
+        Problem::field(refusal, name, Some(text), &rule)
+    })
+}

@@ -1,0 +1,34 @@
+//! Finds the life that a reader or writer means. Everything that reads or writes in several steps
+//! takes a [`Life`], so none of the steps reaches a later session with the same id.
+
+use http::{Problem, reply};
+use hyper::header::{HeaderName, HeaderValue};
+use model::ask::Query;
+use model::ids::{Micros, SessionId};
+use model::life::Life;
+
+use crate::client::{AsksShards, row};
+
+const CREATED_AT: HeaderName = HeaderName::from_static("starcite-created-at");
+
+/// The life that a client names, or else the present one. Shards check a named one with each step.
+///
+/// # Errors
+/// The shard's refusal.
+pub async fn find(
+    shards: &impl AsksShards,
+    session: SessionId,
+    created_at: Option<Micros>,
+) -> Result<Life, Problem> {
+    match created_at {
+        Some(created_at) => Ok(Life { session, created_at }),
+        None => Ok(row(shards, Query::Session(session).into()).await?.life()),
+    }
+}
+
+/// Tells a reader which life its response is about, so that it can name it in the next request.
+pub fn named(mut reply: reply::Reply, life: &Life) -> reply::Reply {
+    let time = HeaderValue::from_str(&life.created_at.to_string());
+    reply.headers_mut().insert(CREATED_AT, time.expect("a time has no control characters"));
+    reply
+}

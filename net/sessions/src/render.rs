@@ -1,0 +1,349 @@
+//! What clients read: rows and places as JSON.
+
+use std::collections::VecDeque;
+use std::io::Write;
+
+use bytes::Bytes;
+use http::problem;
+use model::api::{Appended, Gap, ListOrder, SessionRow, TailEnd};
+use model::cluster::MemberId;
+use model::command::Principal;
+use model::ending::{Deletion, Holder};
+use model::error::Refusal;
+use model::ids::{Seq, SessionId};
+use model::intent::is_private;
+use model::limits::PAGE_BYTES_MAX;
+use model::run::{LinesReply, RunRecord};
+
+use crate::events_page::Page;
+use crate::session::write_place;
+
+/// Room for a row's names and short values.
+const ROW_BYTES: usize = 512;
+
+/// A session's row.
+pub fn session(row: &SessionRow) -> Bytes {
+    let mut out = Vec::with_capacity(ROW_BYTES + row.metadata.len());
+    write_session(&mut out, row, None);
+    out.into()
+}
+
+/// A page of rows. Rows beyond [`PAGE_BYTES_MAX`] are left for the next page; the first is always
+/// shown.
+pub fn sessions(
+    rows: &[SessionRow],
+    last_events: &[Option<Bytes>],
+    more: bool,
+    order: &ListOrder,
+) -> Bytes {
+    let mut out = Vec::with_capacity(ROW_BYTES * (rows.len() + 1));
+    out.extend_from_slice(b"{\"sessions\":[");
+    let (mut passed, mut is_first) = (0, true);
+    for row in rows {
+        // The page goes on behind a session that no client sees.
+        if is_private(row.id.as_str()) || row.is_unfinished_copy() {
+            passed += 1;
+            continue;
+        }
+        let event = last_events.get(passed).and_then(Option::as_ref);
+        if !is_first {
+            let event_bytes = event.map_or(0, |event| event.len());
+            if PAGE_BYTES_MAX < out.len() + row.metadata.len() + event_bytes {
+                break;
+            }
+            out.push(b',');
+        }
+        write_session(&mut out, row, event);
+        is_first = false;
+        passed += 1;
+    }
+    out.extend_from_slice(b"],\"next_cursor\":");
+    match rows[..passed].last() {
+        Some(last) if more || passed < rows.len() => match order {
+            ListOrder::ById => write_string(&mut out, last.id.as_str()),
+            ListOrder::Recent(_) => write_string(&mut out, &write_place(last)),
+        },
+        Some(_) | None => out.extend_from_slice(b"null"),
+    }
+    out.push(b'}');
+    out.into()
+}
+
+/// The place of an appended event.
+pub fn appended(appended: &Appended, stops: bool) -> Bytes {
+    let mut out = Vec::with_capacity(RECEIPT_BYTES);
+    write_receipt(&mut out, appended);
+    if stops {
+        add_stop(&mut out);
+    }
+    out.into()
+}
+
+/// Tells a worker that it was asked to stop.
+fn add_stop(object: &mut Vec<u8>) {
+    object.pop();
+    object.extend_from_slice(b",\"stop\":true}");
+}
+
+/// The places of the events of a batch, in their order.
+pub fn appended_batch(events: &[Appended], stops: bool) -> Bytes {
+    let mut out = Vec::with_capacity(events.len() * RECEIPT_BYTES);
+    for (place, appended) in events.iter().enumerate() {
+        out.extend_from_slice(if place == 0 { b"{\"events\":[" } else { b"," });
+        write_receipt(&mut out, appended);
+    }
+    out.extend_from_slice(b"]}");
+    if stops {
+        add_stop(&mut out);
+    }
+    out.into()
+}
+
+/// Room for the place of an event, unless its numbers are uncommonly long.
+const RECEIPT_BYTES: usize = 112;
+
+fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
+    let Appended { seq, last_seq, deduped, archived_seq } = appended;
+    let mut put = |name: &[u8], number: Seq| {
+        out.extend_from_slice(name);
+        out.extend_from_slice(itoa::Buffer::new().format(number.0).as_bytes());
+    };
+    put(b"{\"seq\":", *seq);
+    put(b",\"last_seq\":", *last_seq);
+    put(
+        if *deduped { b",\"deduped\":true,\"cursor\":" } else { b",\"deduped\":false,\"cursor\":" },
+        *seq,
+    );
+    put(b",\"committed_cursor\":", *archived_seq);
+    out.push(b'}');
+}
+
+/// A page of events, in pieces that share the events' bytes.
+pub fn events(page: &Page) -> VecDeque<Bytes> {
+    let Page { events, last_seq, next_cursor, previous_cursor } = page;
+    let mut pieces = VecDeque::with_capacity(2 * events.len() + 1);
+    let mut before: &'static [u8] = b"{\"events\":[";
+    for event in events {
+        pieces.push_back(Bytes::from_static(before));
+        pieces.push_back(event.json.clone());
+        before = b",";
+    }
+    let start = if events.is_empty() { "{\"events\":[" } else { "" };
+    let cursor = |seq: &Option<Seq>| seq.map_or_else(|| "null".to_owned(), |seq| seq.to_string());
+    let (next, previous) = (cursor(next_cursor), cursor(previous_cursor));
+    let cursors = format!("\"next_cursor\":{next},\"previous_cursor\":{previous}");
+    pieces.push_back(format!("{start}],{cursors},\"last_seq\":{last_seq}}}").into());
+    pieces
+}
+
+/// What a client is told whose cursor no event follows.
+pub fn gap(gap: &Gap) -> Bytes {
+    let Gap { reason, from, next, archived_seq, earliest } = gap;
+    let reason = reason.name();
+    let json = format!(
+        "{{\"type\":\"gap\",\"reason\":\"{reason}\",\"from_cursor\":{from},\"next_cursor\":{next},\
+         \"committed_cursor\":{archived_seq},\"earliest_available_cursor\":{earliest}}}"
+    );
+    json.into()
+}
+
+/// Why a session has no more events, for those who follow it.
+pub fn end(end: TailEnd, last_seq: Seq) -> String {
+    match end {
+        TailEnd::SessionClosed => {
+            format!("{{\"reason\":\"session_closed\",\"last_seq\":{last_seq}}}")
+        }
+        TailEnd::SessionDeleted => "{\"reason\":\"session_deleted\"}".to_owned(),
+        TailEnd::TooSlow | TailEnd::Unreadable | TailEnd::Lost => {
+            unreachable!("the session may have more events")
+        }
+    }
+}
+
+/// The answer to a deletion.
+pub fn deleted(deletion: &Deletion) -> Bytes {
+    let mut out = Vec::with_capacity(128);
+    out.extend_from_slice(b"{\"id\":");
+    write_string(&mut out, deletion.session.as_str());
+    write(&mut out, format_args!(",\"deleted_at\":\"{}\"}}", deletion.deleted_at));
+    out.into()
+}
+
+/// What became of a deleted session, and which forks have some of its events. `name` gives the names of nodes.
+pub fn deletion(
+    deletion: &Deletion,
+    forks: &[SessionId],
+    name: impl Fn(MemberId) -> Option<String>,
+) -> Bytes {
+    let Deletion { session, created_at, deleted_at, erased_at, waiting_for, .. } = deletion;
+    let mut out = Vec::with_capacity(256);
+    out.extend_from_slice(b"{\"id\":");
+    write_string(&mut out, session.as_str());
+    let times = format_args!(",\"created_at\":\"{created_at}\",\"deleted_at\":\"{deleted_at}\"");
+    write(&mut out, times);
+    if let Some(at) = erased_at {
+        write(&mut out, format_args!(",\"erased_at\":\"{at}\""));
+    } else {
+        let holder = |holder: &Holder| match holder {
+            Holder::Node(member) => {
+                let name = name(*member).unwrap_or_else(|| format!("{:016x}", member.0));
+                format!("node {name}")
+            }
+            Holder::Archive(archive) => format!("archive {archive}"),
+        };
+        let names: Vec<String> = waiting_for.iter().map(holder).collect();
+        out.extend_from_slice(b",\"waiting_for\":");
+        serde_json::to_writer(&mut out, &names).expect("texts can be written to memory");
+    }
+    if !forks.is_empty() {
+        let names: Vec<&str> = forks.iter().map(SessionId::as_str).collect();
+        out.extend_from_slice(b",\"kept_by\":");
+        serde_json::to_writer(&mut out, &names).expect("texts can be written to memory");
+    }
+    out.push(b'}');
+    out.into()
+}
+
+/// What the log has of a stream.
+pub fn piped(lines: &LinesReply, after_done: Option<&str>) -> Bytes {
+    let mut out = Vec::with_capacity(RECEIPT_BYTES);
+    out.push(b'{');
+    write_lines(&mut out, lines);
+    if let Some(text) = after_done {
+        write(&mut out, format_args!(",\"after_done\":{}", model::json::quoted(text)));
+    }
+    out.push(b'}');
+    if lines.stops {
+        add_stop(&mut out);
+    }
+    out.into()
+}
+
+/// A refusal within a stream, with what the log has of it. `line` is the event that was refused.
+pub fn pipe_refused(refusal: &Refusal, lines: &LinesReply, line: u64) -> Bytes {
+    let mut out = problem::json(refusal);
+    out.pop();
+    out.push(b',');
+    write_lines(&mut out, lines);
+    write(&mut out, format_args!(",\"line\":{line}}}"));
+    out.into()
+}
+
+fn write_lines(out: &mut Vec<u8>, LinesReply { count, first, last, .. }: &LinesReply) {
+    if 0 < *count {
+        write(out, format_args!("\"first_seq\":{first},\"last_seq\":{last},"));
+    }
+    write(out, format_args!("\"events\":{count}"));
+}
+
+/// A run that has begun.
+pub fn run_started(run: &RunRecord) -> Bytes {
+    let RunRecord { run, first, expires_at, .. } = run;
+    format!("{{\"run\":{run},\"seq\":{first},\"expires_at\":\"{expires_at}\"}}").into()
+}
+
+/// A run whose worker was heard.
+pub fn run_renewed(run: &RunRecord) -> Bytes {
+    let mut out = format!("{{\"expires_at\":\"{}\"}}", run.expires_at).into_bytes();
+    if run.stops {
+        add_stop(&mut out);
+    }
+    out.into()
+}
+
+/// An active run.
+pub fn run(run: &RunRecord) -> Bytes {
+    let mut out = Vec::with_capacity(256);
+    write_run(&mut out, run);
+    out.into()
+}
+
+/// A refusal because of the active run.
+pub fn run_active(refusal: &Refusal, active: &RunRecord) -> Bytes {
+    let mut out = problem::json(refusal);
+    out.pop();
+    out.extend_from_slice(b",\"active\":");
+    write_run(&mut out, active);
+    out.push(b'}');
+    out.into()
+}
+
+fn write_run(out: &mut Vec<u8>, record: &RunRecord) {
+    let RunRecord { run, worker, first, started_at, expires_at, stops } = record;
+    write(out, format_args!("{{\"run\":{run}"));
+    if let Some(worker) = worker {
+        write(out, format_args!(",\"worker\":{worker}"));
+    }
+    write(
+        out,
+        format_args!(
+            ",\"seq\":{first},\"started_at\":\"{started_at}\",\"expires_at\":\"{expires_at}\",\"stop\":{stops}}}"
+        ),
+    );
+}
+
+fn write_session(out: &mut Vec<u8>, row: &SessionRow, last_event: Option<&Bytes>) {
+    let Principal { tenant_id, id, kind } = &row.creator;
+    out.extend_from_slice(b"{\"id\":");
+    write_string(out, row.id.as_str());
+    out.extend_from_slice(b",\"title\":");
+    match &row.title {
+        Some(title) => write_string(out, title),
+        None => out.extend_from_slice(b"null"),
+    }
+    out.extend_from_slice(b",\"tenant_id\":");
+    write_string(out, tenant_id);
+    out.extend_from_slice(b",\"creator_principal\":{\"tenant_id\":");
+    write_string(out, tenant_id);
+    out.extend_from_slice(b",\"id\":");
+    write_string(out, id);
+    out.extend_from_slice(b",\"type\":");
+    write_string(out, kind);
+    out.extend_from_slice(b"},\"metadata\":");
+    out.extend_from_slice(row.metadata.as_bytes());
+    write(
+        out,
+        format_args!(
+            ",\"last_seq\":{},\"created_at\":\"{}\",\"updated_at\":\"{}\",\"version\":{},\"archived\":{}",
+            row.last_seq, row.created_at, row.updated_at, row.version, row.hidden
+        ),
+    );
+    if let Some(at) = row.last_event_at {
+        write(out, format_args!(",\"last_event_at\":\"{at}\""));
+    }
+    if row.closed {
+        out.extend_from_slice(b",\"closed\":true");
+    }
+    if row.importing {
+        out.extend_from_slice(b",\"importing\":true");
+    }
+    if let Some(at) = row.expires_at {
+        write(out, format_args!(",\"expires_at\":\"{at}\""));
+    }
+    if let Some(origin) = &row.forked_from {
+        out.extend_from_slice(b",\"forked_from\":{\"session\":");
+        write_string(out, origin.session.as_str());
+        write(out, format_args!(",\"seq\":{}}}", origin.seq));
+    }
+    if let Some(stream) = &row.stream {
+        out.extend_from_slice(b",\"content_type\":");
+        write_string(out, &stream.content_type);
+    }
+    if let Some(run) = &row.run {
+        out.extend_from_slice(b",\"run\":");
+        write_run(out, run);
+    }
+    if let Some(event) = last_event {
+        out.extend_from_slice(b",\"last_event\":");
+        out.extend_from_slice(event);
+    }
+    out.push(b'}');
+}
+
+fn write_string(out: &mut Vec<u8>, text: &str) {
+    serde_json::to_writer(out, text).expect("a string can be written to memory");
+}
+
+fn write(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
+    out.write_fmt(text).expect("text can be written to memory");
+}

@@ -1,0 +1,73 @@
+//! The state that all APIs of one core share.
+
+pub(crate) mod list_turns;
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use http::meters::exposition::Exposition;
+use http::server::Server;
+use http::{Problem, Request};
+use model::config::Secret;
+use node::Gateway;
+
+use crate::auth::{Auth, Caller, Gate, Head, api_key};
+use crate::changes::Changes;
+use crate::meters::Meters;
+use crate::shared::list_turns::ListTurns;
+
+#[derive(Debug)]
+pub struct Shared {
+    pub server: Rc<Server>,
+    pub gateway: Gateway,
+    pub gate: Gate,
+    /// The key of the older APIs, if one is configured.
+    pub api_key: Option<Secret>,
+    pub meters: Meters,
+    /// Changes of sessions, for the topics that subscribe to them.
+    pub changes: Changes,
+    /// The same with the sessions' activity, for topics and streams.
+    pub activity: Changes,
+    pub list_turns: ListTurns,
+}
+
+impl Shared {
+    pub fn new(
+        server: Server,
+        auth: Auth,
+        api_key: Option<Secret>,
+        exposition: &Exposition,
+    ) -> Shared {
+        Shared {
+            gateway: server.gateway.clone(),
+            server: Rc::new(server),
+            gate: Gate::new(auth),
+            api_key,
+            meters: Meters::new(exposition),
+            changes: Changes::of_sessions(),
+            activity: Changes::with_activity(),
+            list_turns: ListTurns::new(Instant::now()),
+        }
+    }
+
+    /// Authenticates a request. If the server takes tokens and has an API key, that key opens the
+    /// older APIs alone, and nothing else opens them.
+    pub async fn caller(
+        &self,
+        request: &Request,
+        is_older_api: bool,
+    ) -> Result<Rc<Caller>, Problem> {
+        if !self.gate.takes_tokens() || is_older_api {
+            api_key::check(self.api_key.as_ref(), request)?;
+        }
+        if self.gate.takes_tokens() && is_older_api && self.api_key.is_some() {
+            return Ok(self.gate.key_holder());
+        }
+        self.gate.admit(&Head::of(request)).await
+    }
+
+    /// Whether clients need a token or the API key. Server caches must then store no response.
+    pub fn needs_credentials(&self) -> bool {
+        self.gate.takes_tokens() || self.api_key.is_some()
+    }
+}

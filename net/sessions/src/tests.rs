@@ -1,0 +1,10 @@
+//! Tests of the parts that need no server.
+
+mod append;
+mod events_page;
+mod json_error;
+mod json_scan;
+mod list_turns;
+mod render;
+mod session;
+mod view;

@@ -1,0 +1,369 @@
+//! Which of a session's events a reader wants, and how: those of some types, with neighbours joined that differ in one
+//! text, or their payloads alone.
+
+mod join;
+mod run_event;
+
+pub use run_event::{Role, RunEvent};
+
+use std::cell::OnceCell;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+use http::Problem;
+use join::{Join, offset};
+use model::api::Event;
+use model::error::Code;
+use model::ids::Seq;
+use model::json::lossy_text;
+use model::json::surrogates::begins_with_low;
+use model::run::RunId;
+use serde_json::Value;
+
+use crate::json::JsonFields;
+
+/// Bytes that a joined event may have, unless one of its parts has more.
+const JOINED_BYTES_MAX: usize = 64 * 1024;
+/// Types and parts of a path that a reader may name.
+const NAMES_MAX: usize = 64;
+
+/// What a reader wants to see.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct View {
+    /// The wanted types; none for all.
+    types: Vec<TypeFilter>,
+    join: Option<Join>,
+    /// Whether the payload is shown alone.
+    is_payload: bool,
+    /// The runs whose events are shown; `None` for every event.
+    runs: Option<Runs>,
+}
+
+/// Runs whose events a reader wants, without the events about the runs themselves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Runs {
+    One(RunId),
+    All,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum TypeFilter {
+    Is(Box<str>),
+    BeginsWith(Box<str>),
+}
+
+impl View {
+    /// Reads `types`, `join`, `join_ignore` and `view`.
+    ///
+    /// # Errors
+    /// `InvalidParameter`.
+    pub fn read<'a>(param: impl Fn(&str) -> Option<&'a Value>) -> Result<View, Problem> {
+        let names = |name: &str, separator: char, rule: &str| -> Result<Vec<Box<str>>, Problem> {
+            let Some(value) = param(name) else { return Ok(Vec::new()) };
+            let names = value.as_str().map(|text| text.split(separator).map(Into::into));
+            let names: Vec<Box<str>> = names.into_iter().flatten().collect();
+            let is_good =
+                (1..=NAMES_MAX).contains(&names.len()) && names.iter().all(|it| !it.is_empty());
+            if is_good {
+                return Ok(names);
+            }
+            Err(Problem::field(Code::InvalidParameter, name, Some(&value.to_string()), rule))
+        };
+        let types = names(
+            "types",
+            ',',
+            "types with commas between them; `*` at the end stands for any rest",
+        )?;
+        let types = types.into_iter().map(|name| match name.strip_suffix('*') {
+            Some(begin) => TypeFilter::BeginsWith(begin.into()),
+            None => TypeFilter::Is(name),
+        });
+        let join = names(
+            "join",
+            '.',
+            "the path of a text in the payload, such as `text` or `choices.0.delta.content`",
+        )?;
+        let rule = "paths in the payload with commas between them, such as `id,choices.0.logprobs`";
+        let ignored = names("join_ignore", ',', rule)?;
+        let is_path = |path: &str| {
+            path.split('.').all(|name| !name.is_empty()) && path.split('.').count() <= NAMES_MAX
+        };
+        if let Some(path) = ignored.iter().find(|path| !is_path(path)) {
+            return Err(Problem::field(Code::InvalidParameter, "join_ignore", Some(path), rule));
+        }
+        if join.is_empty() && !ignored.is_empty() {
+            let rule = "given with `join_ignore`";
+            return Err(Problem::field(Code::InvalidParameter, "join", None, rule));
+        }
+        let join = (!join.is_empty()).then(|| Join::new(join, &ignored));
+        let is_payload = match param("view") {
+            None => false,
+            Some(value) if value.as_str() == Some("payload") => true,
+            Some(value) => {
+                let value = value.to_string();
+                return Err(Problem::field(
+                    Code::InvalidParameter,
+                    "view",
+                    Some(&value),
+                    "`payload`",
+                ));
+            }
+        };
+        Ok(View { types: types.collect(), join, is_payload, runs: None })
+    }
+
+    /// The payloads of runs.
+    pub fn of_runs(self, runs: Runs) -> View {
+        View { is_payload: true, runs: Some(runs), ..self }
+    }
+
+    /// Whether every event is shown by itself.
+    pub(crate) fn is_of_all(&self) -> bool {
+        self.types.is_empty() && self.join.is_none() && self.runs.is_none()
+    }
+
+    /// Whether nothing is changed.
+    pub fn is_plain(&self) -> bool {
+        self.is_of_all() && !self.is_payload
+    }
+
+    /// Whether only payloads are shown.
+    pub fn is_payload(&self) -> bool {
+        self.is_payload
+    }
+
+    /// Whether an event is shown, by itself or joined.
+    pub fn shows(&self, event: &Event) -> bool {
+        self.wants(&JsonFields::read(&event.json).unwrap_or_default())
+    }
+
+    fn wants(&self, fields: &JsonFields<'_>) -> bool {
+        let kind = fields.kind.and_then(lossy_text).unwrap_or_default();
+        let has_type = self.types.is_empty()
+            || self.types.iter().any(|filter| match filter {
+                TypeFilter::Is(name) => **name == *kind,
+                TypeFilter::BeginsWith(begin) => kind.starts_with(&**begin),
+            });
+        let is_output = |runs: Runs| {
+            let event = RunEvent::of(fields).filter(|event| event.role == Role::Output);
+            event.is_some_and(|event| runs == Runs::All || runs == Runs::One(event.run))
+        };
+        has_type && self.runs.is_none_or(is_output)
+    }
+
+    /// An event as it is written for the reader.
+    pub fn written(&self, event: Event) -> Event {
+        if !self.is_payload {
+            return event;
+        }
+        let text = std::str::from_utf8(&event.json).expect("an event is JSON");
+        let payload = JsonFields::read(text).and_then(|it| it.payload);
+        let json = match payload {
+            Some(payload) => event.json.slice_ref(payload.as_bytes()),
+            None => Bytes::from_static(b"null"),
+        };
+        Event { json, ..event }
+    }
+
+    /// What a tail shows of events that follow each other, and how many bytes of them it does not. Those that are replayed
+    /// are joined.
+    pub fn shown(&self, events: Vec<Event>, is_replay: bool) -> (Vec<Event>, u64) {
+        if self.is_plain() {
+            return (events, 0);
+        }
+        let bytes =
+            |events: &[Event]| events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+        let all = bytes(&events);
+        let join = self.join.as_ref().filter(|_| is_replay);
+        let mut selection = Selection { join, ..Selection::new(self) };
+        events.into_iter().for_each(|event| selection.push_back(event));
+        let shown = selection.into_events();
+        let hidden = all - bytes(&shown);
+        (shown, hidden)
+    }
+}
+
+/// Events that are shown, joined where the reader wants that. Grows at both ends.
+#[derive(Debug)]
+pub(crate) struct Selection<'a> {
+    view: &'a View,
+    /// `None` if events are not joined.
+    join: Option<&'a Join>,
+    shown: VecDeque<Shown>,
+}
+
+/// One event that is shown, made of one or more that follow each other.
+#[derive(Debug)]
+struct Shown {
+    /// The last of them, whose members count.
+    last: Event,
+    /// The first one's seq.
+    first: Seq,
+    /// Where the joined text stands in the last one, and what must be equal to join another.
+    joint: Option<Joint>,
+    /// The texts of the others, in their order, as they stand between their quotes.
+    texts: VecDeque<Bytes>,
+    /// Bytes that it has when it is written.
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Joint {
+    payload: Range<usize>,
+    text: Range<usize>,
+    /// Whether the joined text begins with the second half of a surrogate pair.
+    begins_with_low: bool,
+    /// Type, actor and producer.
+    writer: String,
+    /// The form of the payload without the text. It is computed only where the bytes differ.
+    rest: OnceCell<Option<Vec<u8>>>,
+}
+
+impl<'a> Selection<'a> {
+    pub(crate) fn new(view: &'a View) -> Selection<'a> {
+        Selection { view, join: view.join.as_ref(), shown: VecDeque::new() }
+    }
+
+    /// How many events are shown.
+    pub(crate) fn len(&self) -> usize {
+        self.shown.len()
+    }
+
+    /// The seq with which the event at a place begins.
+    pub(crate) fn first_at(&self, place: usize) -> Seq {
+        self.shown[place].first
+    }
+
+    /// Leaves out the first one.
+    pub(crate) fn pop_front(&mut self) {
+        self.shown.pop_front();
+    }
+
+    /// Leaves out the last one.
+    pub(crate) fn pop_back(&mut self) {
+        self.shown.pop_back();
+    }
+
+    /// Adds an event behind the others.
+    pub(crate) fn push_back(&mut self, event: Event) {
+        let Some(new) = self.seen(event) else { return };
+        match self.shown.back_mut() {
+            Some(before) if before.joins(&new, self.join) => before.append(new),
+            Some(_) | None => self.shown.push_back(new),
+        }
+    }
+
+    /// Adds an event before the others.
+    pub(crate) fn push_front(&mut self, event: Event) {
+        let Some(mut new) = self.seen(event) else { return };
+        match self.shown.pop_front() {
+            Some(behind) if new.joins(&behind, self.join) => new.append(behind),
+            Some(behind) => self.shown.push_front(behind),
+            None => {}
+        }
+        self.shown.push_front(new);
+    }
+
+    /// The events, as they are written for the reader.
+    pub(crate) fn into_events(self) -> Vec<Event> {
+        let view = self.view;
+        self.shown.into_iter().map(|shown| view.written(shown.into_event())).collect()
+    }
+
+    /// `None` for an event that is not wanted.
+    fn seen(&self, event: Event) -> Option<Shown> {
+        let (first, bytes) = (event.seq, event.json.len());
+        let joint = if self.view.is_of_all() {
+            None
+        } else {
+            let text = std::str::from_utf8(&event.json).expect("an event is JSON");
+            let fields = JsonFields::read(text).unwrap_or_default();
+            if !self.view.wants(&fields) {
+                return None;
+            }
+            self.join.and_then(|join| Joint::of(join, text, &fields))
+        };
+        Some(Shown { last: event, first, joint, texts: VecDeque::new(), bytes })
+    }
+}
+
+impl Joint {
+    fn of(join: &Join, event: &str, fields: &JsonFields<'_>) -> Option<Joint> {
+        let payload = fields.payload?;
+        let (start, text) = (offset(event, payload), join.text_in(payload)?);
+        // No JSON text has a NUL, so different writers have different bytes.
+        let writer = [fields.kind, fields.actor, fields.producer_id].map(Option::unwrap_or_default);
+        Some(Joint {
+            begins_with_low: begins_with_low(&payload[text.clone()]),
+            payload: start..start + payload.len(),
+            text: start + text.start..start + text.end,
+            writer: writer.join("\0"),
+            rest: OnceCell::new(),
+        })
+    }
+
+    /// The bytes of the payload before and after the text.
+    fn around<'a>(&self, event: &'a Event) -> [&'a [u8]; 2] {
+        let Joint { payload, text, .. } = self;
+        [&event.json[payload.start..text.start], &event.json[text.end..payload.end]]
+    }
+
+    fn rest(&self, join: &Join, event: &Event) -> Option<&[u8]> {
+        let payload = || std::str::from_utf8(&event.json[self.payload.clone()]).ok();
+        self.rest.get_or_init(|| join.form_of_rest(payload()?)).as_deref()
+    }
+}
+
+impl Shown {
+    /// Whether another one behind this one continues it.
+    fn joins(&self, behind: &Shown, join: Option<&Join>) -> bool {
+        let (Some(own), Some(other), Some(join)) = (&self.joint, &behind.joint, join) else {
+            return false;
+        };
+        // The bound gives way rather than part the halves of a surrogate pair.
+        let bytes_max = if other.begins_with_low { 2 * JOINED_BYTES_MAX } else { JOINED_BYTES_MAX };
+        let has_same_rest = || {
+            let rest = own.rest(join, &self.last);
+            rest.is_some() && rest == other.rest(join, &behind.last)
+        };
+        self.last.seq.next() == behind.first
+            && own.writer == other.writer
+            && self.bytes_with(behind) <= bytes_max
+            && (own.around(&self.last) == other.around(&behind.last) || has_same_rest())
+    }
+
+    /// Bytes of both, once joined: of this one only its text stays.
+    fn bytes_with(&self, behind: &Shown) -> usize {
+        let text = self.joint.as_ref().map_or(0, |joint| joint.text.len());
+        self.bytes - self.last.json.len() + text + behind.bytes
+    }
+
+    /// Joins the one behind.
+    fn append(&mut self, mut behind: Shown) {
+        self.bytes = self.bytes_with(&behind);
+        let own = self.joint.take().expect("it was compared");
+        self.texts.push_back(self.last.json.slice(own.text));
+        // The shorter list moves, so that joining backwards costs no more than forwards.
+        if self.texts.len() < behind.texts.len() {
+            self.texts.drain(..).rev().for_each(|text| behind.texts.push_front(text));
+            self.texts = behind.texts;
+        } else {
+            self.texts.extend(behind.texts);
+        }
+        self.last = behind.last;
+        self.joint = behind.joint.map(|it| Joint { begins_with_low: own.begins_with_low, ..it });
+    }
+
+    fn into_event(self) -> Event {
+        let Event { seq, json } = self.last;
+        let Some(Joint { text, .. }) = self.joint.filter(|_| !self.texts.is_empty()) else {
+            return Event { seq, json };
+        };
+        let mut joined = format!("{{\"first_seq\":{},", self.first).into_bytes();
+        joined.extend_from_slice(&json[1..text.start]);
+        self.texts.iter().for_each(|text| joined.extend_from_slice(text));
+        joined.extend_from_slice(&json[text.start..]);
+        Event { seq, json: joined.into() }
+    }
+}

@@ -1,0 +1,512 @@
+//! The two older APIs: `/v1/contexts` and `/v1/conversations`. Both are views of sessions: a
+//! message is an event, and the shard keeps the additional state.
+
+mod fields;
+mod live;
+mod log;
+mod message;
+mod notice;
+pub(crate) mod openapi;
+pub(crate) mod routes;
+mod settings;
+mod sockets;
+mod stream;
+pub(crate) mod token_count;
+mod window;
+
+use std::cmp::min;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use fields::{Fields, elements, whole};
+use http::headers::takes_json;
+use http::ws::Allowance;
+use http::ws::handshake::Handshake;
+use http::{Connection, Params, Problem, Reply, Request, body, reply};
+use hyper::{Method, StatusCode};
+use log::MessageLog;
+use message::{Rules, refuse};
+use model::api;
+use model::ask::{Ask, ContextQuery};
+use model::config::ContextSettings;
+use model::context::{
+    Action, Appended, Change, Compact, ContextReply, Kind, Message, MessagePlace, Record,
+    Replacement,
+};
+use model::error::Code;
+use model::ids::SessionId;
+use model::json::surrogates::replace_unpaired;
+use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
+use notice::ClientView;
+use routes::ContextOperation;
+use serde_json::Value;
+use sessions::audit::{Actor, Entry};
+use sessions::json::{digits, string};
+use sessions::{Client, Input, audit, input, unexpected};
+use stream::ContextStream;
+
+use crate::contexts::token_count::Counter;
+
+pub(crate) use live::Live;
+pub(crate) use notice::pushes;
+pub(crate) use routes::kind;
+pub use sockets::ContextSockets;
+pub(crate) use sockets::Permit;
+
+/// What the two APIs need beyond the state of all APIs.
+#[derive(Debug)]
+pub(crate) struct Contexts {
+    pub(crate) settings: ContextSettings,
+    pub(crate) sockets: ContextSockets,
+}
+
+/// Handles a request whose path belongs to one of the two APIs.
+pub(crate) async fn serve(
+    client: Client<'_>,
+    contexts: &Contexts,
+    kind: Kind,
+    request: Request,
+) -> Result<Reply, Problem> {
+    let reply = try_serve(client, contexts, kind, request).await;
+    reply.map_err(|problem| match problem {
+        Problem::Refused(refusal)
+            if matches!(
+                refusal.code,
+                Code::EventStoreBackpressure | Code::SessionStoreBackpressure
+            ) =>
+        {
+            // A message that differs from the code's default names the cause.
+            let is_plain = refusal.message == refusal.code.message();
+            let message = (!is_plain).then_some(refusal.message);
+            refuse(Code::RateLimited, message.unwrap_or(Code::RateLimited.message().into()))
+        }
+        _ => problem,
+    })
+}
+
+async fn try_serve(
+    client: Client<'_>,
+    contexts: &Contexts,
+    kind: Kind,
+    request: Request,
+) -> Result<Reply, Problem> {
+    let (operation, id) = routes::operation(kind, request.method(), request.uri().path())?;
+    if !takes_json(request.headers()) {
+        return Err(Code::NotAcceptable.into());
+    }
+    let (api, method) = (Api { client, contexts, kind, id }, request.method().clone());
+    let reply = handle(&api, operation, request).await;
+    audit::answered(audit::outcome(&reply), || {
+        (Actor::of(&api.client), audit_entry(&method, Some(api.id.as_str())))
+    });
+    reply
+}
+
+async fn handle(
+    api: &Api<'_>,
+    operation: ContextOperation,
+    request: Request,
+) -> Result<Reply, Problem> {
+    let (connection, kind) = (api.client.connection, api.kind);
+    match operation {
+        ContextOperation::Get => api.record(ContextQuery::Record(kind, api.id.clone())).await,
+        ContextOperation::Delete => api.delete().await,
+        ContextOperation::Messages => api.messages(&input::query(&request)?).await,
+        ContextOperation::Tail => api.tail(&input::query(&request)?).await,
+        ContextOperation::Window => api.window(&input::query(&request)?).await,
+        ContextOperation::Stream => api.stream(&request).await,
+        // A conversation needs no fields in the body.
+        ContextOperation::Put => {
+            let without = (kind == Kind::Context).then_some(Code::InvalidContextConfig);
+            let input = input(connection, request, without).await?;
+            api.put(&input).await.map_err(|problem| input.explain(problem))
+        }
+        ContextOperation::SetMetadata => {
+            let input = input(connection, request, Some(Code::InvalidMetadata)).await?;
+            api.set_metadata(&input).await.map_err(|problem| input.explain(problem))
+        }
+        ContextOperation::Append => {
+            let input = input(connection, request, Some(Code::InvalidMessage)).await?;
+            api.append(&input).await.map_err(|problem| input.explain(problem))
+        }
+        ContextOperation::Compact => {
+            let input = input(connection, request, Some(Code::InvalidReplacement)).await?;
+            api.compact(&input).await.map_err(|problem| input.explain(problem))
+        }
+    }
+}
+
+/// Reads the parameters. These APIs have always treated a body that is neither JSON nor a form as
+/// an empty one: `without` is the error if the request needs parameters.
+async fn input(
+    connection: &Connection,
+    request: Request,
+    without: Option<Code>,
+) -> Result<Input, Problem> {
+    body::is_plain(request.headers())?;
+    match Input::read(connection, request).await {
+        Err(Problem::Refused(refusal)) if refusal.code == Code::UnsupportedMediaType => {
+            without.map_or_else(|| Ok(Input::default()), |code| Err(refuse(code, refusal.message)))
+        }
+        input => input,
+    }
+}
+
+/// The context or conversation of one request.
+struct Api<'a> {
+    client: Client<'a>,
+    contexts: &'a Contexts,
+    kind: Kind,
+    id: SessionId,
+}
+
+impl Api<'_> {
+    async fn ask(&self, ask: impl Into<Ask>) -> Result<ContextReply, Problem> {
+        match self.client.ask(ask).await? {
+            api::Reply::Context(answer) => Ok(*answer),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn change(&self, action: Action) -> Result<ContextReply, Problem> {
+        let change = Change { kind: self.kind, session: self.id.clone(), at: 0, action };
+        self.ask(change).await
+    }
+
+    /// Sends a query that is answered with the record.
+    async fn record(&self, ask: ContextQuery) -> Result<Reply, Problem> {
+        match self.ask(ask).await? {
+            ContextReply::Record(record) => Ok(reply::json(StatusCode::OK, write_record(&record))),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// The same for a change.
+    async fn changed_record(&self, action: Action) -> Result<Reply, Problem> {
+        match self.change(action).await? {
+            ContextReply::Record(record) => {
+                let change = match self.kind {
+                    Kind::Context => "context.upserted",
+                    Kind::Conversation => "conversation.upserted",
+                };
+                self.log_change(change, record.last_seq.0, record.version);
+                Ok(reply::json(StatusCode::OK, write_record(&record)))
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Logs a change at the level `debug`, without the contents of messages.
+    fn log_change(&self, change: &str, seq: u64, version: u64) {
+        let id = self.id.as_str();
+        match self.kind {
+            Kind::Context => tracing::debug!(r#type = change, context_id = id, seq, version),
+            Kind::Conversation => {
+                tracing::debug!(r#type = change, conversation_id = id, seq, version);
+            }
+        }
+    }
+
+    async fn put(&self, input: &Input) -> Result<Reply, Problem> {
+        self.counter().prepare();
+        let put = settings::put(self.kind, &Fields::of_input(input)?)?;
+        self.changed_record(Action::Put(put)).await
+    }
+
+    async fn set_metadata(&self, input: &Input) -> Result<Reply, Problem> {
+        let fields = Fields::of_input(input)?;
+        let metadata = settings::metadata(fields.get("metadata").unwrap_or("null"))?.into();
+        self.changed_record(Action::SetMetadata(metadata)).await
+    }
+
+    async fn delete(&self) -> Result<Reply, Problem> {
+        let entry = Entry::new(audit::Action::ContextDelete, Some(self.id.as_str()));
+        let audited = entry.begin(Actor::of(&self.client));
+        let deleted = self.change(Action::Tombstone).await;
+        audited.end(audit::outcome(&deleted));
+        if let ContextReply::Record(record) = deleted? {
+            let change = match self.kind {
+                Kind::Context => "context.tombstoned",
+                Kind::Conversation => "conversation.tombstoned",
+            };
+            self.log_change(change, record.last_seq.0, record.version);
+        }
+        let mut reply = Reply::default();
+        *reply.status_mut() = StatusCode::NO_CONTENT;
+        Ok(reply)
+    }
+
+    fn counter(&self) -> Counter {
+        let settings = &self.contexts.settings;
+        Counter(match self.kind {
+            Kind::Context => settings.contexts,
+            Kind::Conversation => settings.conversations,
+        })
+    }
+
+    async fn append(&self, input: &Input) -> Result<Reply, Problem> {
+        let fields = Fields::of_input(input)?;
+        let rules = Rules::of_appends(self.kind);
+        let expected_version = if_version(&fields, input.query().as_ref())?;
+        let json = fields.get("message").ok_or_else(|| rules.refuse("message is missing"))?;
+        let read = message::read(json, rules, self.counter()).await?;
+        let message::Message { role, parts, metadata, part_types, tokens, is_counted } = read;
+        let source = if is_counted { "client" } else { "server" };
+        let payload = format!(
+            "\"role\":{role},\"parts\":{parts},\"token_count\":{tokens},\"token_source\":\"{source}\""
+        );
+        let (payload, metadata) = (payload.into(), metadata.into());
+        let message = Message { payload, metadata, tokens, part_types, expected_version };
+        let ContextReply::Appended(appended) = self.change(Action::Append(message)).await? else {
+            return Err(unexpected());
+        };
+        let Appended { seq, version } = appended;
+        let role = string(role)?.unwrap_or_default();
+        self.client.shared.meters.message_appended(&role, source, tokens);
+        self.log_change("message.appended", seq.0, version);
+        let count = match self.kind {
+            Kind::Context => "token_estimate",
+            Kind::Conversation => "token_count",
+        };
+        let body = format!("{{\"seq\":{seq},\"version\":{version},\"{count}\":{tokens}}}");
+        Ok(reply::json(StatusCode::CREATED, Bytes::from(body)))
+    }
+
+    async fn compact(&self, input: &Input) -> Result<Reply, Problem> {
+        let fields = Fields::of_input(input)?;
+        let expected_version = if_version(&fields, input.query().as_ref())?;
+        let refused = |why: &str| refuse(Code::InvalidReplacement, why.to_owned());
+        let each = fields.get("replacement").and_then(elements);
+        let each = each.ok_or_else(|| refused("replacement must be an array of messages"))?;
+        if WINDOW_ENTRIES_MAX < each.len() {
+            let why = format!("replacement must hold at most {WINDOW_ENTRIES_MAX} messages");
+            return Err(refused(&why));
+        }
+        let mut replacements = Vec::with_capacity(each.len());
+        for (place, json) in each.into_iter().enumerate() {
+            replacements.push(self.replacement(place, json).await?);
+        }
+        let compact = Compact { replacements, expected_version };
+        let ContextReply::Compacted(version) = self.change(Action::Compact(compact)).await? else {
+            return Err(unexpected());
+        };
+        Ok(reply::json(StatusCode::OK, Bytes::from(format!("{{\"version\":{version}}}"))))
+    }
+
+    async fn replacement(&self, place: usize, json: &str) -> Result<Replacement, Problem> {
+        let rules = Rules::of_replacement(place);
+        let read = message::read(json, rules, self.counter()).await?;
+        let message::Message { role, parts, metadata, part_types, tokens, .. } = read;
+        let fields = Fields::of(json)?.unwrap_or_default();
+        let seq = fields.get("seq").map(|text| {
+            whole(text).ok_or_else(|| rules.refuse("seq must be a whole number or null"))
+        });
+        let seq = seq.transpose()?;
+        let shown = seq.map_or_else(|| "null".to_owned(), |seq| seq.to_string());
+        let mut fragment = format!(
+            "\"seq\":{shown},\"role\":{role},\"parts\":{parts},\"token_count\":{tokens},\
+             \"metadata\":{metadata}"
+        );
+        let date = fields.get("inserted_at");
+        if let Some(date) = date {
+            string(date)?.ok_or_else(|| rules.refuse("inserted_at must be a string"))?;
+            fragment.push_str(",\"inserted_at\":");
+            fragment.push_str(date);
+        }
+        // Nodes of 0.2.0 refuse to import a window with half of a surrogate pair.
+        let (fragment, is_dated) = (replace_unpaired(&fragment).into(), date.is_some());
+        Ok(Replacement { seq, fragment, is_dated, tokens, part_types })
+    }
+
+    fn log(&self) -> MessageLog<'_> {
+        MessageLog { client: &self.client, kind: self.kind, id: &self.id }
+    }
+
+    /// The newest messages, in pages that count from the newest one.
+    async fn tail(&self, query: &Params) -> Result<Reply, Problem> {
+        let offset = number(query, "offset")?.unwrap_or(0).max(0).unsigned_abs();
+        let limit = limit(query)?.unwrap_or(MESSAGES_LIMIT_DEFAULT);
+        let events = or_none(self.log().newest(offset, limit).await)?;
+        let body = format!("{{\"messages\":{}}}", log::array(&events)?);
+        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
+    }
+
+    /// Messages in order, from any seq on.
+    async fn messages(&self, query: &Params) -> Result<Reply, Problem> {
+        // For conversations, a `from` below 0 means 0.
+        let from = match number(query, "from_seq")? {
+            Some(from) => Some(from),
+            None if self.kind == Kind::Conversation => {
+                number(query, "from")?.map(|from| from.max(0))
+            }
+            None => number(query, "from")?,
+        };
+        let to = number(query, "to_seq")?.map_or(u64::MAX, |to| to.max(0).unsigned_abs());
+        let cursor = number(query, "cursor")?;
+        if from.is_some() && cursor.is_some() {
+            let why = "cursor and from_seq exclude each other";
+            return Err(refuse(Code::InvalidPagination, why));
+        }
+        let limit = limit(query)?;
+        let (events, after) = match from {
+            Some(from) if from < 0 => {
+                let count = from.unsigned_abs();
+                let limit = limit.unwrap_or(count).min(count).min(MESSAGES_LIMIT_MAX);
+                let mut events = or_none(self.log().newest(0, limit).await)?;
+                events.retain(|event| event.seq.0 <= to);
+                (events, 0)
+            }
+            _ => {
+                let first = from.map(|from| from.max(1).unsigned_abs() - 1);
+                let after = first.unwrap_or(cursor.unwrap_or(0).max(0).unsigned_abs());
+                let limit = limit.unwrap_or(MESSAGES_LIMIT_DEFAULT);
+                (or_none(self.log().after(after, to, limit).await)?, after)
+            }
+        };
+        let next = events.last().map_or(after, |event| event.seq.0);
+        let next = if events.is_empty() && !self.exists().await? { 0 } else { next };
+        let body = format!("{{\"messages\":{},\"next_cursor\":{next}}}", log::array(&events)?);
+        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
+    }
+
+    async fn exists(&self) -> Result<bool, Problem> {
+        match self.ask(ContextQuery::Record(self.kind, self.id.clone())).await {
+            Err(problem) if is_missing(&problem) => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// Upgrades the connection to the context's stream. All errors are returned before that.
+    async fn stream(&self, request: &Request) -> Result<Reply, Problem> {
+        let handshake = Handshake::read(request)?;
+        let query = input::query(request)?;
+        let version = number(&query, "cursor")?.unwrap_or(0).max(0).unsigned_abs();
+        let has_messages = query.get("include_messages").is_none_or(|value| *value != "false");
+        let ContextReply::Window(window) = self.ask(ContextQuery::Window(self.id.clone())).await?
+        else {
+            return Err(unexpected());
+        };
+        let oldest = window.entries.iter().find_map(|entry| match entry.place {
+            MessagePlace::Logged(seq) => Some(seq.0),
+            MessagePlace::Replaced(_) => None,
+        });
+        let view = ClientView::new(version, has_messages, (window.version, oldest));
+        let Client { connection, shared, caller } = &self.client;
+        let link = &connection.link;
+        let permit = self.contexts.sockets.admit()?;
+        let live = Live::new(&shared.gateway, caller, self.kind, self.id.clone(), Some(version))?;
+        let stream = ContextStream::new(Rc::clone(shared), Rc::clone(link), live, view, permit);
+        Ok(handshake.accept(connection, Allowance::READER, stream))
+    }
+
+    async fn window(&self, query: &Params) -> Result<Reply, Problem> {
+        let expected = version(query)?;
+        let budget = match query.get("budget_tokens").and_then(Value::as_str) {
+            None => None,
+            Some(text) => {
+                let budget = digits(text).and_then(|budget| u64::try_from(budget).ok());
+                let budget = budget.filter(|budget| 0 < *budget);
+                Some(budget.ok_or_else(|| {
+                    let why = "budget_tokens must be a whole number above zero";
+                    refuse(Code::InvalidParameter, why)
+                })?)
+            }
+        };
+        let ContextReply::Window(view) = self.ask(ContextQuery::Window(self.id.clone())).await?
+        else {
+            return Err(unexpected());
+        };
+        if let Some(expected) = expected
+            && expected != view.version
+        {
+            return Err(window::changed(view.version));
+        }
+        let body = window::write(view, budget, self.log()).await?;
+        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
+    }
+}
+
+/// No messages if the context or conversation does not exist: clients read its tail before they
+/// write.
+fn or_none(found: Result<Vec<api::Event>, Problem>) -> Result<Vec<api::Event>, Problem> {
+    match found {
+        Err(problem) if is_missing(&problem) => Ok(Vec::new()),
+        found => found,
+    }
+}
+
+fn is_missing(problem: &Problem) -> bool {
+    let Problem::Refused(refusal) = problem else { return false };
+    matches!(refusal.code, Code::ContextNotFound | Code::ConversationNotFound)
+}
+
+/// A number in a query string; `None` if it is absent.
+fn number(query: &Params, name: &str) -> Result<Option<i64>, Problem> {
+    let Some(value) = query.get(name) else { return Ok(None) };
+    let number = value.as_str().and_then(digits);
+    number.map(Some).ok_or_else(|| {
+        refuse(Code::InvalidPagination, format!("{name} must be a whole number, not {value}"))
+    })
+}
+
+fn limit(query: &Params) -> Result<Option<u64>, Problem> {
+    let limit = number(query, "limit")?;
+    Ok(limit.map(|limit| min(limit.max(1).unsigned_abs(), MESSAGES_LIMIT_MAX)))
+}
+
+/// The version that a query string requires.
+fn version(query: &Params) -> Result<Option<u64>, Problem> {
+    let Some(value) = query.get("if_version") else { return Ok(None) };
+    let version = value.as_str().and_then(digits).and_then(|version| u64::try_from(version).ok());
+    version.map(Some).ok_or_else(|| bad_version(&value.to_string()))
+}
+
+/// The version that a request requires: a number in its body, else in its query string.
+fn if_version(fields: &Fields<'_>, query: Option<&Params>) -> Result<Option<u64>, Problem> {
+    match fields.get("if_version") {
+        Some(text) => {
+            let version = Some(text).filter(|text| !text.starts_with('"')).and_then(whole);
+            version.map(Some).ok_or_else(|| bad_version(text))
+        }
+        None if fields.has("if_version") => Ok(None),
+        None => query.map_or(Ok(None), version),
+    }
+}
+
+fn bad_version(text: &str) -> Problem {
+    let shown: String = text.chars().take(40).collect();
+    refuse(Code::InvalidParameter, format!("if_version must be a whole number, not {shown}"))
+}
+
+/// A record in the JSON format of its API.
+fn write_record(record: &Record) -> Bytes {
+    let Record { id, config, tombstoned, version, last_seq, archived_seq, metadata, .. } = record;
+    let id = Value::from(id.as_str());
+    let (created_at, updated_at) = (record.created_at, record.updated_at);
+    let seqs =
+        format!("\"version\":{version},\"last_seq\":{last_seq},\"archived_seq\":{archived_seq}");
+    let times = format!("\"created_at\":\"{created_at}\",\"updated_at\":\"{updated_at}\"");
+    let text = match config {
+        Some(config) => {
+            let status = if *tombstoned { "tombstoned" } else { "active" };
+            format!(
+                "{{\"id\":{id},\"status\":\"{status}\",\"token_budget\":{},\"trigger_ratio\":{},\
+                 \"policy\":{},{seqs},\"metadata\":{metadata},\"inserted_at\":\"{created_at}\",{times}}}",
+                config.token_budget, config.trigger_ratio, config.policy_json
+            )
+        }
+        None => format!(
+            "{{\"id\":{id},\"tombstoned\":{tombstoned},{seqs},\"metadata\":{metadata},{times}}}"
+        ),
+    };
+    text.into()
+}
+
+pub(crate) fn audit_entry(method: &Method, id: Option<&str>) -> Entry {
+    let action = match *method {
+        Method::GET | Method::HEAD => audit::Action::ContextRead,
+        Method::DELETE => audit::Action::ContextDelete,
+        _ => audit::Action::ContextChange,
+    };
+    Entry::new(action, id)
+}

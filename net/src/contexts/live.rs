@@ -1,0 +1,206 @@
+//! Follows one context or conversation: through a watch on its shard, and by reading the log for
+//! what the watch missed. So a client receives every message once and in order, even when nodes
+//! fail.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use model::api::{Event, EventsPage, Reply, TailMessage, Watch};
+use model::ask::{ContextQuery, Query};
+use model::context::{Kind, Notice, Progress};
+use model::error::{Code, Refusal};
+use model::ids::{Seq, SessionId};
+use node::{Gateway, Tail};
+use runtime::rt;
+use sessions::Caller;
+
+/// Messages read from the log at once.
+const PAGE_MESSAGES: u32 = 100;
+/// The pause before the next watch after one has ended.
+const PAUSE: Duration = Duration::from_millis(100);
+
+type Opening = Pin<Box<dyn Future<Output = Result<Tail, Refusal>>>>;
+type Reading = Pin<Box<dyn Future<Output = Result<Vec<Event>, Refusal>>>>;
+
+/// One client's subscription to one context or conversation.
+pub(crate) struct Live {
+    gateway: Gateway,
+    caller: Rc<Caller>,
+    kind: Kind,
+    id: SessionId,
+    /// The version that the client has; `None` if it wants only new messages.
+    version: Option<u64>,
+    /// The state that the client knows; `None` before the first watch has begun.
+    reported: Option<Progress>,
+    /// Notices to be returned next.
+    notices: VecDeque<Notice>,
+    /// Notices to be returned after the messages that are being read.
+    behind: VecDeque<Notice>,
+    /// A read of missed messages, up to a seq.
+    reading: Option<(Reading, Seq)>,
+    watch: Result<Tail, Opening>,
+}
+
+impl Live {
+    /// Subscribes to a context or conversation, which need not exist yet.
+    ///
+    /// # Errors
+    /// `Forbidden` for callers with a token: contexts and conversations belong to no tenant.
+    pub(crate) fn new(
+        gateway: &Gateway,
+        caller: &Rc<Caller>,
+        kind: Kind,
+        id: SessionId,
+        version: Option<u64>,
+    ) -> Result<Live, Code> {
+        caller.may_use_contexts()?;
+        Ok(Live {
+            watch: Err(open(gateway, kind, &id, Duration::ZERO)),
+            gateway: gateway.clone(),
+            caller: Rc::clone(caller),
+            kind,
+            id,
+            version,
+            reported: None,
+            notices: VecDeque::new(),
+            behind: VecDeque::new(),
+            reading: None,
+        })
+    }
+
+    /// The next notice. The first one reports the current state.
+    ///
+    /// # Errors
+    /// Why the subscription cannot go on.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Notice, Refusal>> {
+        loop {
+            if let Some(notice) = self.notices.pop_front() {
+                return Poll::Ready(Ok(notice));
+            }
+            if let Some((reading, until)) = &mut self.reading {
+                let (events, until) = (ready!(reading.as_mut().poll(cx)), *until);
+                self.reading = None;
+                match events {
+                    Ok(events) => self.read(events, until),
+                    Err(refusal) => return Poll::Ready(Err(refusal)),
+                }
+                continue;
+            }
+            if let Some(notice) = self.behind.pop_front() {
+                return Poll::Ready(Ok(notice));
+            }
+            match &mut self.watch {
+                Err(opening) => match ready!(opening.as_mut().poll(cx)) {
+                    Ok(tail) => self.watch = Ok(tail),
+                    Err(refusal) => return Poll::Ready(Err(refusal)),
+                },
+                Ok(tail) => {
+                    let message = ready!(pin!(tail.next()).poll(cx));
+                    tail.written(message.as_ref().map_or(0, TailMessage::window_bytes));
+                    if let Some(TailMessage::Notice(notice)) = message {
+                        self.heard(*notice);
+                    } else {
+                        self.watch = Err(open(&self.gateway, self.kind, &self.id, PAUSE));
+                    }
+                }
+            }
+        }
+    }
+
+    fn heard(&mut self, notice: Notice) {
+        match notice {
+            Notice::Began(progress) => self.began(progress),
+            Notice::Added(seq, _) => {
+                let reported = self.reported.get_or_insert_default();
+                // Each message increases the version by one.
+                reported.version += seq.0.saturating_sub(reported.last_seq.0);
+                if seq == reported.last_seq.next() {
+                    reported.last_seq = seq;
+                    self.notices.push_back(notice);
+                } else if reported.last_seq < seq {
+                    self.read_up_to(seq);
+                }
+            }
+            Notice::Compacted(progress) | Notice::Tombstoned(progress) => {
+                self.reported = Some(progress);
+                self.notices.push_back(notice);
+            }
+        }
+    }
+
+    /// A watch has begun: reads what happened between the last notice for the client and the
+    /// beginning of the watch.
+    fn began(&mut self, now: Progress) {
+        let reported = self.reported.unwrap_or_else(|| {
+            self.notices.push_back(Notice::Began(now));
+            self.version.map_or(now, |version| at_version(version, now))
+        });
+        self.reported = Some(Progress { last_seq: reported.last_seq, ..now });
+        if reported.last_seq < now.last_seq {
+            self.read_up_to(now.last_seq);
+        }
+        if compactions(reported) < compactions(now) {
+            self.behind.push_back(Notice::Compacted(now));
+        }
+        if now.tombstoned && !reported.tombstoned {
+            self.behind.push_back(Notice::Tombstoned(now));
+        }
+    }
+
+    /// Reads the messages after the last one that the client received.
+    fn read_up_to(&mut self, until: Seq) {
+        let cursor = self.reported.unwrap_or_default().last_seq;
+        let (gateway, caller) = (self.gateway.clone(), Rc::clone(&self.caller));
+        let page = EventsPage { session: self.id.clone(), cursor, limit: PAGE_MESSAGES };
+        let ask = Query::Context(ContextQuery::Messages(self.kind, page));
+        let reading = async move {
+            match caller.call(&gateway, ask).await {
+                Reply::Events { events, .. } if !events.is_empty() => Ok(events),
+                Reply::Refused(refusal) => Err(*refusal),
+                _ => Err(Code::RaftUnavailable.into()),
+            }
+        };
+        self.reading = Some((Box::pin(reading), until));
+    }
+
+    fn read(&mut self, events: Vec<Event>, until: Seq) {
+        let reported = self.reported.as_mut().expect("it is known what was missed");
+        for event in events {
+            reported.last_seq = event.seq;
+            let json = String::from_utf8_lossy(&event.json).into();
+            self.notices.push_back(Notice::Added(event.seq, json));
+        }
+        if reported.last_seq < until {
+            self.read_up_to(until);
+        }
+    }
+}
+
+/// The number of compactions that clients have requested: each increases the version, but takes no
+/// seq.
+fn compactions(progress: Progress) -> u64 {
+    progress.version.saturating_sub(progress.last_seq.0)
+}
+
+/// The least that a client with this version knows.
+fn at_version(version: u64, now: Progress) -> Progress {
+    if now.version <= version {
+        return Progress { tombstoned: false, ..now };
+    }
+    let last_seq = Seq(version.saturating_sub(compactions(now)).min(now.last_seq.0));
+    Progress { last_seq, version: last_seq.0, tombstoned: false, ..now }
+}
+
+fn open(gateway: &Gateway, kind: Kind, id: &SessionId, pause: Duration) -> Opening {
+    let (gateway, watch) = (gateway.clone(), Watch::Context(kind, id.clone()));
+    Box::pin(async move {
+        if !pause.is_zero() {
+            rt::sleep(pause).await;
+        }
+        gateway.follow(watch).await
+    })
+}

@@ -1,0 +1,66 @@
+//! The native API at `/v1/sessions`. [`routes`] has its table and calls the handlers beside it.
+//! `raw_tail`, `event_stream` and `changes_stream` are its live readers.
+
+pub(crate) mod changes_stream;
+mod create;
+mod delete;
+pub(crate) mod event_stream;
+mod events;
+mod fork;
+pub(crate) mod last_events;
+pub(crate) mod lines;
+pub(crate) mod openapi;
+mod pipe;
+pub(crate) mod raw_tail;
+pub(crate) mod routes;
+mod runs;
+mod session;
+mod tail;
+mod token;
+
+use http::headers::takes_json;
+use http::reply::Content;
+use http::{Problem, Reply, Request, sse};
+use hyper::HeaderMap;
+use model::error::Code;
+use routes::Operation;
+use sessions::audit::{Actor, Entry};
+use sessions::{Client, Input, Route, audit};
+
+use crate::operator::Operator;
+
+/// A request's parameters, or why they cannot be read: handlers count that as well.
+type Read = Result<Input, Problem>;
+
+/// Handles a request, if its caller may send it. `operator` knows the names of nodes.
+pub(crate) async fn serve(
+    client: &Client<'_>,
+    route: &Route<Operation>,
+    operator: Option<&Operator>,
+    request: Box<Request>,
+    content: &mut Content,
+) -> Result<Reply, Problem> {
+    let describe = || (Actor::of(client), Entry::of_route(route));
+    if let Some((scope, session)) = route.needs()
+        && let Err(problem) = client.caller.may(scope, session)
+    {
+        audit::answered(Err(problem.code()), describe);
+        return Err(problem);
+    }
+    if !takes_answer(route, request.headers()) {
+        return Err(Code::NotAcceptable.into());
+    }
+    let reply = routes::handle(client, route, operator, request, content).await;
+    // That handler writes its own audit line, since the ids are in the body.
+    if route.operation != Operation::CreateSession {
+        audit::answered(audit::outcome(&reply), describe);
+    }
+    reply
+}
+
+/// Whether the client takes what a route answers with.
+fn takes_answer(route: &Route<Operation>, headers: &HeaderMap) -> bool {
+    use Operation::{FollowChanges, FollowRun, FollowSession};
+    let is_stream = matches!(route.operation, FollowSession | FollowChanges | FollowRun);
+    takes_json(headers) || (is_stream && sse::is_wanted(headers))
+}

@@ -1,0 +1,146 @@
+//! The handler that creates a session.
+//!
+//! A request with an `idempotency_key` gets an id that follows from its creator and the key. So a
+//! repeated request finds the session of the first one, and no node stores keys.
+
+use http::{Problem, Reply, reply};
+use hyper::StatusCode;
+use model::api::SessionRow;
+use model::cluster::PROTOCOL_5;
+use model::command::{Create, Principal};
+use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
+use sessions::audit::{Action, Actor, Entry};
+use sessions::creation::new_session;
+use sessions::json::{JsonFields, given, string};
+use sessions::meters::Operation;
+use sessions::session::ID_BYTES;
+use sessions::{Client, audit, clock, creation, render, session};
+
+use crate::native::Read;
+use crate::native::fork::{self, Beginning};
+
+/// A request for a session.
+struct Creation {
+    create: Create,
+    expiry: Option<Expiry>,
+    from: Option<Beginning>,
+    /// Whether the id follows from an idempotency key.
+    has_key: bool,
+}
+
+pub(super) async fn session(client: &Client<'_>, input: Read) -> Result<Reply, Problem> {
+    let outcome = try_create(client, &input).await;
+    audit::answered(audit::outcome(&outcome), || (Actor::of(client), audit_entry(&input)));
+    let meters = client.shared.meters.of(&client.caller);
+    meters.ingested(Operation::CreateSession, &outcome);
+    if outcome.as_ref().is_ok_and(|reply| reply.status() == StatusCode::CREATED) {
+        meters.created();
+    }
+    outcome
+}
+
+/// The sessions that a request names.
+fn audit_entry(input: &Read) -> Entry {
+    let members = input.as_ref().ok().and_then(|input| input.members().ok()).unwrap_or_default();
+    let id = given(members.id).and_then(|id| string(id).ok().flatten());
+    let fork_of = Beginning::read(&members).ok().flatten().map(|from| from.session.to_string());
+    let action = if fork_of.is_some() { Action::SessionFork } else { Action::SessionCreate };
+    Entry { fork_of, ..Entry::new(action, id.as_deref()) }
+}
+
+async fn try_create(client: &Client<'_>, input: &Read) -> Result<Reply, Problem> {
+    let input = input.as_ref().map_err(Problem::clone)?;
+    let members = input.members()?;
+    let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
+    let mut outcome = creation.send(client, &members).await;
+    // The source of a fork may have been deleted since the first request.
+    let may_exist = |problem: &Problem| match problem.code() {
+        Code::SessionExists => true,
+        Code::SessionNotFound => creation.has_key,
+        _ => false,
+    };
+    if outcome.as_ref().is_err_and(may_exist)
+        && let Some(row) = creation::holder(client, &creation.create.session).await?
+    {
+        if row.is_unfinished_copy() {
+            creation::replace(client, &row, &creation.create.creator).await?;
+            outcome = creation.send(client, &members).await;
+        } else if creation.has_key && row.creator == creation.create.creator {
+            creation.compare(&row)?;
+            return Ok(reply::json(StatusCode::OK, render::session(&row)));
+        }
+    }
+    Ok(reply::json(StatusCode::CREATED, render::session(&*outcome?)))
+}
+
+impl Creation {
+    fn read(client: &Client<'_>, members: JsonFields<'_>) -> Result<Creation, Problem> {
+        let from = Beginning::read(&members)?;
+        // A node of 0.2.0 copies under the id. A repeated request could reach one, and fork twice.
+        let is_upgraded = PROTOCOL_5 <= client.shared.gateway.protocol();
+        let shares = is_upgraded && from.as_ref().is_some_and(|from| from.shares);
+        let id = given(members.id).filter(|_| !shares);
+        let mut create = new_session(client, &JsonFields { id, ..members })?;
+        let key = given(members.idempotency_key).filter(|_| id.is_none()).map(key).transpose()?;
+        if id.is_none() && client.caller.lock().is_none() {
+            if let Some(key) = &key {
+                create.session = session::generated_id(id_bytes(&create.creator, key));
+            }
+            if let Some(from) = &from {
+                let placement = client.shared.gateway.placement();
+                create.session =
+                    placement.id_beside(from.session.as_str(), create.session.as_str());
+            }
+        }
+        let expiry = session::expiry(&members, clock::now())?.flatten();
+        Ok(Creation { create, expiry, from, has_key: key.is_some() })
+    }
+
+    async fn send(
+        &self,
+        client: &Client<'_>,
+        members: &JsonFields<'_>,
+    ) -> Result<Box<SessionRow>, Problem> {
+        let create = self.create.clone();
+        match (&self.from, self.expiry) {
+            (Some(from), expiry) => fork::fork(client, members, from, create, expiry).await,
+            (None, Some(expiry)) => client.row(CreateExpiring { create, expiry }).await,
+            (None, None) => client.row(create).await,
+        }
+    }
+
+    /// Checks that the session of an earlier request with the key begins as this one wants. Title
+    /// and metadata may have changed since.
+    fn compare(&self, row: &SessionRow) -> Result<(), Problem> {
+        match (&self.from, row.forked_from.as_deref()) {
+            (None, None) => Ok(()),
+            (Some(from), Some(origin))
+                if from.session == origin.session && from.seq.is_none_or(|it| it == origin.seq) =>
+            {
+                Ok(())
+            }
+            _ => {
+                let cause = "the session that was created with it has another `fork`";
+                Err(Problem::because(Code::IdempotencyConflict, cause))
+            }
+        }
+    }
+}
+
+fn key(json: &str) -> Result<String, Problem> {
+    let key = string(json)?.filter(|key| !key.is_empty()).map(String::from);
+    let rule = "a non-empty string";
+    key.ok_or_else(|| Problem::field(Code::InvalidParameter, "idempotency_key", Some(json), rule))
+}
+
+/// What stands for the random bytes of an id. Repeated requests of later versions must get the same.
+fn id_bytes(creator: &Principal, key: &str) -> [u8; ID_BYTES] {
+    let mut hasher = blake3::Hasher::new_derive_key("starcite id of an idempotency key");
+    for part in [&*creator.tenant_id, &creator.kind, &creator.id, key] {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
+    }
+    let mut bytes = [0; ID_BYTES];
+    hasher.finalize_xof().fill(&mut bytes);
+    bytes
+}

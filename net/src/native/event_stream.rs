@@ -1,0 +1,132 @@
+//! A session's events as server-sent events, for browsers' `EventSource` and for `curl -N`. Each
+//! has its seq as `id`, so that a client which reconnects continues after the last one it has.
+
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::reply::StreamedBody;
+use http::{Reply, TailClosed, sse};
+use model::api::TailEnd;
+use model::ids::Seq;
+use model::life::Life;
+use model::limits::TAIL_OUT_BYTES;
+use node::Tail;
+use sessions::follow::{Deadlines, Ending, Follower, Next, Until};
+use sessions::meters::tenants::TenantMeters;
+use sessions::session::Start;
+use sessions::{Client, View, life, render};
+
+/// The events of one session for one client.
+pub(crate) struct EventStream {
+    follower: Follower,
+    meters: Rc<TenantMeters>,
+    shows_payloads: bool,
+    /// The last event that was sent to the client as `id`.
+    id_sent: Seq,
+    /// How the client chose its cursor, until the stream has begun.
+    start: Option<Start>,
+    ended: Option<TailClosed>,
+}
+
+impl EventStream {
+    /// The stream of a tail that begins after `cursor`.
+    pub(crate) fn new(
+        client: &Client<'_>,
+        tail: Tail,
+        (start, cursor): (Start, Seq),
+        view: View,
+    ) -> EventStream {
+        EventStream {
+            shows_payloads: view.is_payload(),
+            follower: Follower::new(Deadlines::of_response(client), Some(tail), cursor, view),
+            meters: client.shared.meters.of(&client.caller),
+            id_sent: cursor,
+            start: Some(start),
+            ended: None,
+        }
+    }
+
+    /// The same stream with a last event.
+    pub(crate) fn until(mut self, until: Until) -> EventStream {
+        self.follower.end_at(until);
+        self
+    }
+
+    /// The response with this body.
+    pub(crate) fn response(self, client: &Client<'_>, life: &Life) -> Reply {
+        life::named(sse::response(&client.connection.link, self), life)
+    }
+
+    fn encode(&mut self, out: &mut Vec<u8>) {
+        let mut bytes = 0;
+        while out.len() < TAIL_OUT_BYTES
+            && let Some(event) = self.follower.take_event()
+        {
+            self.id_sent = event.seq;
+            bytes += event.json.len() as u64;
+            sse::json(out, None, Some(event.seq.0), &event.json);
+        }
+        self.follower.encoded(bytes);
+        self.follower.deadlines.shared.server.meters.tail_bytes.increment(bytes);
+    }
+}
+
+impl StreamedBody for EventStream {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let mut out = Vec::new();
+        if let Some(start) = self.start.take() {
+            // A client that has named no cursor may lose its connection before the first event.
+            sse::beginning(&mut out, matches!(start, Start::Last(_)).then_some(self.id_sent.0));
+            return Poll::Ready(Some(out.into()));
+        }
+        // The connection polls only when it has room for more.
+        self.follower.written();
+        if self.ended.is_some() {
+            return Poll::Ready(None);
+        }
+        let next = ready!(self.follower.poll(cx));
+        let cursor = self.follower.cursor();
+        match next {
+            Next::Events => self.encode(&mut out),
+            Next::Gap(gap) => {
+                self.ended = Some(TailClosed::Gap);
+                sse::json(&mut out, Some(gap.reason.name()), Some(cursor.0), &render::gap(&gap));
+            }
+            Next::KeepAlive => {
+                // A client that reconnects continues after the events that its view hides.
+                let id = (self.id_sent < cursor).then_some(cursor.0);
+                self.id_sent = cursor;
+                sse::comment(&mut out, id, &format!("head {cursor}"));
+            }
+            Next::End(ending) => {
+                self.ended = Some(ending.why());
+                match ending {
+                    Ending::Expired => token_expired(&mut out),
+                    // With payloads alone, the end of the response says the same.
+                    Ending::Tail(end @ (TailEnd::SessionClosed | TailEnd::SessionDeleted))
+                        if !self.shows_payloads =>
+                    {
+                        let data = render::end(end, cursor);
+                        sse::json(&mut out, Some("closed"), Some(cursor.0), data.as_bytes());
+                    }
+                    Ending::Tail(_) | Ending::Complete | Ending::Stopping => {
+                        return Poll::Ready(None);
+                    }
+                }
+            }
+        }
+        Poll::Ready(Some(out.into()))
+    }
+}
+
+impl Drop for EventStream {
+    fn drop(&mut self) {
+        self.meters.tail_closed(self.ended.unwrap_or(TailClosed::Client));
+    }
+}
+
+/// Writes the last event of a stream whose token has expired.
+pub(crate) fn token_expired(out: &mut Vec<u8>) {
+    sse::json(out, Some("token_expired"), None, br#"{"reason":"token_expired"}"#);
+}

@@ -1,0 +1,57 @@
+//! The newest event of each session of a list, so that a list of chats needs one request.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{StreamExt, iter};
+use model::api::SessionRow;
+use model::ids::Seq;
+use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
+use sessions::view::RunEvent;
+use sessions::{AsksShards, Client, events_page};
+
+/// Sessions that are read at the same time, so that one list leaves other clients room for their pages.
+const AT_ONCE: usize = 4;
+/// Events of a session that are looked at.
+const LOOKED_AT: u32 = 16;
+
+/// The newest event of each session, as far as there is one among its last ones that is not about a run. Ends early once
+/// the events fill an answer: the sessions behind are on the next page. Those that cannot be read in time are shown
+/// without their events.
+pub(crate) async fn read(client: &Client<'_>, rows: &[SessionRow]) -> Vec<Option<Bytes>> {
+    let Client { connection, shared, caller } = client;
+    let shards = (&shared.gateway, &**caller);
+    let deadline = connection.link.now() + Duration::from_secs(ANSWER_SECONDS);
+    let mut found = Vec::with_capacity(rows.len());
+    let reading = async {
+        let mut events = iter(rows).map(|row| last_shown(&shards, row)).buffered(AT_ONCE);
+        let mut bytes = 0;
+        while let Some(event) = events.next().await {
+            bytes += event.as_ref().map_or(0, Bytes::len);
+            found.push(event);
+            if PAGE_BYTES_MAX < bytes {
+                break;
+            }
+        }
+    };
+    connection.link.until(deadline, pin!(reading)).await;
+    found
+}
+
+async fn last_shown(shards: &impl AsksShards, row: &SessionRow) -> Option<Bytes> {
+    if row.last_seq == Seq(0) {
+        return None;
+    }
+    // Mostly the last event is one that is shown.
+    for limit in [1, LOOKED_AT] {
+        let page = events_page::newest(shards, &row.life(), None, limit).await.ok()?;
+        if let Some(event) =
+            page.events.iter().rev().find(|event| RunEvent::by_server(event).is_none())
+        {
+            // A copy does not keep the whole page in memory.
+            return Some(Bytes::copy_from_slice(&event.json));
+        }
+    }
+    None
+}

@@ -1,0 +1,494 @@
+//! Appends events from a body that goes on, as soon as they have arrived. Those that arrive together, or within a
+//! millisecond where there are many, are appended together.
+
+use std::collections::VecDeque;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{Challenge, Params, Problem, Reply, Request, RequestBody, body, reply};
+use http_body_util::BodyExt;
+use hyper::header::CONTENT_TYPE;
+use hyper::{HeaderMap, StatusCode};
+use model::api::{self, TailMessage};
+use model::ask::Query;
+use model::canonical::fingerprint_of;
+use model::command::Command;
+use model::error::Code;
+use model::ids::{Seq, SessionId};
+use model::life::Life;
+use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX, PIPE_SILENCE_SECONDS};
+use model::run::{AppendWith, Appends, Line, Lines, LinesReply, RunId, RunRecord};
+use node::Tail;
+use serde_json::Value;
+use sessions::event::StreamProducer;
+use sessions::json::{JsonFields, string};
+use sessions::view::RunEvent;
+use sessions::{Client, event, input, life, render, session, unexpected};
+
+use crate::native::lines::{Format, Piece, Splitter, with_quote};
+
+/// The pause after which a silent worker is told at once that it shall stop. Until then it learns that from the answer to
+/// its next event.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The least time between two renewals of a run by bytes that are no event.
+const RENEWAL: Duration = Duration::from_millis(300);
+
+/// The format of a body that goes on; `None` for any other.
+pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
+    let value = headers.get(CONTENT_TYPE)?.as_bytes();
+    let kind = value.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
+    let is = |other: &str| kind.eq_ignore_ascii_case(other.as_bytes());
+    if is("application/x-ndjson") || is("application/jsonl") {
+        Some(Format::Json)
+    } else if is("text/event-stream") {
+        Some(Format::Events)
+    } else {
+        None
+    }
+}
+
+/// The most bytes of parts that are appended together, beside the bound on events.
+const JOINED_BYTES: usize = 64 * 1024;
+/// How long a part waits for those that follow it: on a busy core each takes a turn.
+const JOINED_WITHIN: Duration = Duration::from_millis(1);
+
+/// What the query says about all events.
+struct Options {
+    /// The type as a JSON string. With it, a line is a payload.
+    kind: Option<String>,
+    /// The source as a JSON string.
+    source: Option<String>,
+    producer: Option<StreamProducer>,
+    run: Option<RunId>,
+    closes: bool,
+}
+
+impl Options {
+    fn read(params: &Params) -> Result<Options, Problem> {
+        let wrong = |name: &str, value: &Value, rule: &str| {
+            Problem::field(Code::InvalidParameter, name, Some(&value.to_string()), rule)
+        };
+        let text = |name: &str| -> Result<Option<String>, Problem> {
+            match params.get(name) {
+                None => Ok(None),
+                Some(Value::String(text)) if !text.is_empty() => Ok(Some(text.clone())),
+                Some(other) => Err(wrong(name, other, "a text that is not empty")),
+            }
+        };
+        let json = |text: Option<String>| text.map(|text| Value::from(text).to_string());
+        let run = match params.get("run") {
+            None => None,
+            Some(value) => {
+                let run = value.as_str().and_then(|run| run.parse().ok());
+                let run = run.filter(|run| (1..=RunId::MAX).contains(run));
+                Some(RunId(run.ok_or_else(|| wrong("run", value, "the number of a run"))?))
+            }
+        };
+        let closes = match params.get("close").map(|value| (value, value.as_str())) {
+            None | Some((_, Some("false"))) => false,
+            Some((_, Some("true"))) => true,
+            Some((value, _)) => return Err(wrong("close", value, "`true` or `false`")),
+        };
+        Ok(Options {
+            kind: json(text("type")?),
+            source: json(text("source")?),
+            producer: text("producer_id")?.map(StreamProducer::new),
+            run,
+            closes,
+        })
+    }
+}
+
+/// A body on its way into the log.
+struct Upload<'a> {
+    client: &'a Client<'a>,
+    /// The session that the upload began with. It does not go on in a later one with that id.
+    life: Life,
+    options: Options,
+    format: Format,
+    /// Events that are complete and not appended yet.
+    pieces: VecDeque<Piece>,
+    /// How many events were taken from these.
+    count: u64,
+    /// Digest of all events so far.
+    digest: [u8; 16],
+    /// What the session has of them.
+    known: LinesReply,
+    renewed_at: Instant,
+    /// The beginning of what the body had after `[DONE]`.
+    after_done: Option<String>,
+}
+
+/// What happens next to an upload.
+enum Next {
+    Part(Bytes),
+    End,
+    Broken(String),
+    /// Its worker is asked to stop, or the run has ended.
+    Stop,
+    /// The server stops.
+    Draining,
+}
+
+fn poll_next(body: &mut RequestBody, cx: &mut Context<'_>) -> Poll<Next> {
+    pin!(body.frame()).poll(cx).map(|frame| match frame {
+        None => Next::End,
+        Some(Ok(frame)) => Next::Part(frame.into_data().unwrap_or_default()),
+        Some(Err(error)) => Next::Broken(error.to_string()),
+    })
+}
+
+/// What the connection has read already. hyper hands over one part in each turn of the connection's task, so this waits for
+/// one turn.
+async fn waiting(body: &mut RequestBody) -> Option<Next> {
+    let mut has_waited = false;
+    poll_fn(|cx| match poll_next(body, cx) {
+        Poll::Ready(next) => Poll::Ready(Some(next)),
+        Poll::Pending if has_waited => Poll::Ready(None),
+        Poll::Pending => {
+            has_waited = true;
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        }
+    })
+    .await
+}
+
+/// Appends a body as it arrives.
+pub(super) async fn append(
+    client: &Client<'_>,
+    session: SessionId,
+    format: Format,
+    request: Request,
+) -> Result<Reply, Problem> {
+    body::is_plain(request.headers())?;
+    let params = input::query(&request)?;
+    let (options, created_at) = (Options::read(&params)?, session::created_at(&params)?);
+    let now = client.connection.link.now();
+    let known = LinesReply { count: 0, first: Seq(0), last: Seq(0), stops: false };
+    let life = match life::find(client, session, created_at).await {
+        Ok(life) => life,
+        Err(problem) => {
+            let mut refused = refused(&problem, &known, 0);
+            reply::end_connection(&mut refused);
+            return Ok(refused);
+        }
+    };
+    let mut upload = Upload {
+        client,
+        life,
+        options,
+        format,
+        pieces: VecDeque::new(),
+        count: 0,
+        digest: [0; 16],
+        known,
+        renewed_at: now,
+        after_done: None,
+    };
+    let (outcome, is_complete) = upload.run(request.into_body()).await;
+    let known = &upload.known;
+    let mut answer = match outcome {
+        Ok(()) => reply::json(StatusCode::OK, render::piped(known, upload.after_done.as_deref())),
+        Err(problem) => refused(&problem, known, upload.count),
+    };
+    if !is_complete {
+        reply::end_connection(&mut answer);
+    }
+    Ok(answer)
+}
+
+/// A refusal that also says how much of the body is stored.
+fn refused(problem: &Problem, known: &LinesReply, count: u64) -> Reply {
+    let mut reply = reply::problem(problem);
+    *reply.body_mut() = render::pipe_refused(&problem.refusal(), known, count).into();
+    reply
+}
+
+impl Upload<'_> {
+    /// Returns the outcome, and whether the body was read to its end.
+    async fn run(&mut self, mut body: RequestBody) -> (Result<(), Problem>, bool) {
+        let mut splitter = Splitter::new(self.format);
+        let bodies = &self.client.connection.server.bodies;
+        let client = self.client.connection.link.client();
+        let mut share = bodies.share(client);
+        let mut watch = None;
+        let (mut arrived, mut joined_bytes, mut joined_since) = (None, 0, None);
+        loop {
+            let next = match arrived.take() {
+                Some(next) => Ok(next),
+                None => self.next(&mut body, &mut watch).await,
+            };
+            let next = match next {
+                Ok(next) => next,
+                Err(problem) => return (Err(problem), false),
+            };
+            match next {
+                Next::Part(part) => {
+                    watch = None;
+                    splitter.push(&part, &mut self.pieces);
+                    let held = splitter.held();
+                    if BODY_BYTES_MAX < held {
+                        return (Err(body::too_large(BODY_BYTES_MAX)), false);
+                    }
+                    if held == 0 {
+                        share = bodies.share(client);
+                    } else if let Err(refusal) = share.grow(held.saturating_sub(share.bytes())) {
+                        return (Err(refusal.into()), false);
+                    }
+                    joined_bytes += part.len();
+                    // Not the link's clock, which stands still for half a second.
+                    let now = Instant::now();
+                    if joined_bytes < JOINED_BYTES
+                        && self.pieces.len() < BATCH_EVENTS_MAX
+                        && now < *joined_since.get_or_insert(now) + JOINED_WITHIN
+                    {
+                        arrived = waiting(&mut body).await;
+                        if let Some(Next::Part(_)) = arrived {
+                            continue;
+                        }
+                    }
+                    (joined_bytes, joined_since) = (0, None);
+                    if let Err(problem) = self.flush().await {
+                        return (Err(problem), false);
+                    }
+                    if self.known.stops {
+                        return (Ok(()), false);
+                    }
+                }
+                Next::End => {
+                    splitter.end(&mut self.pieces);
+                    self.after_done = splitter.after_done.take();
+                    return (self.end().await, true);
+                }
+                Next::Broken(error) => {
+                    let cause = format_args!("its body: {error}");
+                    return (Err(Problem::because(Code::MalformedRequest, cause)), false);
+                }
+                Next::Stop => {
+                    let outcome = self.send(Vec::new(), 0).await;
+                    if outcome.is_err() || self.known.stops {
+                        return (outcome, false);
+                    }
+                    // The event was about another run.
+                    watch = None;
+                }
+                Next::Draining => {
+                    let cause = "the server stops; send the same stream again";
+                    return (Err(Problem::because(Code::RaftUnavailable, cause)), false);
+                }
+            }
+        }
+    }
+
+    /// Waits for the next part of the body. `watch` follows the session while the body brings nothing.
+    async fn next(
+        &self,
+        body: &mut RequestBody,
+        watch: &mut Option<Tail>,
+    ) -> Result<Next, Problem> {
+        let link = &self.client.connection.link;
+        let begun = link.now();
+        let expires_at = self.client.caller.time_left().map(|left| Instant::now() + left);
+        let silence = begun + Duration::from_secs(PIPE_SILENCE_SECONDS);
+        let end = expires_at.map_or(silence, |end| end.min(silence));
+        loop {
+            let must_watch = self.options.run.is_some() && watch.is_none();
+            let due = if must_watch { end.min(link.now() + PAUSE) } else { end };
+            let next = {
+                let mut next = pin!(self.came(body, watch));
+                link.until(due, next.as_mut()).await
+            };
+            if let Some(next) = next {
+                return Ok(next);
+            }
+            let now = link.now();
+            if expires_at.is_some_and(|end| end <= now) {
+                return Err(Challenge::Invalid("The token has expired".into()).into());
+            }
+            if silence <= now {
+                return Err(Code::RequestTimeout.into());
+            }
+            if must_watch {
+                match self.watch().await {
+                    Ok(Some(tail)) => *watch = Some(tail),
+                    Ok(None) => return Ok(Next::Stop),
+                    // Then the next event brings the news.
+                    Err(_) => {}
+                }
+            }
+        }
+    }
+
+    /// Follows the session from now on; `None` if its worker is asked to stop already.
+    async fn watch(&self) -> Result<Option<Tail>, Problem> {
+        let row = self.client.row(self.life.ask(Query::Session(self.life.session.clone()))).await?;
+        let goes_on = |run: &RunRecord| Some(run.run) == self.options.run && !run.stops;
+        if !row.run.as_deref().is_some_and(goes_on) {
+            return Ok(None);
+        }
+        Ok(Some(self.client.follow(&self.life, row.last_seq).await?))
+    }
+
+    async fn came(&self, body: &mut RequestBody, watch: &mut Option<Tail>) -> Next {
+        let shared = self.client.shared;
+        poll_fn(|cx| {
+            if let Poll::Ready(next) = poll_next(body, cx) {
+                return Poll::Ready(next);
+            }
+            if shared.server.draining() {
+                return Poll::Ready(Next::Draining);
+            }
+            let Some(tail) = watch else { return Poll::Pending };
+            loop {
+                let message = pin!(tail.next()).poll(cx);
+                let Poll::Ready(Some(message)) = message else { return Poll::Pending };
+                let TailMessage::Events { events, .. } = message else { continue };
+                tail.written(events.iter().map(|event| event.json.len() as u64).sum());
+                if events.iter().any(|event| RunEvent::by_server(event).is_some()) {
+                    return Poll::Ready(Next::Stop);
+                }
+            }
+        })
+        .await
+    }
+
+    /// Appends the events that are complete.
+    async fn flush(&mut self) -> Result<(), Problem> {
+        let now = self.client.connection.link.now();
+        if self.pieces.is_empty() {
+            // Comments and parts of events tell that the worker is alive.
+            if self.options.run.is_some() && self.renewed_at + RENEWAL <= now {
+                self.send(Vec::new(), 0).await?;
+            }
+            return Ok(());
+        }
+        while !self.pieces.is_empty() {
+            let (mut lines, mut bytes, mut payload_bytes) = (Vec::new(), 0, 0);
+            let mut wrong = None;
+            while lines.len() < BATCH_EVENTS_MAX
+                && let Some(piece) = self.pieces.front()
+                && (bytes == 0 || bytes + piece.data.len() <= BODY_BYTES_MAX)
+            {
+                if let Some(refusal) = &piece.refusal {
+                    wrong = Some(refusal.clone());
+                    break;
+                }
+                match self.line(piece, self.count + 1) {
+                    Ok((line, payload)) => {
+                        self.digest = line.fingerprint;
+                        (bytes, payload_bytes) =
+                            (bytes + line.fragment.len(), payload_bytes + payload);
+                        lines.push(line);
+                    }
+                    Err(problem) => {
+                        wrong = Some(with_quote(&problem, &piece.data));
+                        break;
+                    }
+                }
+                self.pieces.pop_front();
+                self.count += 1;
+            }
+            if !lines.is_empty() {
+                self.send(lines, payload_bytes).await?;
+            }
+            if let Some(problem) = wrong {
+                self.count += 1;
+                return Err(problem);
+            }
+            if self.known.stops {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends what is left, and closes the session if the client wants that.
+    async fn end(&mut self) -> Result<(), Problem> {
+        self.flush().await?;
+        let (is_known, closes) = (self.options.producer.is_some(), self.options.closes);
+        if closes || (is_known && self.count == 0) {
+            self.command(Vec::new(), closes).await?;
+        }
+        // The session has more of this stream than the body.
+        if is_known && self.count < self.known.count {
+            return Err(Code::ProducerReplayConflict.into());
+        }
+        Ok(())
+    }
+
+    /// An event as the session takes it, and the size of its payload.
+    fn line(&self, piece: &Piece, number: u64) -> Result<(Line, usize), Problem> {
+        let Options { kind, source, producer, run, .. } = &self.options;
+        let text = piece.data.as_slice();
+        let own = JsonFields::parse(text)?;
+        let whole = std::str::from_utf8(text).map_err(|_| Code::InvalidJson)?.trim_ascii();
+        let named = piece.name.as_ref().filter(|name| !name.is_empty());
+        let named = named.map(|name| Value::from(name.as_str()).to_string());
+        let is_payload = kind.is_some() || self.format == Format::Events;
+        let mut members = if is_payload {
+            let is_text =
+                |kind: &&str| string(kind).is_ok_and(|it| it.is_some_and(|it| !it.is_empty()));
+            let own = own.kind.filter(is_text);
+            let kind = kind.as_deref().or(own).or(named.as_deref()).unwrap_or("\"message\"");
+            JsonFields { kind: Some(kind), payload: Some(whole), ..JsonFields::default() }
+        } else {
+            own
+        };
+        members.source = members.source.or(source.as_deref());
+        let identity = &self.client.caller.identity;
+        let parsed =
+            event::line(&members, identity, *run, producer.as_ref().map(|it| (it, number)));
+        let (fragment, fingerprint, payload_bytes) = parsed?;
+        let fingerprint = match producer {
+            Some(_) => fingerprint_of([self.digest, fingerprint].into_iter()),
+            // Such a stream is never recognized.
+            None => [0; 16],
+        };
+        Ok((Line { fragment, fingerprint }, payload_bytes))
+    }
+
+    async fn send(&mut self, lines: Vec<Line>, payload_bytes: usize) -> Result<(), Problem> {
+        let count = lines.len();
+        self.command(lines, false).await?;
+        let meters = self.client.shared.meters.of(&self.client.caller);
+        (0..count).for_each(|_| meters.appended(payload_bytes / count.max(1)));
+        Ok(())
+    }
+
+    async fn command(&mut self, lines: Vec<Line>, closes: bool) -> Result<(), Problem> {
+        let count = lines.len() as u64;
+        let producer = self.options.producer.as_ref();
+        let lines = Lines {
+            session: self.life.session.clone(),
+            producer: producer.map(|producer| producer.id().into()),
+            first: self.count - count + 1,
+            lines,
+            number: [0; 16],
+            at: 0,
+        };
+        let (events, run) = (Appends::Lines(lines), self.options.run);
+        let command = Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }));
+        let asked = Instant::now();
+        let answer = self.client.ask(self.life.ask(command)).await;
+        self.client.shared.meters.append_answered(&answer, asked.elapsed());
+        let api::Reply::Lines(reply) = answer? else { return Err(unexpected()) };
+        self.renewed_at = self.client.connection.link.now();
+        let before = self.known;
+        self.known = reply;
+        if self.options.producer.is_none() {
+            // The session does not remember such a stream.
+            self.known.count += before.count;
+            if before.first != Seq(0) {
+                self.known.first = before.first;
+            }
+            if reply.count == 0 {
+                self.known.last = before.last;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,341 @@
+//! The routes of the native API. A route is a row in the table, an arm in [`handle`] and an arm in
+//! [`details`]; its handler is in a file beside this one.
+
+use http::body::EVENT_FORM_BYTES_MAX;
+use http::reply::Content;
+use http::{Problem, Reply, Request};
+use model::error::Code;
+use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, TAIL_BATCH_MAX};
+use serde_json::json;
+use sessions::openapi::{Details, count, from_to, parameter};
+use sessions::{Client, Input, Route};
+
+use super::{create, delete, events, pipe, runs, session, tail, token};
+use crate::native::changes_stream;
+use crate::native::openapi::{
+    after, deletion_parameters, for_events_alone, join, join_ignore, last, last_event_id, life,
+    list_parameters, run, types,
+};
+use crate::operator::Operator;
+
+// Operation, method, path, access, action in the audit trail, summary. The most frequent first.
+sessions::routes! {
+    AppendEvents POST "/v1/sessions/{id}/append" Append SessionAppend
+        "Append one event, or a batch of events";
+    ReadEvents GET "/v1/sessions/{id}/events" Read SessionRead "Read a page of events";
+    FollowSession GET "/v1/sessions/{id}/tail" Read SessionRead
+        "Follow a session's events from a cursor";
+    CreateSession POST "/v1/sessions" Create SessionCreate "Create a session";
+    ListSessions GET "/v1/sessions" Read SessionList "List sessions";
+    ReadSession GET "/v1/sessions/{id}" Read SessionRead "Read a session";
+    ChangeSession PATCH "/v1/sessions/{id}" Create SessionChange
+        "Change a session's title or metadata";
+    ChangeSessionByForm POST "/v1/sessions/{id}" Create SessionChange
+        "Change a session by a form that names PATCH";
+    HideSession POST "/v1/sessions/{id}/archive" Create SessionChange
+        "Hide a session from the default list";
+    ShowSession POST "/v1/sessions/{id}/unarchive" Create SessionChange
+        "Show a hidden session again";
+    CloseSession POST "/v1/sessions/{id}/close" Append SessionChange
+        "Close a session: it takes no more events";
+    DeleteSession DELETE "/v1/sessions/{id}" Delete SessionDelete
+        "Delete a session and all its events";
+    ReadDeletion GET "/v1/deletions/{id}" Delete DeletionRead
+        "Read what became of a deleted session";
+    StartRun POST "/v1/sessions/{id}/runs" Append RunChange
+        "Begin a run: one worker writes one answer";
+    ReadRun GET "/v1/sessions/{id}/runs/current" Read SessionRead "Read the active run";
+    FollowRun GET "/v1/sessions/{id}/runs/current/stream" Read SessionRead
+        "Follow what the active run writes, from its beginning";
+    RenewRun POST "/v1/sessions/{id}/runs/{run}/renew" Append RunChange
+        "Tell that a run's worker is alive";
+    StopRun POST "/v1/sessions/{id}/runs/{run}/stop" Stop RunStop
+        "Ask the worker of a run to stop; `current` is the active one";
+    EndRun POST "/v1/sessions/{id}/runs/{run}/end" Append RunChange "End a run";
+    FollowChanges GET "/v1/changes" Read ChangesFollow
+        "Follow the changes and the activity of sessions";
+    IssueToken POST "/v1/auth/issue" Token TokenIssue "Sign a token for a user or an agent";
+}
+
+/// Calls the handler of a request that its caller may send.
+pub(super) async fn handle(
+    client: &Client<'_>,
+    route: &Route<Operation>,
+    operator: Option<&Operator>,
+    request: Box<Request>,
+    content: &mut Content,
+) -> Result<Reply, Problem> {
+    use Operation as O;
+    let connection = client.connection;
+    match route.operation {
+        O::AppendEvents => {
+            let session = route.session()?;
+            if let Some(format) = pipe::format(request.headers()) {
+                return Box::pin(pipe::append(client, session, format, *request)).await;
+            }
+            let input = Input::read_within(connection, request, EVENT_FORM_BYTES_MAX).await;
+            *content = Content::Own;
+            events::append(client, session, input).await
+        }
+        // All but an append is boxed: what is moved about with each request stays small.
+        O::ListSessions | O::ReadEvents => Box::pin(page(client, route, &request)).await,
+        O::FollowSession => Box::pin(tail::open(client, route.session()?, &request)).await,
+        O::FollowChanges => Box::pin(changes_stream::open(client)).await,
+        O::ReadSession => Box::pin(session::get(client, route.session()?)).await,
+        O::CreateSession
+        | O::ChangeSession
+        | O::ChangeSessionByForm
+        | O::HideSession
+        | O::ShowSession
+        | O::CloseSession => Box::pin(change(client, route, *request)).await,
+        O::DeleteSession => Box::pin(delete::delete(client, route.session()?, &request)).await,
+        O::StartRun | O::RenewRun | O::StopRun | O::EndRun => {
+            Box::pin(runs::change(client, route, *request)).await
+        }
+        O::ReadRun => Box::pin(runs::current(client, route.session()?)).await,
+        O::FollowRun => Box::pin(runs::follow(client, route.session()?, &request)).await,
+        O::ReadDeletion => Box::pin(delete::read(client, route.session()?, operator)).await,
+        O::IssueToken => Box::pin(token::issue(client, *request)).await,
+    }
+}
+
+/// Answers with a page, which may be large.
+async fn page(
+    client: &Client<'_>,
+    route: &Route<Operation>,
+    request: &Request,
+) -> Result<Reply, Problem> {
+    let page = if route.operation == Operation::ListSessions {
+        session::list(client, request).await?
+    } else {
+        events::page(client, route.session()?, request).await?
+    };
+    Ok(client.connection.compressed(request, page))
+}
+
+/// Makes or changes a session.
+async fn change(
+    client: &Client<'_>,
+    route: &Route<Operation>,
+    request: Request,
+) -> Result<Reply, Problem> {
+    if route.operation == Operation::CreateSession {
+        return create::session(client, Input::read(client.connection, request).await).await;
+    }
+    let session = route.session()?;
+    let input = Input::read(client.connection, request).await;
+    match route.operation {
+        Operation::HideSession => session::set_hidden(client, session, true, input).await,
+        Operation::ShowSession => session::set_hidden(client, session, false, input).await,
+        Operation::CloseSession => session::close(client, session, input).await,
+        Operation::ChangeSessionByForm if input.as_ref().is_ok_and(|form| !form.says_patch()) => {
+            Err(Code::NotFound.into())
+        }
+        _ => session::patch(client, session, input).await,
+    }
+}
+
+/// The OpenAPI description of an operation.
+pub(crate) fn details(operation: Operation) -> Option<Details> {
+    use Operation as O;
+    const REPEATED: Option<(u16, &str)> =
+        Some((200, "What an earlier request with this `idempotency_key` created"));
+    const NO_RUN: Option<(u16, &str)> = Some((204, "No run is active, or not this one"));
+    const UPGRADED: Option<(u16, &str)> =
+        Some((101, "The connection is a WebSocket from now on; each frame holds events as JSON"));
+    Some(match operation {
+        O::AppendEvents => Details {
+            body: Some("EventOrBatch"),
+            status: 201,
+            ..Details::json(
+                "Appended",
+                &[
+                    Code::InvalidEvent,
+                    Code::InvalidMetadata,
+                    Code::InvalidRefs,
+                    Code::ExpectedSeqConflict,
+                    Code::ProducerSeqConflict,
+                    Code::ProducerReplayConflict,
+                    Code::ProducerFenced,
+                    Code::IdempotencyConflict,
+                    Code::SessionClosed,
+                    Code::RunEnded,
+                ],
+            )
+        },
+        // Not `view`: clients that are generated from this description expect whole events.
+        O::ReadEvents => Details {
+            query: vec![
+                after(),
+                last(1, PAGE_LIMIT_MAX.into()),
+                parameter(
+                    "before",
+                    "The events just before this seq, in place of `cursor`",
+                    &from_to(1, i64::MAX as u64),
+                ),
+                count("limit", "Events at most", 1, PAGE_LIMIT_MAX.into(), PAGE_LIMIT_DEFAULT),
+                types(),
+                join(),
+                life(),
+                join_ignore(),
+            ],
+            ..Details::json(
+                "EventPage",
+                &[
+                    Code::InvalidCursor,
+                    Code::InvalidLimit,
+                    Code::InvalidParameter,
+                    Code::ResumeInvalidated,
+                    Code::ArchiveReadUnavailable,
+                    Code::EventGapDetected,
+                ],
+            )
+        },
+        O::FollowSession => Details {
+            query: vec![
+                after(),
+                last(0, u32::MAX.into()),
+                count("batch_size", "Events in a frame at most", 1, TAIL_BATCH_MAX.into(), 1),
+                for_events_alone(types()),
+                for_events_alone(join()),
+                parameter(
+                    "view",
+                    "`payload` for payloads alone; with server-sent events only",
+                    &json!({"type": "string", "enum": ["payload"]}),
+                ),
+                life(),
+                for_events_alone(join_ignore()),
+                for_events_alone(last_event_id()),
+            ],
+            also: UPGRADED,
+            ..Details::text(
+                "text/event-stream",
+                &[
+                    Code::InvalidCursor,
+                    Code::InvalidTailBatchSize,
+                    Code::InvalidParameter,
+                    Code::InvalidWebsocketUpgrade,
+                    Code::ResumeInvalidated,
+                ],
+            )
+        },
+        O::CreateSession => Details {
+            body: Some("SessionInput"),
+            status: 201,
+            also: REPEATED,
+            ..Details::json(
+                "Session",
+                &[
+                    Code::InvalidEvent,
+                    Code::InvalidSessionId,
+                    Code::InvalidMetadata,
+                    Code::InvalidParameter,
+                    Code::ForbiddenSession,
+                    Code::ForbiddenTenant,
+                    Code::SessionNotFound,
+                    Code::SessionExists,
+                    Code::IdempotencyConflict,
+                    Code::IdInUse,
+                    Code::SessionStoreBackpressure,
+                ],
+            )
+        },
+        O::ListSessions => Details {
+            query: list_parameters(),
+            ..Details::json(
+                "SessionPage",
+                &[
+                    Code::InvalidLimit,
+                    Code::InvalidCursor,
+                    Code::InvalidListQuery,
+                    Code::InvalidMetadata,
+                ],
+            )
+        },
+        O::ReadSession => Details::json("Session", &[]),
+        O::ChangeSession => Details {
+            body: Some("SessionChange"),
+            ..Details::json(
+                "Session",
+                &[
+                    Code::InvalidSession,
+                    Code::InvalidMetadata,
+                    Code::InvalidParameter,
+                    Code::ExpectedVersionConflict,
+                    Code::SessionStoreBackpressure,
+                ],
+            )
+        },
+        // A client has no use for the form that stands for another method.
+        O::ChangeSessionByForm => return None,
+        O::HideSession | O::ShowSession | O::CloseSession => {
+            Details::json("Session", &[Code::ClusterUpgrading, Code::SessionImporting])
+        }
+        O::DeleteSession => Details {
+            query: deletion_parameters(),
+            ..Details::json("Deleted", &[Code::InvalidParameter, Code::ClusterUpgrading])
+        },
+        O::ReadDeletion => Details::json("Deletion", &[Code::ClusterUpgrading]),
+        O::StartRun => Details {
+            body: Some("RunInput"),
+            status: 201,
+            also: REPEATED,
+            ..Details::json(
+                "RunStarted",
+                &[
+                    Code::InvalidParameter,
+                    Code::InvalidMetadata,
+                    Code::RunActive,
+                    Code::SessionClosed,
+                    Code::SessionStoreBackpressure,
+                ],
+            )
+        },
+        O::ReadRun => Details { also: NO_RUN, ..Details::json("ActiveRun", &[]) },
+        O::FollowRun => Details {
+            query: vec![
+                parameter(
+                    "since",
+                    "Sends the runs first that ended after this seq",
+                    &from_to(0, i64::MAX as u64),
+                ),
+                types(),
+                join(),
+                life(),
+                join_ignore(),
+                last_event_id(),
+            ],
+            also: NO_RUN,
+            ..Details::text(
+                "text/event-stream",
+                &[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated],
+            )
+        },
+        O::RenewRun => Details {
+            query: vec![run(false)],
+            ..Details::json(
+                "RunRenewed",
+                &[Code::RunEnded, Code::ClusterUpgrading, Code::SessionImporting],
+            )
+        },
+        O::StopRun => Details {
+            query: vec![run(true)],
+            body: Some("RunStopInput"),
+            also: NO_RUN,
+            ..Details::json("RunStopping", &[Code::InvalidParameter])
+        },
+        O::EndRun => Details {
+            query: vec![run(false)],
+            body: Some("RunEndInput"),
+            ..Details::json("RunEnded", &[Code::InvalidParameter, Code::RunEnded])
+        },
+        O::FollowChanges => Details::text("text/event-stream", &[Code::ClusterUpgrading]),
+        O::IssueToken => Details {
+            body: Some("TokenRequest"),
+            ..Details::json(
+                "IssuedToken",
+                &[Code::InvalidIssueRequest, Code::ForbiddenTenant, Code::NotFound],
+            )
+        },
+    })
+}

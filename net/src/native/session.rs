@@ -1,0 +1,118 @@
+//! Handlers for sessions: read, list, update, archive.
+
+use std::pin::pin;
+
+use http::{Problem, Reply, Request, reply};
+use hyper::StatusCode;
+use model::api;
+use model::ask::{Ask, Query};
+use model::command::{Command, SetHidden};
+use model::ending::Close;
+use model::expiry::{Expiry, PatchExpiry};
+use model::ids::SessionId;
+use sessions::audit::{Action, Actor, Entry};
+use sessions::clock::now;
+use sessions::meters::Operation;
+use sessions::{Client, audit, render, session, unexpected};
+
+use crate::native::{Read, last_events};
+
+pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Result<Reply, Problem> {
+    row(client, Query::Session(session), StatusCode::OK).await
+}
+
+pub(super) async fn patch(
+    client: &Client<'_>,
+    session: SessionId,
+    input: Read,
+) -> Result<Reply, Problem> {
+    let outcome = async {
+        let input = input?;
+        let members = input.members()?;
+        let expiry = session::expiry(&members, now());
+        let expiry = expiry.map_err(|problem| input.explain(problem))?;
+        let patch = session::patch(session, &members, expiry.is_some());
+        let patch = patch.map_err(|problem| input.explain(problem))?;
+        // An expiry deletes the session later, and no request is there to be logged then.
+        let change = expiry
+            .flatten()
+            .map(|expiry| expiry_entry(&patch.session, expiry).begin(Actor::of(client)));
+        let command = match expiry {
+            Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
+            None => Command::Patch(patch),
+        };
+        let reply = row(client, command, StatusCode::OK).await;
+        if let Some(change) = change {
+            change.end(audit::outcome(&reply));
+        }
+        reply
+    }
+    .await;
+    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    outcome
+}
+
+fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
+    let entry = Entry::new(Action::SessionSetExpiry, Some(session.as_str()));
+    match expiry {
+        Expiry::After(seconds) => Entry { ttl_seconds: Some(seconds), ..entry },
+        Expiry::At(time) => Entry { expires_at: Some(time.to_string()), ..entry },
+    }
+}
+
+/// Hides a session from lists, or shows it again. The body is ignored, but must be valid.
+pub(super) async fn set_hidden(
+    client: &Client<'_>,
+    session: SessionId,
+    hidden: bool,
+    input: Read,
+) -> Result<Reply, Problem> {
+    let outcome = async {
+        input?.members()?;
+        let change = SetHidden { session, hidden, at: 0 };
+        row(client, Command::SetHidden(change), StatusCode::OK).await
+    }
+    .await;
+    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    outcome
+}
+
+/// Closes a session. The body is ignored, but must be valid.
+pub(super) async fn close(
+    client: &Client<'_>,
+    session: SessionId,
+    input: Read,
+) -> Result<Reply, Problem> {
+    let outcome = async {
+        input?.members()?;
+        row(client, Close { session, at: 0 }, StatusCode::OK).await
+    }
+    .await;
+    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    outcome
+}
+
+pub(super) async fn list(client: &Client<'_>, request: &Request) -> Result<Reply, Problem> {
+    let params = session::list_params(request.uri().query().unwrap_or_default())?;
+    let list = session::list(&params)?;
+    let includes_event = session::includes_last_event(&params, list.limit)?;
+    let order = list.order.clone();
+    let listed = pin!(client.ask(Query::List(list)));
+    match client.shared.list_turns.take(listed).await? {
+        api::Reply::Sessions { rows, more, .. } => {
+            let events =
+                if includes_event { last_events::read(client, &rows).await } else { Vec::new() };
+            Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order)))
+        }
+        _ => Err(unexpected()),
+    }
+}
+
+/// Sends a request that is answered with a session's row.
+async fn row(
+    client: &Client<'_>,
+    ask: impl Into<Ask>,
+    status: StatusCode,
+) -> Result<Reply, Problem> {
+    Ok(reply::json(status, render::session(&*client.row(ask).await?)))
+}

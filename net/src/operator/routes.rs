@@ -1,0 +1,276 @@
+//! Health checks and metrics, open to all callers, and the operators' overview and commands, which
+//! need the operators' token.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use http::meters::exposition::Exposition;
+use http::{Connection, Params, Problem, Reply, Request, body, reply};
+use hyper::StatusCode;
+use hyper::header::HeaderValue;
+use model::api;
+use model::ask::Query;
+use model::error::Code;
+use model::ids::SessionId;
+use model::limits::RECORD_BYTES_MAX;
+use node::{Readiness, StartStep};
+use serde_json::{Value, json};
+use sessions::audit::{Action, Actor, Entry};
+use sessions::openapi::Details;
+use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpected};
+
+use crate::operator::health::{detail, live, ready};
+use crate::operator::{self, Imported, Operator, pages};
+
+/// The header with the operators' token.
+pub(crate) const TOKEN: &str = "x-starcite-ops-token";
+
+// Operation, method, path, access, action in the audit trail, summary.
+sessions::routes! {
+    Live GET "/health/live" Open OpsStatus "Tell whether the process is alive";
+    Ready GET "/health/ready" Open OpsStatus "Tell whether the node takes requests";
+    Metrics GET "/metrics" Open OpsStatus "Read the metrics as Prometheus text";
+    Page GET "/" Open OpsStatus "Open the operator's page";
+    Demo GET "/demo" Open Unknown "Open a chat to try";
+    DemoFile GET "/demo/{file}" Open Unknown "Load a file of its page";
+    Status GET "/ops/status" Operator OpsStatus "Read the node's state";
+    ReadyNodes GET "/ops/ready-nodes" Operator OpsStatus "List the nodes that take requests";
+    Drained GET "/ops/drained" Operator OpsStatus "Tell whether the node is drained";
+    Group GET "/ops/groups/{number}" Operator OpsStatus "List the nodes that hold a group";
+    Members GET "/ops/members" Operator OpsStatus "List the members of the cluster";
+    AnyEvents GET "/ops/events/{id}" Operator SessionRead "Read a page of any session's events";
+    AnySessions GET "/ops/sessions" Operator SessionList "List the sessions of all tenants";
+    Overview GET "/ops/overview" Operator OpsStatus "Read the state of the whole cluster";
+    Import POST "/ops/import" Operator OpsImport "Import a part of a session";
+    Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
+    Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
+    Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
+    Release POST "/ops/release" Operator OpsRelease "Let any node lead a group";
+    DoubleGroups POST "/ops/groups/double" Operator OpsDoubleGroups "Double the number of groups";
+    MoveSessions POST "/ops/sessions/move" Operator OpsMoveSessions
+        "Move sessions to another tenant";
+    AddMember POST "/ops/members/add" Operator OpsAddMember "Add a member to the cluster";
+    RemoveMember POST "/ops/members/remove" Operator OpsRemoveMember
+        "Remove a member from the cluster";
+}
+
+/// What these routes need beyond the state of all APIs.
+#[derive(Debug)]
+pub(crate) struct Ops {
+    pub(crate) shared: Rc<Shared>,
+    /// The operators' overview and commands, if they are enabled.
+    pub(crate) operator: Option<Operator>,
+    pub(crate) exposition: Exposition,
+    pub(crate) serves_demo: bool,
+}
+
+pub(crate) async fn serve(
+    connection: &Connection,
+    ops: &Ops,
+    route: &Route<Operation>,
+    request: Request,
+) -> Result<Reply, Problem> {
+    match route.operation {
+        Operation::Live => Ok(live()),
+        Operation::Ready => {
+            let stopper = connection.server.gateway.stopper();
+            let (readiness, status) = (stopper.readiness(), stopper.status());
+            let detail = match readiness {
+                Readiness::Starting { groups_not_ready } if !status.is_alone() => {
+                    let startup = ops.operator.as_ref().map(Operator::startup);
+                    let shards: Vec<_> = status.shards().collect();
+                    let timed_out = status.write_timed_out();
+                    Some(detail(&shards, timed_out, groups_not_ready, startup))
+                }
+                Readiness::Starting { .. } => {
+                    let shards: Vec<_> = status.shards().flatten().collect();
+                    let step = StartStep::of_shards(&shards);
+                    step.map(|step| json!({"start": operator::start(Some(step))}))
+                }
+                Readiness::Divided => {
+                    let operator = ops.operator.as_ref();
+                    Some(operator.map_or(Value::Null, |operator| operator.division(status)))
+                }
+                _ => None,
+            };
+            Ok(ready(readiness, status.is_router(), detail.as_ref()))
+        }
+        Operation::Metrics => {
+            if let Some(operator) = &ops.operator {
+                operator::measure(operator, &connection.server.gateway);
+            }
+            let text = ops.exposition.render().await.ok_or(Code::InternalError)?;
+            Ok(reply::text(StatusCode::OK, Bytes::from(text)))
+        }
+        Operation::Page if ops.operator.is_some() => Ok(pages::OPERATORS.reply()),
+        Operation::Demo | Operation::DemoFile if ops.serves_demo => {
+            pages::chat(request.uri().path()).ok_or_else(|| Code::NotFound.into())
+        }
+        Operation::Page | Operation::Demo | Operation::DemoFile => Err(Code::NotFound.into()),
+        _ => asked(connection, ops, route, request).await,
+    }
+}
+
+/// Answers an operator's request.
+async fn asked(
+    connection: &Connection,
+    ops: &Ops,
+    route: &Route<Operation>,
+    request: Request,
+) -> Result<Reply, Problem> {
+    let operator = ops.operator.as_ref().ok_or(Code::NotFound)?;
+    let token = request.headers().get(TOKEN).map(HeaderValue::as_bytes);
+    if !token.is_some_and(|token| operator.admits(token)) {
+        audit::rejected(connection, Code::Unauthorized, || Entry::of_route(route));
+        return Err(Code::Unauthorized.into());
+    }
+    let reply = handle(connection, &ops.shared, operator, route, request).await;
+    audit::answered(audit::outcome(&reply), || {
+        (Actor::operator(connection), Entry::of_route(route))
+    });
+    reply
+}
+
+async fn handle(
+    connection: &Connection,
+    shared: &Shared,
+    operator: &Operator,
+    route: &Route<Operation>,
+    request: Request,
+) -> Result<Reply, Problem> {
+    let stopper = shared.gateway.stopper();
+    let (status, own) = (stopper.status(), stopper.readiness());
+    let answer = match route.operation {
+        Operation::Status => operator.status(status, own),
+        Operation::ReadyNodes => {
+            let nodes = operator::heard_ready_nodes(operator, &shared.gateway).await;
+            json!({"ready_nodes": nodes})
+        }
+        Operation::Drained => json!({"drained": status.is_drained()}),
+        Operation::Group => {
+            operator.holders(&shared.gateway, operator.group(status, route.group())?).await
+        }
+        Operation::AnyEvents => return events(connection, route.session()?, &request).await,
+        Operation::AnySessions => return sessions(shared, &request).await,
+        Operation::Overview => operator::overview(operator, &shared.gateway).await,
+        Operation::Members => operator::members(operator, &shared.gateway).await,
+        Operation::Import => import(connection, operator, request).await?,
+        _ => command(connection, operator, route, &input::query(&request)?).await?,
+    };
+    let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
+    if route.operation == Operation::Overview {
+        reply::end_connection(&mut reply);
+    }
+    Ok(reply)
+}
+
+/// A page of a session's events. The connection is closed after the response, as with the overview:
+/// open browser tabs poll both again and again, and their connections count towards the same limit
+/// as those of health checks.
+async fn events(
+    connection: &Connection,
+    id: SessionId,
+    request: &Request,
+) -> Result<Reply, Problem> {
+    let query = session::events(&input::query(request)?)?;
+    let (page, _) = query.read(&connection.server.gateway, id).await?;
+    let mut reply = reply::json(StatusCode::OK, render::events(&page));
+    reply::end_connection(&mut reply);
+    Ok(reply)
+}
+
+/// A page of sessions, as clients get them of their own tenant.
+async fn sessions(shared: &Shared, request: &Request) -> Result<Reply, Problem> {
+    let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
+    let order = list.order.clone();
+    let listed = shared.list_turns.take(shared.gateway.ask(Query::List(list).into())).await?;
+    let api::Reply::Sessions { rows, more, .. } = listed else { return Err(unexpected()) };
+    let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order));
+    reply::end_connection(&mut reply);
+    Ok(reply)
+}
+
+/// Imports a part of a session.
+async fn import(
+    connection: &Connection,
+    operator: &Operator,
+    request: Request,
+) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = connection;
+    let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
+    let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
+    let part = operator::parse_import(&body).map_err(Box::new)?;
+    drop(body);
+    let archive = operator.archived_end.as_ref();
+    let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
+    let change = entry.begin(Actor::operator(connection));
+    let imported = operator::import(&server.gateway, archive, part, takes_deleted).await;
+    change.end(match &imported {
+        // The import skips a session that was deleted.
+        Ok(Imported::Deleted) => Err(Code::SessionNotFound),
+        Ok(Imported::New | Imported::Known) => Ok(()),
+        Err(refusal) => Err(refusal.code),
+    });
+    let imported = imported.map_err(Box::new)?;
+    let is = |what| imported == what;
+    Ok(json!({"imported": is(Imported::New), "deleted": is(Imported::Deleted)}))
+}
+
+/// Carries out an operator's command that changes the cluster, and writes its audit line.
+async fn command(
+    connection: &Connection,
+    operator: &Operator,
+    route: &Route<Operation>,
+    params: &Params,
+) -> Result<Value, Problem> {
+    let param = |name: &str| params.get(name).and_then(Value::as_str).map(str::to_owned);
+    let [session, node, group, from, to] = ["session", "node", "group", "from", "to"].map(param);
+    let Route { operation, action, .. } = *route;
+    let entry = Entry { action, session, node, group, from, to, ..Entry::default() };
+    let audited = entry.begin(Actor::operator(connection));
+    let changed = change(connection, operator, operation, params).await;
+    audited.end(audit::outcome(&changed));
+    changed
+}
+
+async fn change(
+    connection: &Connection,
+    operator: &Operator,
+    operation: Operation,
+    params: &Params,
+) -> Result<Value, Problem> {
+    let gateway = &connection.server.gateway;
+    let param = |name: &str| params.get(name).and_then(Value::as_str);
+    let node = param("node");
+    let group = || operator.group(gateway.stopper().status(), param("group").unwrap_or_default());
+    let changed = match operation {
+        Operation::Drain => operator::drain(operator, gateway, node).await,
+        Operation::Undrain => operator::undrain(operator, gateway, node).await,
+        Operation::Transfer => {
+            operator::prefer(operator, gateway, group()?, node.unwrap_or_default()).await
+        }
+        Operation::Release => operator::release(gateway, group()?).await,
+        Operation::AddMember => operator::add(operator, gateway, node.unwrap_or_default()).await,
+        Operation::RemoveMember => {
+            operator::remove(operator, gateway, node.unwrap_or_default()).await
+        }
+        Operation::DoubleGroups => {
+            operator::doubling::double(operator, gateway, param("from")).await
+        }
+        Operation::MoveSessions => operator::move_sessions(gateway, params).await,
+        // The callers have handled all other routes.
+        _ => return Err(Code::NotFound.into()),
+    };
+    Ok(changed.map_err(Box::new)?)
+}
+
+/// The OpenAPI description of the routes that clients use too.
+pub(crate) fn details(operation: Operation) -> Option<Details> {
+    const NOT_READY: (u16, &str) = (503, "The node does not take requests yet, or not now");
+    match operation {
+        Operation::Live => Some(Details::json("Health", &[])),
+        Operation::Ready => Some(Details { also: Some(NOT_READY), ..Details::json("Health", &[]) }),
+        Operation::Metrics => Some(Details::text("text/plain", &[])),
+        _ => None,
+    }
+}

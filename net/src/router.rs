@@ -1,0 +1,243 @@
+//! From a request to the API that serves it, and what all responses have in common.
+
+pub(crate) mod openapi;
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use http::reply::Content;
+use http::server::{Listener, Server};
+use http::{Connection, Handler, Problem, Reply, Request, headers, origin, params, reply, sse};
+use hyper::{Method, StatusCode};
+use model::error::Code;
+use model::ids::SessionId;
+use runtime::rt;
+use sessions::audit::Entry;
+use sessions::{Client, Route, Scope, Shared, audit, route};
+
+use crate::contexts::{self, Contexts};
+use crate::openai::{self, ItemIndexes};
+use crate::operator::routes::Ops;
+use crate::subscriptions::{self, Subscriptions};
+use crate::{native, operator, phoenix, streams};
+
+// Operation, method, path, access, action in the audit trail, summary.
+sessions::routes! {
+    Description GET "/openapi.json" Open Unknown "Read this description";
+    Script GET "/starcite.js" Open Unknown "Load the client for JavaScript";
+}
+
+/// The APIs of one core.
+#[derive(Debug)]
+pub(crate) struct Router {
+    pub(crate) shared: Rc<Shared>,
+    pub(crate) contexts: Contexts,
+    pub(crate) item_indexes: ItemIndexes,
+    pub(crate) subscriptions: Rc<Subscriptions>,
+    pub(crate) ops: Ops,
+    /// Whether health checks and metrics have a listener of their own.
+    pub(crate) has_ops_listener: bool,
+    /// Whether only programs and web pages on this machine are served.
+    pub(crate) local_only: bool,
+}
+
+/// A route of one of the tables. The other APIs are recognized by the beginning of the path.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Native(Route<native::routes::Operation>),
+    Phoenix(Route<phoenix::routes::Operation>),
+    Operator(Route<operator::routes::Operation>),
+    Own(Route<Operation>),
+}
+
+/// # Errors
+/// `NotFound`, or `InvalidSessionId` if the id cannot be decoded.
+pub(crate) fn find(method: &Method, path: &str) -> Result<Found, Problem> {
+    if let Some(route) = route::find(native::routes::ROUTES, method, path) {
+        route.map(Found::Native)
+    } else if let Some(route) = route::find(phoenix::routes::ROUTES, method, path) {
+        route.map(Found::Phoenix)
+    } else if let Some(route) = route::find(operator::routes::ROUTES, method, path) {
+        route.map(Found::Operator)
+    } else {
+        route::find(ROUTES, method, path).ok_or(Code::NotFound)?.map(Found::Own)
+    }
+}
+
+impl Handler for Router {
+    fn server(&self) -> &Rc<Server> {
+        &self.shared.server
+    }
+
+    async fn respond(&self, connection: &Connection, request: Box<Request>) -> Reply {
+        let began = rt::poll_began();
+        connection.link.request_begins();
+        let method = request.method().clone();
+        let wants_events = method == Method::GET && sse::is_wanted(request.headers());
+        let is_stream = streams::is_path(request.uri().path());
+        let mut content = Content::Any;
+        let answer = if method == Method::OPTIONS {
+            Ok(reply::preflight(request.headers()))
+        } else {
+            self.serve(connection, request, &mut content).await
+        };
+        // A refusal counts as what it is, whatever its client must be told.
+        let status = match &answer {
+            Ok(reply) => reply.status(),
+            Err(problem) => reply::status(problem.code().status()),
+        };
+        let mut reply = answer.unwrap_or_else(|problem| match (is_stream, wants_events) {
+            (true, _) => streams::refusal(&problem),
+            (false, true) => sse::problem(&problem),
+            (false, false) => reply::problem(&problem),
+        });
+        reply::complete(&mut reply);
+        if content == Content::Any || !status.is_success() {
+            reply::sandbox(&mut reply);
+        }
+        if is_stream {
+            streams::complete(&mut reply);
+        }
+        if connection.must_end() {
+            reply::end_connection(&mut reply);
+        }
+        connection.link.request_ends();
+        connection.server.meters.answered(&method, status, began.elapsed());
+        reply
+    }
+
+    fn appends_to(method: &Method, path: &str) -> Option<SessionId> {
+        if streams::is_path(path) {
+            return streams::appends_to(method, path);
+        }
+        match route::find(native::routes::ROUTES, method, path)?.ok()?.needs()? {
+            (Scope::Append, session) => session.cloned(),
+            _ => None,
+        }
+    }
+}
+
+impl Router {
+    /// Rare requests are boxed: room for them would be moved about with every append.
+    async fn serve(
+        &self,
+        connection: &Connection,
+        request: Box<Request>,
+        content: &mut Content,
+    ) -> Result<Reply, Problem> {
+        if self.local_only && !origin::is_local(request.headers()) {
+            audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(&request));
+            return Err(Code::ForbiddenOrigin.into());
+        }
+        if !headers::names_one_host(&request) {
+            return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));
+        }
+        let (is_public, path) = (connection.listener == Listener::Public, request.uri().path());
+        if is_public && let Some(kind) = contexts::kind(path) {
+            let client = self.client(connection, &request, true).await?;
+            return Box::pin(contexts::serve(client, &self.contexts, kind, *request)).await;
+        }
+        if is_public && openai::is_path(path) {
+            return Ok(Box::pin(self.conversations(connection, request)).await);
+        }
+        if is_public && streams::is_path(path) {
+            return Ok(Box::pin(self.stream(connection, request, content)).await);
+        }
+        match find(request.method(), path) {
+            Ok(Found::Operator(_)) if is_public && self.has_ops_listener => {
+                Err(Code::NotFound.into())
+            }
+            Ok(Found::Operator(route)) => {
+                Box::pin(operator::routes::serve(connection, &self.ops, &route, *request)).await
+            }
+            // The reference's operator port answers anything else in these words.
+            _ if !is_public => Ok(reply::text(StatusCode::NOT_FOUND, Bytes::from("Oops!"))),
+            Ok(Found::Native(route)) => {
+                let client = self.client(connection, &request, false).await?;
+                native::serve(&client, &route, self.ops.operator.as_ref(), request, content).await
+            }
+            Ok(Found::Phoenix(route)) => {
+                let is_older = route.operation == phoenix::routes::Operation::OpenContextSocket;
+                match self.client(connection, &request, is_older).await {
+                    Err(_) if !is_older => Ok(phoenix::routes::refused()),
+                    client => {
+                        phoenix::routes::serve(&client?, &route, &self.contexts.sockets, &request)
+                    }
+                }
+            }
+            Ok(Found::Own(route)) => Ok(match route.operation {
+                Operation::Description => {
+                    *content = Content::Own;
+                    reply::json(StatusCode::OK, openapi::description())
+                }
+                Operation::Script => operator::pages::client(),
+            }),
+            // Only an authenticated client learns which routes exist.
+            Err(problem) => self.client(connection, &request, false).await.and(Err(problem)),
+        }
+    }
+
+    /// Responds to one of OpenAI's clients, which read refusals in a form of their own.
+    async fn conversations(&self, connection: &Connection, request: Box<Request>) -> Reply {
+        let method = request.method().clone();
+        let reply = async {
+            let client = self.client(connection, &request, false).await?;
+            openai::serve(client, &self.item_indexes, *request).await
+        };
+        reply.await.unwrap_or_else(|problem| openai::refusal(&problem, &method))
+    }
+
+    /// Responds to a client of the Durable Streams protocol.
+    async fn stream(
+        &self,
+        connection: &Connection,
+        request: Box<Request>,
+        content: &mut Content,
+    ) -> Reply {
+        if streams::control_path(request.uri().path()).is_some() {
+            return Box::pin(subscriptions::serve(connection, &self.subscriptions, *request)).await;
+        }
+        if request.method() == Method::POST {
+            *content = Content::Own;
+        }
+        let reply = async {
+            streams::serve(self.client(connection, &request, false).await?, request).await
+        };
+        reply.await.unwrap_or_else(|problem| streams::refusal(&problem))
+    }
+
+    /// Authenticates a request.
+    async fn client<'a>(
+        &'a self,
+        connection: &'a Connection,
+        request: &Request,
+        is_older_api: bool,
+    ) -> Result<Client<'a>, Problem> {
+        let caller = self.shared.caller(request, is_older_api).await.inspect_err(|problem| {
+            audit::rejected(connection, problem.code(), || audit_entry(request));
+        })?;
+        Ok(Client { connection, shared: &self.shared, caller })
+    }
+}
+
+/// The audit entry of a request to any API.
+fn audit_entry(request: &Request) -> Entry {
+    let (method, path) = (request.method(), request.uri().path());
+    if contexts::kind(path).is_some() {
+        let id = route::segments(path).nth(2).and_then(params::percent_decode);
+        contexts::audit_entry(method, id.as_deref())
+    } else if openai::is_path(path) {
+        openai::audit_entry(method, path)
+    } else if let Some(control) = streams::control_path(path) {
+        subscriptions::audit_entry(method, control)
+    } else if streams::is_path(path) {
+        streams::audit_entry(method, streams::session(path).ok().as_ref())
+    } else {
+        match find(method, path) {
+            Ok(Found::Native(route)) => Entry::of_route(&route),
+            Ok(Found::Phoenix(route)) => Entry::of_route(&route),
+            Ok(Found::Operator(route)) => Entry::of_route(&route),
+            Ok(Found::Own(_)) | Err(_) => Entry::default(),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The cluster's key, with which it signs calls of webhooks and makes the tokens of workers. It is made with the first
+//! subscription, and lies in a session that no client sees. So all nodes have the same one, also after a restart.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::Problem;
+use model::error::Code;
+use model::ids::SessionId;
+use model::intent::SUBSCRIPTION_STATE;
+use ring::digest::{SHA256, digest};
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::{Value, json};
+
+use super::state::WakeName;
+use super::store::Store;
+
+/// The member of its session's metadata that holds the key.
+const SEED: &str = "ed25519_seed";
+/// What the key for tokens is derived for.
+const TOKENS: &str = "starcite 2026-12 tokens of workers of subscriptions";
+
+/// The key.
+#[derive(Debug)]
+pub(super) struct Signer {
+    pair: Ed25519KeyPair,
+    /// Its name: a digest of the public key.
+    pub(super) kid: Box<str>,
+    tokens: [u8; 32],
+}
+
+/// The session that holds the key.
+pub(super) fn session() -> SessionId {
+    SessionId::new([SUBSCRIPTION_STATE, "signing-key"].concat()).expect("it has a name")
+}
+
+/// The metadata of that session, with a new key.
+///
+/// # Errors
+/// `InternalError` if the system has no random bytes.
+pub(super) fn new_metadata() -> Result<Box<str>, Problem> {
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed).map_err(|error| {
+        tracing::error!(%error, "the system gives no random bytes");
+        Problem::from(Code::InternalError)
+    })?;
+    Ok(json!({SEED: URL_SAFE_NO_PAD.encode(seed)}).to_string().into())
+}
+
+impl Signer {
+    /// Reads the key; `None` if there is none yet.
+    pub(super) async fn read(store: &Store) -> Result<Option<Signer>, Problem> {
+        // Clients of 0.1.0 could give a session this id, but not make a stream.
+        let Some(row) =
+            store.row(&session()).await?.filter(|row| !row.importing && row.stream.is_some())
+        else {
+            return Ok(None);
+        };
+        let metadata: Value = serde_json::from_str(&row.metadata).unwrap_or_default();
+        let seed = metadata[SEED].as_str().and_then(|seed| URL_SAFE_NO_PAD.decode(seed).ok());
+        let signer = seed.and_then(|seed| Signer::new(&seed));
+        signer.map(Some).ok_or_else(|| {
+            tracing::error!("the key for webhooks cannot be read");
+            Code::InternalError.into()
+        })
+    }
+
+    fn new(seed: &[u8]) -> Option<Signer> {
+        let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+        let x = URL_SAFE_NO_PAD.encode(pair.public_key());
+        // The thumbprint of RFC 7638.
+        let thumbprint = format!("{{\"crv\":\"Ed25519\",\"kty\":\"OKP\",\"x\":\"{x}\"}}");
+        let kid = URL_SAFE_NO_PAD.encode(digest(&SHA256, thumbprint.as_bytes()));
+        let tokens = blake3::derive_key(TOKENS, seed);
+        Some(Signer { pair, kid: format!("ds_{kid}").into(), tokens })
+    }
+
+    /// The public key, as a member of a JSON Web Key Set.
+    pub(super) fn public(&self) -> Value {
+        json!({
+            "kty": "OKP",
+            "crv": "Ed25519",
+            "kid": self.kid,
+            "use": "sig",
+            "alg": "EdDSA",
+            "x": URL_SAFE_NO_PAD.encode(self.pair.public_key()),
+        })
+    }
+
+    /// The header `Webhook-Signature` for a body that is sent now.
+    pub(super) fn sign(&self, body: &str) -> String {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let signature = self.pair.sign(format!("{now}.{body}").as_bytes());
+        let signature = URL_SAFE_NO_PAD.encode(signature);
+        format!("t={now},kid={},ed25519={signature}", self.kid)
+    }
+
+    /// The token of the worker that has a wake.
+    pub(super) fn token(&self, subscription: &str, wake: &WakeName) -> String {
+        let mac = URL_SAFE_NO_PAD.encode(self.mac(subscription, wake).as_bytes());
+        format!("{}.{}.{mac}", wake.generation, wake.id)
+    }
+
+    /// The wake for which a worker of a subscription got its token; `None` if this server has not made the token.
+    pub(super) fn read_token(&self, token: &str, subscription: &str) -> Option<WakeName> {
+        let mut parts = token.splitn(3, '.');
+        let generation = parts.next()?.parse().ok()?;
+        let wake = WakeName { id: parts.next()?.into(), generation };
+        let mac: [u8; 32] = URL_SAFE_NO_PAD.decode(parts.next()?).ok()?.try_into().ok()?;
+        // Digests are compared in constant time.
+        (self.mac(subscription, &wake) == blake3::Hash::from(mac)).then_some(wake)
+    }
+
+    fn mac(&self, subscription: &str, wake: &WakeName) -> blake3::Hash {
+        let about = json!([subscription, wake.id, wake.generation]).to_string();
+        blake3::keyed_hash(&self.tokens, about.as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::signature::{ED25519, UnparsedPublicKey};
+
+    use super::*;
+
+    #[test]
+    fn a_token_is_for_one_wake_of_one_subscription() {
+        let signer = Signer::new(&[7; 32]).expect("a seed has 32 bytes");
+        let wake = WakeName { id: "w_1".into(), generation: 3 };
+        let token = signer.token("a", &wake);
+        assert_eq!(signer.read_token(&token, "a"), Some(wake));
+        assert_eq!(signer.read_token(&token, "b"), None);
+        assert_eq!(signer.read_token(&token.replace("3.w_1", "4.w_1"), "a"), None);
+        assert_eq!(signer.read_token(&token.replace("w_1", "w_2"), "a"), None);
+        assert_eq!(signer.read_token("3.w_1", "a"), None);
+        let other = Signer::new(&[8; 32]).expect("a seed has 32 bytes");
+        assert_eq!(other.read_token(&token, "a"), None);
+    }
+
+    #[test]
+    fn a_signature_can_be_verified_with_the_published_key() {
+        let signer = Signer::new(&[7; 32]).expect("a seed has 32 bytes");
+        let header = signer.sign("{}");
+        let (time, rest) =
+            header.strip_prefix("t=").and_then(|rest| rest.split_once(",kid=")).expect("a time");
+        let (kid, signature) = rest.split_once(",ed25519=").expect("a key's name");
+        let key = signer.public();
+        assert_eq!(key["kid"], kid);
+        let x = URL_SAFE_NO_PAD.decode(key["x"].as_str().expect("a text")).expect("base64");
+        let signature = URL_SAFE_NO_PAD.decode(signature).expect("base64");
+        let message = format!("{time}.{{}}");
+        UnparsedPublicKey::new(&ED25519, x)
+            .verify(message.as_bytes(), &signature)
+            .expect("it fits");
+    }
+}
