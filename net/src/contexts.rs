@@ -20,9 +20,8 @@ use std::rc::Rc;
 use bytes::Bytes;
 use fields::{Fields, elements, whole};
 use http::headers::takes_json;
-use http::ws::Allowance;
-use http::ws::handshake::Handshake;
-use http::{Connection, Params, Problem, Reply, Request, body, reply};
+use http::ws::{Allowance, Handshake};
+use http::{Connection, Handled, Params, Problem, Reply, Request, body, reply};
 use hyper::{Method, StatusCode};
 use log::MessageLog;
 use message::{Rules, refuse};
@@ -66,7 +65,7 @@ pub(crate) async fn serve(
     contexts: &Contexts,
     kind: Kind,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let reply = try_serve(client, contexts, kind, request).await;
     reply.map_err(|problem| match problem {
         Problem::Refused(refusal)
@@ -89,7 +88,7 @@ async fn try_serve(
     contexts: &Contexts,
     kind: Kind,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let (operation, id) = routes::operation(kind, request.method(), request.uri().path())?;
     if !takes_json(request.headers()) {
         return Err(Code::NotAcceptable.into());
@@ -102,11 +101,7 @@ async fn try_serve(
     reply
 }
 
-async fn handle(
-    api: &Api<'_>,
-    operation: ContextOperation,
-    request: Request,
-) -> Result<Reply, Problem> {
+async fn handle(api: &Api<'_>, operation: ContextOperation, request: Request) -> Handled {
     let (connection, kind) = (api.client.connection, api.kind);
     match operation {
         ContextOperation::Get => api.record(ContextQuery::Record(kind, api.id.clone())).await,
@@ -174,7 +169,7 @@ impl Api<'_> {
     }
 
     /// Sends a query that is answered with the record.
-    async fn record(&self, ask: ContextQuery) -> Result<Reply, Problem> {
+    async fn record(&self, ask: ContextQuery) -> Handled {
         match self.ask(ask).await? {
             ContextReply::Record(record) => Ok(reply::json(StatusCode::OK, write_record(&record))),
             _ => Err(unexpected()),
@@ -182,7 +177,7 @@ impl Api<'_> {
     }
 
     /// The same for a change.
-    async fn changed_record(&self, action: Action) -> Result<Reply, Problem> {
+    async fn changed_record(&self, action: Action) -> Handled {
         match self.change(action).await? {
             ContextReply::Record(record) => {
                 let change = match self.kind {
@@ -207,19 +202,19 @@ impl Api<'_> {
         }
     }
 
-    async fn put(&self, input: &Input) -> Result<Reply, Problem> {
+    async fn put(&self, input: &Input) -> Handled {
         self.counter().prepare();
         let put = settings::put(self.kind, &Fields::of_input(input)?)?;
         self.changed_record(Action::Put(put)).await
     }
 
-    async fn set_metadata(&self, input: &Input) -> Result<Reply, Problem> {
+    async fn set_metadata(&self, input: &Input) -> Handled {
         let fields = Fields::of_input(input)?;
         let metadata = settings::metadata(fields.get("metadata").unwrap_or("null"))?.into();
         self.changed_record(Action::SetMetadata(metadata)).await
     }
 
-    async fn delete(&self) -> Result<Reply, Problem> {
+    async fn delete(&self) -> Handled {
         let entry = Entry::new(audit::Action::ContextDelete, Some(self.id.as_str()));
         let audited = entry.begin(Actor::of(&self.client));
         let deleted = self.change(Action::Tombstone).await;
@@ -244,7 +239,7 @@ impl Api<'_> {
         })
     }
 
-    async fn append(&self, input: &Input) -> Result<Reply, Problem> {
+    async fn append(&self, input: &Input) -> Handled {
         let fields = Fields::of_input(input)?;
         let rules = Rules::of_appends(self.kind);
         let expected_version = if_version(&fields, input.query().as_ref())?;
@@ -272,7 +267,7 @@ impl Api<'_> {
         Ok(reply::json(StatusCode::CREATED, Bytes::from(body)))
     }
 
-    async fn compact(&self, input: &Input) -> Result<Reply, Problem> {
+    async fn compact(&self, input: &Input) -> Handled {
         let fields = Fields::of_input(input)?;
         let expected_version = if_version(&fields, input.query().as_ref())?;
         let refused = |why: &str| refuse(Code::InvalidReplacement, why.to_owned());
@@ -323,7 +318,7 @@ impl Api<'_> {
     }
 
     /// The newest messages, in pages that count from the newest one.
-    async fn tail(&self, query: &Params) -> Result<Reply, Problem> {
+    async fn tail(&self, query: &Params) -> Handled {
         let offset = number(query, "offset")?.unwrap_or(0).max(0).unsigned_abs();
         let limit = limit(query)?.unwrap_or(MESSAGES_LIMIT_DEFAULT);
         let events = or_none(self.log().newest(offset, limit).await)?;
@@ -332,7 +327,7 @@ impl Api<'_> {
     }
 
     /// Messages in order, from any seq on.
-    async fn messages(&self, query: &Params) -> Result<Reply, Problem> {
+    async fn messages(&self, query: &Params) -> Handled {
         // For conversations, a `from` below 0 means 0.
         let from = match number(query, "from_seq")? {
             Some(from) => Some(from),
@@ -377,7 +372,7 @@ impl Api<'_> {
     }
 
     /// Upgrades the connection to the context's stream. All errors are returned before that.
-    async fn stream(&self, request: &Request) -> Result<Reply, Problem> {
+    async fn stream(&self, request: &Request) -> Handled {
         let handshake = Handshake::read(request)?;
         let query = input::query(request)?;
         let version = number(&query, "cursor")?.unwrap_or(0).max(0).unsigned_abs();
@@ -399,7 +394,7 @@ impl Api<'_> {
         Ok(handshake.accept(connection, Allowance::READER, stream))
     }
 
-    async fn window(&self, query: &Params) -> Result<Reply, Problem> {
+    async fn window(&self, query: &Params) -> Handled {
         let expected = version(query)?;
         let budget = match query.get("budget_tokens").and_then(Value::as_str) {
             None => None,

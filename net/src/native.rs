@@ -20,7 +20,7 @@ mod token;
 
 use http::headers::takes_json;
 use http::reply::Content;
-use http::{Problem, Reply, Request, sse};
+use http::{Handled, Problem, Request, sse};
 use hyper::HeaderMap;
 use model::error::Code;
 use routes::Operation;
@@ -39,7 +39,7 @@ pub(crate) async fn serve(
     operator: Option<&Operator>,
     request: Box<Request>,
     content: &mut Content,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let describe = || (Actor::of(client), Entry::of_route(route));
     if let Some((scope, session)) = route.needs()
         && let Err(problem) = client.caller.may(scope, session)

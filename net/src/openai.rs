@@ -10,7 +10,7 @@ pub(crate) use index::ItemIndexes;
 use bytes::Bytes;
 use http::body::unmarked;
 use http::params::percent_decode;
-use http::{Excerpt, Params, Problem, Reply, Request, reply};
+use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
 use item::{ITEM, ITEM_DELETED, Item};
@@ -60,11 +60,7 @@ pub(crate) fn refusal(problem: &Problem, method: &Method) -> Reply {
 }
 
 /// Handles a request whose path belongs to this API.
-pub(crate) async fn serve(
-    client: Client<'_>,
-    indexes: &ItemIndexes,
-    request: Request,
-) -> Result<Reply, Problem> {
+pub(crate) async fn serve(client: Client<'_>, indexes: &ItemIndexes, request: Request) -> Handled {
     let method =
         if *request.method() == Method::HEAD { Method::GET } else { request.method().clone() };
     let path = request.uri().path().to_owned();
@@ -79,7 +75,7 @@ async fn handle(
     method: &Method,
     path: &str,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let segments: Vec<&str> = segments(path).skip(2).collect();
     let ["conversations", below @ ..] = &segments[..] else { return Err(Code::NotFound.into()) };
     let Some((id, below)) = below.split_first() else {
@@ -139,11 +135,7 @@ fn wrong(name: &str, value: &str, rule: &str) -> Problem {
     Problem::field(Code::InvalidParameter, name, Some(value), rule)
 }
 
-async fn create(
-    client: &Client<'_>,
-    indexes: &ItemIndexes,
-    request: Request,
-) -> Result<Reply, Problem> {
+async fn create(client: &Client<'_>, indexes: &ItemIndexes, request: Request) -> Handled {
     let input = Input::read(client.connection, request).await?;
     let input_fields = ConversationInput::read(&input)?;
     let members = JsonFields { metadata: input_fields.metadata, ..JsonFields::default() };
@@ -197,13 +189,13 @@ impl Conversation<'_> {
         }
     }
 
-    async fn read(&self) -> Result<Reply, Problem> {
+    async fn read(&self) -> Handled {
         self.may(Scope::Read)?;
         Ok(shown(&*self.row(Query::Session(self.session.clone())).await?))
     }
 
     /// Adds metadata to that of the session.
-    async fn change(&self, request: Request) -> Result<Reply, Problem> {
+    async fn change(&self, request: Request) -> Handled {
         self.may(Scope::Create)?;
         let input = Input::read(self.client.connection, request).await?;
         let Some(metadata) = ConversationInput::read(&input)?.metadata else {
@@ -220,7 +212,7 @@ impl Conversation<'_> {
         Ok(shown(&*self.row(Command::Patch(patch)).await?))
     }
 
-    async fn delete(&self) -> Result<Reply, Problem> {
+    async fn delete(&self) -> Handled {
         self.may(Scope::Delete)?;
         delete_session(self.client, self.session.clone(), None).await?;
         let id = self.session.as_str();
@@ -238,7 +230,7 @@ impl Conversation<'_> {
         event::of_payloads(self.session.clone(), (kind, payloads), refs, identity)
     }
 
-    async fn append(&self, request: Request) -> Result<Reply, Problem> {
+    async fn append(&self, request: Request) -> Handled {
         self.may(Scope::Append)?;
         let input = Input::read(self.client.connection, request).await?;
         let input_fields = ConversationInput::read(&input)?;
@@ -253,7 +245,7 @@ impl Conversation<'_> {
         Ok(listed(&items.collect::<Result<Vec<_>, _>>()?, false))
     }
 
-    async fn list(&self, query: &Params) -> Result<Reply, Problem> {
+    async fn list(&self, query: &Params) -> Handled {
         self.may(Scope::Read)?;
         let ListParams { limit, order, after } = ListParams::read(query)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
@@ -281,14 +273,14 @@ impl Conversation<'_> {
         Err(Refusal { message: message.into(), ..Code::NotFound.into() }.into())
     }
 
-    async fn item(&self, id: &str) -> Result<Reply, Problem> {
+    async fn item(&self, id: &str) -> Handled {
         self.may(Scope::Read)?;
         let row = self.row(Query::Session(self.session.clone())).await?;
         let item = self.existing(&row, id).await?;
         Ok(reply::json(StatusCode::OK, Bytes::from(item.json)))
     }
 
-    async fn delete_item(&self, id: &str) -> Result<Reply, Problem> {
+    async fn delete_item(&self, id: &str) -> Handled {
         self.may(Scope::Append)?;
         // The answer is the conversation.
         self.may(Scope::Read)?;

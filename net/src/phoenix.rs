@@ -18,10 +18,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use context_topic::MessageTopic;
-use http::ws::frames::Frame;
-use http::ws::task::{End, Service};
-use http::ws::{Allowance, CloseReason};
-use http::{Link, Problem, TailClosed};
+use http::ws::{Allowance, CloseReason, End, Frame, Service};
+use http::{Link, TailClosed};
 use lifecycle_topic::LifecycleTopic;
 use message::{Format, Message};
 use model::api::Event;
@@ -218,7 +216,7 @@ impl Socket {
         let session = SessionId::new(id).filter(|session| !is_private(session.as_str()));
         let session = session.ok_or(Code::InvalidSessionId.name())?;
         let params = Params::read(payload).map_err(Code::name)?;
-        self.caller.may(Scope::Read, Some(&session)).map_err(|problem| reason(&problem))?;
+        self.caller.may(Scope::Read, Some(&session)).map_err(|problem| problem.code().name())?;
         let (shared, link) = (Rc::clone(&self.shared), Rc::clone(&self.link));
         Ok(SessionTopic::new(shared, link, Rc::clone(&self.caller), session, params))
     }
@@ -290,14 +288,6 @@ impl Socket {
                 self.end(id, "phx_close", TailClosed::Ended);
             }
         }
-    }
-}
-
-/// The reason for a refused join, as the client receives it.
-fn reason(problem: &Problem) -> &'static str {
-    match problem {
-        Problem::Refused(refusal) => refusal.code.name(),
-        Problem::Unauthorized(_) => Code::Unauthorized.name(),
     }
 }
 

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use http::reply::Content;
 use http::server::{Listener, Server};
-use http::{Connection, Handler, Problem, Reply, Request, headers, origin, params, reply, sse};
+use http::{
+    Connection, Handled, Handler, Problem, Reply, Request, headers, origin, params, reply, sse,
+};
 use hyper::{Method, StatusCode};
 use model::error::Code;
 use model::ids::SessionId;
@@ -124,7 +126,7 @@ impl Router {
         connection: &Connection,
         request: Box<Request>,
         content: &mut Content,
-    ) -> Result<Reply, Problem> {
+    ) -> Handled {
         if self.local_only && !origin::is_local(request.headers()) {
             audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(&request));
             return Err(Code::ForbiddenOrigin.into());

@@ -11,8 +11,9 @@ mod read;
 
 use std::time::Duration;
 
+use http::headers::forwarded_scheme;
 use http::params::percent_decode;
-use http::{Problem, Reply, Request, body, forwarded, reply};
+use http::{Handled, Problem, Reply, Request, body, reply};
 use hyper::header::{
     CACHE_CONTROL, HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
@@ -27,8 +28,8 @@ use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
 use sessions::audit::{Action, Actor, Entry};
-use sessions::clock::now;
 use sessions::deletion::delete_session;
+use sessions::system::now;
 use sessions::{Client, Scope, Shared, audit, unexpected};
 
 use self::offset::Offsets;
@@ -101,7 +102,7 @@ pub(crate) fn complete(reply: &mut Reply) {
 }
 
 /// Handles a request for a stream.
-pub(crate) async fn serve(client: Client<'_>, request: Box<Request>) -> Result<Reply, Problem> {
+pub(crate) async fn serve(client: Client<'_>, request: Box<Request>) -> Handled {
     let session = session(request.uri().path())?;
     let (scope, method) = match request.method().clone() {
         Method::POST => (Scope::Append, Method::POST),
@@ -231,7 +232,7 @@ impl Stream<'_> {
         }
     }
 
-    async fn delete(&self) -> Result<Reply, Problem> {
+    async fn delete(&self) -> Handled {
         let created_at = Some(self.row().await?.created_at);
         delete_session(self.client, self.session.clone(), created_at).await?;
         Ok(reply::nothing())
@@ -259,7 +260,7 @@ fn tell_end(reply: &mut Reply, offsets: Offsets, last: Seq, closed: bool) {
 
 /// The scheme and host by which a client has reached this server.
 pub(crate) fn origin(headers: &HeaderMap, shared: &Shared) -> String {
-    let scheme = forwarded::scheme(headers).unwrap_or(shared.server.scheme());
+    let scheme = forwarded_scheme(headers).unwrap_or(shared.server.scheme());
     let host = headers.get(HOST).and_then(|value| value.to_str().ok());
     format!("{scheme}://{}", host.unwrap_or("localhost"))
 }

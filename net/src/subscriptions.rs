@@ -39,21 +39,21 @@ use node::Gateway;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use sessions::audit::{Action, Actor, Entry};
-use sessions::clock::now;
 use sessions::creation::{SessionBeginning, begin};
 use sessions::route::segments;
+use sessions::system::now;
 use sessions::{Client, Notices, Scope, Shared, audit};
 
-use crate::streams::offset::{self, Offset, Offsets, Position};
-use crate::streams::{ROOTS, control_path, origin};
-use crate::subscriptions::refusal::Refusal;
-use crate::subscriptions::settings::{invalid, object};
-use crate::subscriptions::signing::Signer;
-use crate::subscriptions::state::{
+use self::refusal::Refusal;
+use self::settings::{invalid, object};
+use self::signing::Signer;
+use self::state::{
     Delivery, Effect, Event, Link, SETTLED_MICROS, Settings, Subscription, WakeName,
 };
-use crate::subscriptions::store::{Record, Store, session, tail};
-use crate::subscriptions::webhook::Guard;
+use self::store::{Record, Store, session, tail};
+use self::webhook::Guard;
+use crate::streams::offset::{self, Offset, Offsets, Position};
+use crate::streams::{ROOTS, control_path, origin};
 
 pub(crate) use driver::drive;
 

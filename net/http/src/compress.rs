@@ -14,6 +14,7 @@ use hyper::{Method, Request};
 use model::limits::COMPRESSORS_PER_CORE;
 use runtime::rt;
 
+use crate::headers::items;
 use crate::link::Link;
 use crate::reply::{Body, Reply, StreamedBody};
 
@@ -66,8 +67,7 @@ pub(crate) fn compressed<B>(
 /// nothing may be unable to read it.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
     let (mut gzip, mut identity, mut any) = (None, None, None);
-    let values = headers.get_all(ACCEPT_ENCODING).iter();
-    for listed in values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')) {
+    for listed in items(headers, ACCEPT_ENCODING) {
         let mut parts = listed.splitn(2, |byte| *byte == b';').map(<[u8]>::trim_ascii);
         let coding = parts.next().unwrap_or_default().to_ascii_lowercase();
         let weight = parts.next().map_or(1.0, weight);

@@ -12,31 +12,43 @@ pub fn names_one_host<B>(request: &Request<B>) -> bool {
 
 /// Whether the client takes JSON, which it need not say.
 pub fn takes_json(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(ACCEPT).iter();
-    let ranges = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    // A header without a value says nothing.
-    let mut ranges = ranges.filter(|range| !range.trim_ascii().is_empty()).peekable();
-    if ranges.peek().is_none() {
-        return true;
-    }
-    ranges.any(|range| {
-        let range = range.split(|byte| *byte == b';').next().unwrap_or_default();
-        let range = range.trim_ascii();
-        [&b"*/*"[..], b"application/*", b"application/json"]
-            .iter()
-            .any(|json| range.eq_ignore_ascii_case(json))
-    })
+    let is_json = |range: &[u8]| {
+        let json = [&b"*/*"[..], b"application/*", b"application/json"];
+        json.iter().any(|json| range.eq_ignore_ascii_case(json))
+    };
+    let mut ranges = media_ranges(headers).peekable();
+    ranges.peek().is_none() || ranges.any(is_json)
+}
+
+/// The media ranges that a client accepts, without their parameters.
+pub(crate) fn media_ranges(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let ranges = items(headers, ACCEPT);
+    ranges.map(|range| range.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii())
 }
 
 /// Whether a client offers to upgrade to WebSocket. Other offers, such as HTTP/2, are ignored.
 pub(crate) fn offers_websocket(headers: &HeaderMap) -> bool {
-    lists(headers, &UPGRADE, b"websocket")
+    lists(headers, UPGRADE, b"websocket")
 }
 
 /// Whether a header's comma-separated list contains a word, ignoring case.
-pub fn lists(headers: &HeaderMap, name: &HeaderName, word: &[u8]) -> bool {
-    headers.get_all(name).iter().any(|value| {
-        let mut words = value.as_bytes().split(|byte| *byte == b',');
-        words.any(|listed| listed.trim_ascii().eq_ignore_ascii_case(word))
-    })
+pub fn lists(headers: &HeaderMap, name: HeaderName, word: &[u8]) -> bool {
+    items(headers, name).any(|listed| listed.eq_ignore_ascii_case(word))
+}
+
+/// The items of a comma-separated list, over all headers of a name. Empty ones do not count.
+pub(crate) fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
+    let lists = headers.get_all(name).into_iter();
+    let items = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    items.map(<[u8]>::trim_ascii).filter(|item| !item.is_empty())
+}
+
+/// The scheme by which the client reached the first proxy; `None` if the header names none. Each
+/// proxy of a chain may append its own, to the list or as another header.
+///
+/// The server reads no other header of proxies. This one decides nothing but the addresses in
+/// responses to the same client.
+pub fn forwarded_scheme(headers: &HeaderMap) -> Option<&'static str> {
+    let first = items(headers, HeaderName::from_static("x-forwarded-proto")).next()?;
+    ["https", "http"].into_iter().find(|scheme| first.eq_ignore_ascii_case(scheme.as_bytes()))
 }

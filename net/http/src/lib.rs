@@ -19,7 +19,6 @@ pub mod body;
 mod compress;
 pub mod connection;
 pub mod first_request;
-pub mod forwarded;
 pub mod headers;
 pub mod http2;
 pub mod link;
@@ -40,7 +39,7 @@ pub use link::Link;
 pub use meters::TailClosed;
 pub use params::Params;
 pub use problem::{Challenge, Excerpt, Problem};
-pub use reply::Reply;
+pub use reply::{Handled, Reply};
 pub use request_body::{Request, RequestBody};
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use crate::problem::{self, Problem};
 
 /// An HTTP response.
 pub type Reply = Response<Body>;
+/// The response of a handler, or why it refuses the request.
+pub type Handled = Result<Reply, Problem>;
 
 /// What the body of a successful response holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,11 +117,16 @@ pub fn json(status: StatusCode, body: impl Into<Body>) -> Reply {
     typed(status, JSON, body)
 }
 
+/// A status without a body.
+pub fn empty(status: StatusCode) -> Reply {
+    let mut reply = Reply::default();
+    *reply.status_mut() = status;
+    reply
+}
+
 /// Nothing, and nothing will follow.
 pub fn nothing() -> Reply {
-    let mut reply = Response::new(Body::default());
-    *reply.status_mut() = StatusCode::NO_CONTENT;
-    reply
+    empty(StatusCode::NO_CONTENT)
 }
 
 /// Text with a status.
@@ -152,11 +159,7 @@ pub(crate) fn typed(status: StatusCode, content_type: HeaderValue, body: impl In
 
 /// What a client is told of a problem.
 pub fn problem(problem: &Problem) -> Reply {
-    let body = match problem {
-        Problem::Refused(refusal) => problem::json(refusal),
-        Problem::Unauthorized(challenge) => problem::json(&challenge.refusal()),
-    };
-    let code = problem.code();
+    let (code, body) = (problem.code(), problem::json(&problem.refusal()));
     let mut reply = json(status(code.status()), Bytes::from(body));
     if let Some(seconds) = code.retry_after_seconds() {
         reply.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
@@ -179,8 +182,7 @@ pub fn preflight(request: &HeaderMap) -> Reply {
     const METHODS: HeaderValue = HeaderValue::from_static("GET,POST,PUT,PATCH,DELETE,OPTIONS");
     // Browsers that keep an answer for less time do so whatever this says.
     const DAY: HeaderValue = HeaderValue::from_static("86400");
-    let mut reply = Response::new(Body::default());
-    *reply.status_mut() = StatusCode::NO_CONTENT;
+    let mut reply = empty(StatusCode::NO_CONTENT);
     reply.headers_mut().insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
     reply.headers_mut().insert(ACCESS_CONTROL_MAX_AGE, DAY);
     if let Some(asked) = request.get(ACCESS_CONTROL_REQUEST_HEADERS) {

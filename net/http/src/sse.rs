@@ -5,11 +5,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue};
 use model::error::Code;
 use model::limits::TAIL_WRITE_SECONDS;
 
-use crate::headers::offers_websocket;
+use crate::headers::{media_ranges, offers_websocket};
 use crate::link::Link;
 use crate::params::Params;
 use crate::problem::Problem;
@@ -20,13 +20,8 @@ const RETRY: &[u8] = b"retry: 1000\n\n";
 
 /// Whether a client asks for events in this form.
 pub fn is_wanted(headers: &HeaderMap) -> bool {
-    let is_stream = |range: &[u8]| {
-        let range = range.split(|byte| *byte == b';').next().unwrap_or_default();
-        range.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
-    };
-    let mut accepts = headers.get_all(ACCEPT).iter();
     !offers_websocket(headers)
-        && accepts.any(|value| value.as_bytes().split(|byte| *byte == b',').any(is_stream))
+        && media_ranges(headers).any(|range| range.eq_ignore_ascii_case(b"text/event-stream"))
 }
 
 /// The same by the head of a request that no HTTP library has read.

@@ -2,9 +2,9 @@
 //! holds a few kilobytes and shares the rest; [`life`] moves bytes between the socket, the protocol
 //! and the service behind it; [`Peer`] lets tungstenite parse what the client sends.
 
-pub mod frames;
-pub mod handshake;
-pub mod task;
+mod frames;
+mod handshake;
+mod task;
 
 use std::io::{self, Read, Write};
 
@@ -16,6 +16,10 @@ use tungstenite::error::Error;
 use tungstenite::protocol::frame::coding::CloseCode;
 use tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tungstenite::{Message, WebSocket};
+
+pub use frames::Frame;
+pub use handshake::Handshake;
+pub use task::{End, Service};
 
 /// The close frame that the server sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -28,7 +28,7 @@ pub async fn append_batch(
         Ok(_) => Err(unexpected()),
         Err(problem) => Err(problem),
     };
-    client.shared.meters.of(&client.caller).ingested(Operation::AppendEvent, &outcome);
+    client.meters().ingested(Operation::AppendEvent, &outcome);
     let receipts = outcome?;
     count_all(client, &receipts, &payload_bytes);
     Ok(receipts)
@@ -51,7 +51,7 @@ pub async fn ask(
 }
 
 pub fn count_all(client: &Client<'_>, receipts: &[Appended], payload_bytes: &[usize]) {
-    let meters = client.shared.meters.of(&client.caller);
+    let meters = client.meters();
     for (appended, bytes) in receipts.iter().zip(payload_bytes) {
         count(&meters, appended, *bytes);
     }

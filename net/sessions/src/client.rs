@@ -14,6 +14,7 @@ use model::limits::ANSWER_SECONDS;
 use node::{Gateway, Tail};
 
 use crate::auth::Caller;
+use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
 
 /// A client's request as its handler sees it: where it came in, and on whose behalf it acts.
@@ -53,6 +54,12 @@ impl Client<'_> {
             }
             Some(reply) => Ok(reply),
         }
+    }
+
+    /// The metrics of the caller's tenant.
+    #[inline]
+    pub fn meters(&self) -> Rc<TenantMeters> {
+        self.shared.meters.of(&self.caller)
     }
 
     /// The same connection for requests about the server's own sessions, which no token reaches.

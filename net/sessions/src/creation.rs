@@ -22,6 +22,7 @@ use crate::client::Client;
 use crate::events_page::{PageRequest, Place};
 use crate::json::{JsonFields, given};
 use crate::session::{self, ID_BYTES};
+use crate::system;
 use crate::view::View;
 
 /// How often a request checks whether an abandoned copy has expired, and the pause between checks.
@@ -240,11 +241,7 @@ pub fn inserted_at(event: &[u8]) -> Option<u64> {
 
 /// The session that a request asks for, if its client may create it.
 pub fn new_session(client: &Client<'_>, members: &JsonFields<'_>) -> Result<Create, Problem> {
-    let mut random = [0; ID_BYTES];
-    getrandom::fill(&mut random).map_err(|error| {
-        tracing::error!(%error, "the system gives no random bytes");
-        Problem::from(Code::InternalError)
-    })?;
+    let random: [u8; ID_BYTES] = system::random()?;
     let mut create = session::create(members, &client.caller.identity, random)?;
     if given(members.id).is_none()
         && let Some(only) = client.caller.lock()

@@ -110,7 +110,7 @@ impl PageRequest {
     ///
     /// # Errors
     /// The shard's refusal.
-    pub async fn cursor_before_last(
+    pub(crate) async fn cursor_before_last(
         client: &impl AsksShards,
         life: &Life,
         count: u32,

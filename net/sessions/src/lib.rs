@@ -20,7 +20,6 @@ pub mod audit;
 pub mod auth;
 pub mod changes;
 pub mod client;
-pub mod clock;
 pub mod creation;
 pub mod deletion;
 pub mod event;
@@ -37,6 +36,7 @@ pub mod render;
 pub mod route;
 pub mod session;
 pub mod shared;
+pub mod system;
 pub mod view;
 
 pub use auth::{Caller, Scope};

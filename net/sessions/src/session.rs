@@ -13,13 +13,15 @@ use model::expiry::Expiry;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
 use model::json::lossy_text;
+use model::life::Life;
 use model::limits::{
     EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX,
     SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX,
 };
 use serde_json::Value;
 
-use crate::events_page::{PageQuery, Place};
+use crate::client::AsksShards;
+use crate::events_page::{PageQuery, PageRequest, Place};
 use crate::identity::Identity;
 use crate::json::{
     JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
@@ -336,6 +338,21 @@ pub enum Start {
     After(Seq),
     /// So many events before the end.
     Last(u32),
+}
+
+impl Start {
+    /// The cursor at which the tail begins.
+    pub async fn cursor(
+        self,
+        shards: &impl AsksShards,
+        life: &Life,
+        view: &View,
+    ) -> Result<Seq, Problem> {
+        match self {
+            Start::After(cursor) => Ok(cursor),
+            Start::Last(count) => PageRequest::cursor_before_last(shards, life, count, view).await,
+        }
+    }
 }
 
 /// Reads where a tail begins.

@@ -7,9 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::ws::CloseReason;
-use http::ws::frames::Frame;
-use http::ws::task::{End, Service};
+use http::ws::{CloseReason, End, Frame, Service};
 use http::{Link, TailClosed};
 use model::context::Notice;
 use model::limits::PING_SECONDS;
@@ -58,13 +56,6 @@ impl ContextStream {
 }
 
 impl Service for ContextStream {
-    /// Clients send `pong` to keep the connection alive. Receiving it has already reset the timeout.
-    fn receive(&mut self, _: &str) {}
-
-    fn has_room(&self) -> bool {
-        true
-    }
-
     fn poll_frame(&mut self, cx: &mut Context<'_>, frame: &mut Frame) -> Poll<Result<(), End>> {
         loop {
             if let Some(text) = self.frames.pop_front() {
@@ -88,10 +79,6 @@ impl Service for ContextStream {
             self.frames.extend(self.view.frames(&notice));
         }
     }
-
-    fn encoded(&mut self, _: u64) {}
-
-    fn written(&mut self) {}
 
     fn next_look(&self) -> Option<Instant> {
         Some(self.ping_at)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::reply::StreamedBody;
-use http::{Problem, Reply, sse};
+use http::{Handled, sse};
 use model::error::Code;
 use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_OUT_BYTES};
 use sessions::Client;
@@ -26,7 +26,7 @@ struct ChangesStream {
 }
 
 /// Opens a stream, once all sessions are watched.
-pub(crate) async fn open(client: &Client<'_>) -> Result<Reply, Problem> {
+pub(crate) async fn open(client: &Client<'_>) -> Handled {
     let (shared, link) = (client.shared, &client.connection.link);
     let listener = shared.activity.listen(&shared.gateway, client.caller.audience());
     let opened = poll_fn(|cx| {

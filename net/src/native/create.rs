@@ -3,7 +3,7 @@
 //! A request with an `idempotency_key` gets an id that follows from its creator and the key. So a
 //! repeated request finds the session of the first one, and no node stores keys.
 
-use http::{Problem, Reply, reply};
+use http::{Handled, Problem, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
 use model::cluster::PROTOCOL_5;
@@ -15,7 +15,7 @@ use sessions::creation::new_session;
 use sessions::json::{JsonFields, given, string};
 use sessions::meters::Operation;
 use sessions::session::ID_BYTES;
-use sessions::{Client, audit, clock, creation, render, session};
+use sessions::{Client, audit, creation, render, session, system};
 
 use crate::native::Read;
 use crate::native::fork::{self, Beginning};
@@ -29,10 +29,10 @@ struct Creation {
     has_key: bool,
 }
 
-pub(super) async fn session(client: &Client<'_>, input: Read) -> Result<Reply, Problem> {
+pub(super) async fn session(client: &Client<'_>, input: Read) -> Handled {
     let outcome = try_create(client, &input).await;
     audit::answered(audit::outcome(&outcome), || (Actor::of(client), audit_entry(&input)));
-    let meters = client.shared.meters.of(&client.caller);
+    let meters = client.meters();
     meters.ingested(Operation::CreateSession, &outcome);
     if outcome.as_ref().is_ok_and(|reply| reply.status() == StatusCode::CREATED) {
         meters.created();
@@ -49,7 +49,7 @@ fn audit_entry(input: &Read) -> Entry {
     Entry { fork_of, ..Entry::new(action, id.as_deref()) }
 }
 
-async fn try_create(client: &Client<'_>, input: &Read) -> Result<Reply, Problem> {
+async fn try_create(client: &Client<'_>, input: &Read) -> Handled {
     let input = input.as_ref().map_err(Problem::clone)?;
     let members = input.members()?;
     let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
@@ -93,7 +93,7 @@ impl Creation {
                     placement.id_beside(from.session.as_str(), create.session.as_str());
             }
         }
-        let expiry = session::expiry(&members, clock::now())?.flatten();
+        let expiry = session::expiry(&members, system::now())?.flatten();
         Ok(Creation { create, expiry, from, has_key: key.is_some() })
     }
 

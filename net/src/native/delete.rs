@@ -1,6 +1,6 @@
 //! Handlers for deleting a session, with or without its forks, and for the receipt.
 
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::ask::Query;
 use model::error::Code;
@@ -11,11 +11,7 @@ use sessions::{Client, input, render, session};
 
 use crate::operator::Operator;
 
-pub(super) async fn delete(
-    client: &Client<'_>,
-    session: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+pub(super) async fn delete(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     let params = input::query(request)?;
     let created_at = session::created_at(&params)?;
     let reach = match params.get("forks").map(|value| (value, value.as_str())) {
@@ -39,7 +35,7 @@ pub(super) async fn read(
     client: &Client<'_>,
     session: SessionId,
     operator: Option<&Operator>,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let deletion = receipt(client, Query::Deletion(session, None)).await?;
     let shared = client.shared;
     let origin = Life { session: deletion.session.clone(), created_at: deletion.created_at };

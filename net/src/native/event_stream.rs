@@ -40,7 +40,7 @@ impl EventStream {
         EventStream {
             shows_payloads: view.is_payload(),
             follower: Follower::new(Deadlines::of_response(client), Some(tail), cursor, view),
-            meters: client.shared.meters.of(&client.caller),
+            meters: client.meters(),
             id_sent: cursor,
             start: Some(start),
             ended: None,

@@ -1,7 +1,7 @@
 //! Handlers for events: append, and reading pages.
 
 use bytes::Bytes;
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::api;
 use model::command::Command;
@@ -13,13 +13,9 @@ use sessions::{Client, Input, event, input, life, render, session, unexpected};
 
 use crate::native::Read;
 
-pub(super) async fn append(
-    client: &Client<'_>,
-    session: SessionId,
-    input: Read,
-) -> Result<Reply, Problem> {
+pub(super) async fn append(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
     let outcome = try_append(client, session, input).await;
-    client.shared.meters.of(&client.caller).ingested(Operation::AppendEvent, &outcome);
+    client.meters().ingested(Operation::AppendEvent, &outcome);
     Ok(reply::json(StatusCode::CREATED, outcome?))
 }
 
@@ -70,7 +66,7 @@ async fn try_append(
     drop(input);
     let (receipts, stops) = match (ask(client, command, None).await?, &payloads) {
         (api::Reply::Appended(appended), Payloads::One(bytes)) => {
-            count(&client.shared.meters.of(&client.caller), &appended, *bytes);
+            count(&client.meters(), &appended, *bytes);
             return Ok(render::appended(&appended, false));
         }
         (api::Reply::AppendedBatch(receipts), Payloads::Batch(_)) => (receipts, false),
@@ -79,7 +75,7 @@ async fn try_append(
     };
     match (payloads, &receipts[..]) {
         (Payloads::One(bytes), [appended]) => {
-            count(&client.shared.meters.of(&client.caller), appended, bytes);
+            count(&client.meters(), appended, bytes);
             Ok(render::appended(appended, stops))
         }
         (Payloads::Batch(bytes), _) => {
@@ -110,11 +106,7 @@ impl With {
     }
 }
 
-pub(super) async fn page(
-    client: &Client<'_>,
-    session: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+pub(super) async fn page(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     let (page, life) = session::events(&input::query(request)?)?.read(client, session).await?;
     Ok(life::named(reply::json(StatusCode::OK, render::events(&page)), &life))
 }

@@ -12,7 +12,7 @@ use model::ids::{Seq, SessionId};
 use model::intent::is_private;
 use sessions::creation::{SessionBeginning, begin};
 use sessions::json::{JsonFields, given, integer_from, object, string};
-use sessions::{Client, Scope, clock};
+use sessions::{Client, Scope, system};
 
 /// What a request says about the beginning of a fork.
 pub(super) struct Beginning {
@@ -81,7 +81,7 @@ pub(super) async fn fork(
             outcome => return outcome,
         }
     }
-    let now = clock::now().0;
+    let now = system::now().0;
     let made = ImportedSession {
         title: create.title,
         metadata: create.metadata,

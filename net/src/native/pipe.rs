@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Challenge, Params, Problem, Reply, Request, RequestBody, body, reply};
+use http::{Challenge, Handled, Params, Problem, Reply, Request, RequestBody, body, reply};
 use http_body_util::BodyExt;
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
@@ -163,7 +163,7 @@ pub(super) async fn append(
     session: SessionId,
     format: Format,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     body::is_plain(request.headers())?;
     let params = input::query(&request)?;
     let (options, created_at) = (Options::read(&params)?, session::created_at(&params)?);
@@ -454,7 +454,7 @@ impl Upload<'_> {
     async fn send(&mut self, lines: Vec<Line>, payload_bytes: usize) -> Result<(), Problem> {
         let count = lines.len();
         self.command(lines, false).await?;
-        let meters = self.client.shared.meters.of(&self.client.caller);
+        let meters = self.client.meters();
         (0..count).for_each(|_| meters.appended(payload_bytes / count.max(1)));
         Ok(())
     }

@@ -6,9 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use http::TailClosed;
-use http::ws::CloseReason;
-use http::ws::frames::Frame;
-use http::ws::task::{End, Service};
+use http::ws::{CloseReason, End, Frame, Service};
 use model::api::{GapReason, TailEnd};
 use model::error::Code;
 use model::ids::Seq;
@@ -47,7 +45,7 @@ impl RawTail {
             Deadlines::of_socket(client.shared, &client.connection.link, client.caller.deadline());
         RawTail {
             follower: Follower::new(deadlines, tail, cursor, View::default()),
-            meters: client.shared.meters.of(&client.caller),
+            meters: client.meters(),
             batch_size: batch_size as usize,
         }
     }
@@ -72,12 +70,6 @@ fn gap(reason: GapReason) -> End {
 }
 
 impl Service for RawTail {
-    fn receive(&mut self, _: &str) {}
-
-    fn has_room(&self) -> bool {
-        true
-    }
-
     fn poll_frame(&mut self, cx: &mut Context<'_>, frame: &mut Frame) -> Poll<Result<(), End>> {
         match ready!(self.follower.poll(cx)) {
             Next::Events => {

@@ -3,19 +3,18 @@
 
 use http::body::EVENT_FORM_BYTES_MAX;
 use http::reply::Content;
-use http::{Problem, Reply, Request};
+use http::{Handled, Request};
 use model::error::Code;
 use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, TAIL_BATCH_MAX};
 use serde_json::json;
 use sessions::openapi::{Details, count, from_to, parameter};
 use sessions::{Client, Input, Route};
 
-use super::{create, delete, events, pipe, runs, session, tail, token};
-use crate::native::changes_stream;
 use crate::native::openapi::{
     after, deletion_parameters, for_events_alone, join, join_ignore, last, last_event_id, life,
     list_parameters, run, types,
 };
+use crate::native::{changes_stream, create, delete, events, pipe, runs, session, tail, token};
 use crate::operator::Operator;
 
 // Operation, method, path, access, action in the audit trail, summary. The most frequent first.
@@ -64,7 +63,7 @@ pub(super) async fn handle(
     operator: Option<&Operator>,
     request: Box<Request>,
     content: &mut Content,
-) -> Result<Reply, Problem> {
+) -> Handled {
     use Operation as O;
     let connection = client.connection;
     match route.operation {
@@ -100,11 +99,7 @@ pub(super) async fn handle(
 }
 
 /// Answers with a page, which may be large.
-async fn page(
-    client: &Client<'_>,
-    route: &Route<Operation>,
-    request: &Request,
-) -> Result<Reply, Problem> {
+async fn page(client: &Client<'_>, route: &Route<Operation>, request: &Request) -> Handled {
     let page = if route.operation == Operation::ListSessions {
         session::list(client, request).await?
     } else {
@@ -114,11 +109,7 @@ async fn page(
 }
 
 /// Makes or changes a session.
-async fn change(
-    client: &Client<'_>,
-    route: &Route<Operation>,
-    request: Request,
-) -> Result<Reply, Problem> {
+async fn change(client: &Client<'_>, route: &Route<Operation>, request: Request) -> Handled {
     if route.operation == Operation::CreateSession {
         return create::session(client, Input::read(client.connection, request).await).await;
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::body::unmarked;
-use http::{Problem, Reply, Request, reply, sse};
+use http::{Handled, Problem, Request, reply, sse};
 use hyper::StatusCode;
 use model::api;
 use model::ask::{Ask, Query};
@@ -26,7 +26,7 @@ use runtime::rt;
 use sessions::follow::Until;
 use sessions::json::{JsonFields, all, given, integer, is_object, object, string};
 use sessions::session::Start;
-use sessions::{Client, Input, Route, View, input, render, session, unexpected};
+use sessions::{Client, Input, Route, View, input, render, session, system, unexpected};
 use span::{Search, Span};
 
 use crate::native::event_stream::EventStream;
@@ -96,7 +96,7 @@ pub(super) async fn change(
     client: &Client<'_>,
     route: &Route<Operation>,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let (session, operation) = (route.session()?, route.operation);
     let named = route.run().map(run).transpose()?.flatten();
     let input = Input::read(client.connection, request).await?;
@@ -173,11 +173,7 @@ async fn ask(client: &Client<'_>, mut change: ChangeRun) -> Result<api::Reply, P
 }
 
 fn new_run() -> Result<RunId, Problem> {
-    let mut random = [0; 8];
-    getrandom::fill(&mut random).map_err(|error| {
-        tracing::error!(%error, "the system gives no random bytes");
-        Problem::from(Code::InternalError)
-    })?;
+    let random: [u8; 8] = system::random()?;
     Ok(RunId::of(u64::from_le_bytes(random)))
 }
 
@@ -247,7 +243,7 @@ fn status(fields: &Fields<'_>) -> Result<RunStatus, Problem> {
 }
 
 /// The active run.
-pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Result<Reply, Problem> {
+pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Handled {
     Ok(match client.row(Query::Session(session)).await?.run {
         Some(run) => reply::json(StatusCode::OK, render::run(&run)),
         None => reply::nothing(),
@@ -256,11 +252,7 @@ pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Result<R
 
 /// Follows the payloads of the active run, from its first one on. Where no run is active, and none is asked for that has
 /// ended, the answer is empty: browsers then do not come back.
-pub(super) async fn follow(
-    client: &Client<'_>,
-    session: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     let params = input::query(request)?;
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
     let last_id = sse::last_event_id(request.headers(), &params)?;
@@ -295,7 +287,7 @@ pub(super) async fn follow(
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
     };
-    client.shared.meters.of(&client.caller).tail_opened(false);
+    client.meters().tail_opened(false);
     let stream = EventStream::new(client, tail, (Start::After(cursor), cursor), view);
     Ok(stream.until(until).response(client, &row.life()))
 }

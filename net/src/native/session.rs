@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Request, reply};
 use hyper::StatusCode;
 use model::api;
 use model::ask::{Ask, Query};
@@ -11,21 +11,17 @@ use model::ending::Close;
 use model::expiry::{Expiry, PatchExpiry};
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
-use sessions::clock::now;
 use sessions::meters::Operation;
+use sessions::system::now;
 use sessions::{Client, audit, render, session, unexpected};
 
 use crate::native::{Read, last_events};
 
-pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Result<Reply, Problem> {
+pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Handled {
     row(client, Query::Session(session), StatusCode::OK).await
 }
 
-pub(super) async fn patch(
-    client: &Client<'_>,
-    session: SessionId,
-    input: Read,
-) -> Result<Reply, Problem> {
+pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
     let outcome = async {
         let input = input?;
         let members = input.members()?;
@@ -48,7 +44,7 @@ pub(super) async fn patch(
         reply
     }
     .await;
-    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    client.meters().ingested(Operation::UpdateSession, &outcome);
     outcome
 }
 
@@ -66,33 +62,29 @@ pub(super) async fn set_hidden(
     session: SessionId,
     hidden: bool,
     input: Read,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let outcome = async {
         input?.members()?;
         let change = SetHidden { session, hidden, at: 0 };
         row(client, Command::SetHidden(change), StatusCode::OK).await
     }
     .await;
-    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    client.meters().ingested(Operation::UpdateSession, &outcome);
     outcome
 }
 
 /// Closes a session. The body is ignored, but must be valid.
-pub(super) async fn close(
-    client: &Client<'_>,
-    session: SessionId,
-    input: Read,
-) -> Result<Reply, Problem> {
+pub(super) async fn close(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
     let outcome = async {
         input?.members()?;
         row(client, Close { session, at: 0 }, StatusCode::OK).await
     }
     .await;
-    client.shared.meters.of(&client.caller).ingested(Operation::UpdateSession, &outcome);
+    client.meters().ingested(Operation::UpdateSession, &outcome);
     outcome
 }
 
-pub(super) async fn list(client: &Client<'_>, request: &Request) -> Result<Reply, Problem> {
+pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     let params = session::list_params(request.uri().query().unwrap_or_default())?;
     let list = session::list(&params)?;
     let includes_event = session::includes_last_event(&params, list.limit)?;
@@ -109,10 +101,6 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Result<Reply
 }
 
 /// Sends a request that is answered with a session's row.
-async fn row(
-    client: &Client<'_>,
-    ask: impl Into<Ask>,
-    status: StatusCode,
-) -> Result<Reply, Problem> {
+async fn row(client: &Client<'_>, ask: impl Into<Ask>, status: StatusCode) -> Handled {
     Ok(reply::json(status, render::session(&*client.row(ask).await?)))
 }

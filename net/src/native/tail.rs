@@ -1,25 +1,18 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
-use http::ws::Allowance;
-use http::ws::handshake::Handshake;
-use http::{Problem, Reply, Request, reply, sse};
+use http::ws::{Allowance, Handshake};
+use http::{Handled, Problem, Request, reply, sse};
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use node::Tail;
-use sessions::events_page::PageRequest;
-use sessions::session::Start;
 use sessions::{Client, View, input, life, session};
 
 use crate::native::event_stream::EventStream;
 use crate::native::raw_tail::RawTail;
 
 /// Opens a tail as a WebSocket, or as server-sent events for a client that accepts those.
-pub(super) async fn open(
-    client: &Client<'_>,
-    session: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+pub(super) async fn open(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     if sse::is_wanted(request.headers()) {
         return stream(client, session, request).await;
     }
@@ -28,7 +21,7 @@ pub(super) async fn open(
     let start = session::start(&params)?;
     let batch_size = session::batch_size(&params)?;
     let life = life::find(client, session, session::created_at(&params)?).await?;
-    let cursor = begin(client, &life, start, &View::default()).await?;
+    let cursor = start.cursor(client, &life, &View::default()).await?;
     let tail = match follow(client, &life, cursor).await {
         Ok(tail) => Some(tail),
         Err(problem) if problem.code() == Code::SessionClosed => None,
@@ -40,11 +33,7 @@ pub(super) async fn open(
 
 /// Opens server-sent events. A client that reconnects requests the same URL as before, and names
 /// the last event it has in the header `last-event-id` or as `lastEventId`.
-async fn stream(
-    client: &Client<'_>,
-    session: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     let mut params = input::query(request)?;
     if let Some(last) = sse::last_event_id(request.headers(), &params)? {
         params.insert("cursor".to_owned(), last.into());
@@ -53,7 +42,7 @@ async fn stream(
     let view = View::read(|name| params.get(name))?;
     let start = session::start(&params)?;
     let life = life::find(client, session, session::created_at(&params)?).await?;
-    let cursor = begin(client, &life, start, &view).await?;
+    let cursor = start.cursor(client, &life, &view).await?;
     let tail = match follow(client, &life, cursor).await {
         // Browsers come back after the end of a stream, unless they are told that nothing follows.
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
@@ -62,21 +51,8 @@ async fn stream(
     Ok(EventStream::new(client, tail, (start, cursor), view).response(client, &life))
 }
 
-/// The cursor at which a tail begins.
-async fn begin(
-    client: &Client<'_>,
-    life: &Life,
-    start: Start,
-    view: &View,
-) -> Result<Seq, Problem> {
-    match start {
-        Start::After(cursor) => Ok(cursor),
-        Start::Last(count) => PageRequest::cursor_before_last(client, life, count, view).await,
-    }
-}
-
 async fn follow(client: &Client<'_>, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
     let tail = client.follow(life, cursor).await?;
-    client.shared.meters.of(&client.caller).tail_opened(cursor == Seq(0));
+    client.meters().tail_opened(cursor == Seq(0));
     Ok(tail)
 }

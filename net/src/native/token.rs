@@ -1,14 +1,14 @@
 //! The handler that issues a token for a user or an agent.
 
 use bytes::Bytes;
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Request, reply};
 use hyper::StatusCode;
 use model::ids::Micros;
 use serde_json::Value;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::{Client, Input, audit};
 
-pub(super) async fn issue(client: &Client<'_>, request: Request) -> Result<Reply, Problem> {
+pub(super) async fn issue(client: &Client<'_>, request: Request) -> Handled {
     let input = Input::read(client.connection, request).await?;
     let issued = client.shared.gate.issue(&client.caller, input.body());
     let entry = issued.as_ref().map(grant).unwrap_or_default();

@@ -11,6 +11,7 @@ use model::error::Code;
 use model::ids::Seq;
 use serde_json::{Value, json};
 use sessions::json::{JsonFields, all, integer, is_object, string};
+use sessions::system;
 
 /// The type of an item's event.
 pub(super) const ITEM: &str = "item";
@@ -36,11 +37,7 @@ pub(super) struct Item {
 /// # Errors
 /// `InternalError` if the system gives no random bytes.
 pub(super) fn new_refs() -> Result<String, Problem> {
-    let mut random = [0; REQUEST_DIGITS / 2];
-    getrandom::fill(&mut random).map_err(|error| {
-        tracing::error!(%error, "the system gives no random bytes");
-        Problem::from(Code::InternalError)
-    })?;
+    let random: [u8; REQUEST_DIGITS / 2] = system::random()?;
     Ok(format!("{{\"request_id\":\"{:016x}\"}}", u64::from_le_bytes(random)))
 }
 

@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::reply::Body;
 use http::{Reply, reply};
 use hyper::StatusCode;
 use hyper::header::{
@@ -75,8 +74,7 @@ pub(crate) fn chat(path: &str) -> Option<Reply> {
     match path {
         // The page names its files as they lie beside it.
         "/demo" => {
-            let mut reply = Reply::new(Body::default());
-            *reply.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+            let mut reply = reply::empty(StatusCode::TEMPORARY_REDIRECT);
             reply.headers_mut().insert(LOCATION, HeaderValue::from_static("/demo/"));
             Some(reply)
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use http::meters::exposition::Exposition;
-use http::{Connection, Params, Problem, Reply, Request, body, reply};
+use http::{Connection, Handled, Params, Problem, Request, body, reply};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use model::api;
@@ -69,7 +69,7 @@ pub(crate) async fn serve(
     ops: &Ops,
     route: &Route<Operation>,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     match route.operation {
         Operation::Live => Ok(live()),
         Operation::Ready => {
@@ -117,7 +117,7 @@ async fn asked(
     ops: &Ops,
     route: &Route<Operation>,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let operator = ops.operator.as_ref().ok_or(Code::NotFound)?;
     let token = request.headers().get(TOKEN).map(HeaderValue::as_bytes);
     if !token.is_some_and(|token| operator.admits(token)) {
@@ -137,7 +137,7 @@ async fn handle(
     operator: &Operator,
     route: &Route<Operation>,
     request: Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     let stopper = shared.gateway.stopper();
     let (status, own) = (stopper.status(), stopper.readiness());
     let answer = match route.operation {
@@ -167,11 +167,7 @@ async fn handle(
 /// A page of a session's events. The connection is closed after the response, as with the overview:
 /// open browser tabs poll both again and again, and their connections count towards the same limit
 /// as those of health checks.
-async fn events(
-    connection: &Connection,
-    id: SessionId,
-    request: &Request,
-) -> Result<Reply, Problem> {
+async fn events(connection: &Connection, id: SessionId, request: &Request) -> Handled {
     let query = session::events(&input::query(request)?)?;
     let (page, _) = query.read(&connection.server.gateway, id).await?;
     let mut reply = reply::json(StatusCode::OK, render::events(&page));
@@ -180,7 +176,7 @@ async fn events(
 }
 
 /// A page of sessions, as clients get them of their own tenant.
-async fn sessions(shared: &Shared, request: &Request) -> Result<Reply, Problem> {
+async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
     let order = list.order.clone();
     let listed = shared.list_turns.take(shared.gateway.ask(Query::List(list).into())).await?;

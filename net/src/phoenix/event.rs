@@ -2,7 +2,7 @@
 //! are `null`. The official client silently drops a whole message if one event violates that.
 
 use bytes::{Buf, Bytes};
-use http::ws::frames::Frame;
+use http::ws::Frame;
 use model::api::Event;
 use serde_json::Value;
 use sessions::json::{JsonFields, all};

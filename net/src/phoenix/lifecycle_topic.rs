@@ -11,7 +11,7 @@ use serde_json::Value;
 use sessions::changes::{Audience, Heard, Listener};
 use sessions::{Caller, Scope, Shared};
 
-use crate::phoenix::{Payload, TopicOutput, reason};
+use crate::phoenix::{Payload, TopicOutput};
 
 /// The subscription of one client.
 pub(super) struct LifecycleTopic {
@@ -40,10 +40,10 @@ impl LifecycleTopic {
             Some(value) => value.as_bool().ok_or(Code::InvalidParameter.name())?,
         };
         let listener = if with_activity {
-            caller.may(Scope::Read, None).map_err(|problem| reason(&problem))?;
+            caller.may(Scope::Read, None).map_err(|problem| problem.code().name())?;
             shared.activity.listen(&shared.gateway, caller.audience())
         } else {
-            caller.may_follow_tenant().map_err(|problem| reason(&problem))?;
+            caller.may_follow_tenant().map_err(|problem| problem.code().name())?;
             let tenant = Some(caller.identity.principal.tenant_id.clone());
             let audience = Audience { tenant, ..Audience::default() };
             shared.changes.listen(&shared.gateway, audience)

@@ -3,11 +3,10 @@
 use std::rc::Rc;
 
 use http::headers::{lists, takes_json};
-use http::reply::Body;
-use http::ws::handshake::Handshake;
-use http::{Problem, Reply, Request};
+use http::ws::Handshake;
+use http::{Handled, Reply, Request, reply};
+use hyper::StatusCode;
 use hyper::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
-use hyper::{Response, StatusCode};
 use model::error::Code;
 use sessions::audit::{Actor, Entry};
 use sessions::{Client, Route, audit, input};
@@ -29,7 +28,7 @@ pub(crate) fn serve(
     route: &Route<Operation>,
     sockets: &ContextSockets,
     request: &Request,
-) -> Result<Reply, Problem> {
+) -> Handled {
     if !takes_json(request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
@@ -40,11 +39,7 @@ pub(crate) fn serve(
 }
 
 /// Opens the socket of Phoenix channels. A counted socket keeps its slot.
-fn channels(
-    client: &Client<'_>,
-    request: &Request,
-    permit: Option<Permit>,
-) -> Result<Reply, Problem> {
+fn channels(client: &Client<'_>, request: &Request, permit: Option<Permit>) -> Handled {
     let handshake = Handshake::read(request)?;
     let params = input::query(request)?;
     let format = Format::of(params.get("vsn").map(|vsn| vsn.as_str().unwrap_or_default()));
@@ -57,7 +52,7 @@ fn channels(
     let socket = phoenix::Socket::new(shared, link, Rc::clone(caller), format, permit);
     let mut reply = handshake.accept(connection, phoenix::ALLOWANCE, socket);
     // A client that offers subprotocols disconnects if the server selects none.
-    if lists(request.headers(), &SEC_WEBSOCKET_PROTOCOL, b"phoenix") {
+    if lists(request.headers(), SEC_WEBSOCKET_PROTOCOL, b"phoenix") {
         let phoenix = HeaderValue::from_static("phoenix");
         reply.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, phoenix);
     }
@@ -66,7 +61,5 @@ fn channels(
 
 /// The reference implementation refuses a socket with an empty body.
 pub(crate) fn refused() -> Reply {
-    let mut reply = Response::new(Body::default());
-    *reply.status_mut() = StatusCode::FORBIDDEN;
-    reply
+    reply::empty(StatusCode::FORBIDDEN)
 }

@@ -15,7 +15,6 @@ use model::life::Life;
 use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_BATCH_MAX};
 use node::Tail;
 use serde_json::Value;
-use sessions::events_page::PageRequest;
 use sessions::follow::{Deadlines, Ending, Follower, Next};
 use sessions::session::Start;
 use sessions::{Caller, Shared, View, life, render};
@@ -315,13 +314,7 @@ fn open(
     let opening = async move {
         let (client, refusal) = ((&gateway, &*caller), |problem: Problem| problem.refusal());
         let life = life::find(&client, session, created_at).await.map_err(refusal)?;
-        let cursor = match start {
-            Start::After(cursor) => cursor,
-            Start::Last(count) => {
-                let cursor = PageRequest::cursor_before_last(&client, &life, count, &view).await;
-                cursor.map_err(refusal)?
-            }
-        };
+        let cursor = start.cursor(&client, &life, &view).await.map_err(refusal)?;
         Ok((caller.follow(&gateway, &life, cursor).await?, cursor, life))
     };
     TopicState::Opening(Box::pin(opening), until)

@@ -1,6 +1,6 @@
 //! Appends to a stream, and closes it.
 
-use http::{Problem, Reply, Request, RequestBody, body, reply};
+use http::{Handled, Problem, Reply, Request, RequestBody, body, reply};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName};
 use model::error::{Code, Refusal};
@@ -13,15 +13,15 @@ use super::offset::Offsets;
 use super::{Stream, head, refusal, tell_end};
 
 impl Stream<'_> {
-    pub(super) async fn append(&self, request: Box<Request>) -> Result<Reply, Problem> {
+    pub(super) async fn append(&self, request: Box<Request>) -> Handled {
         let outcome = self.try_append(request).await;
         let client = self.client;
-        let meters = client.shared.meters.of(&client.caller);
+        let meters = client.meters();
         meters.ingested(Operation::AppendEvent, &outcome);
         outcome
     }
 
-    async fn try_append(&self, mut request: Box<Request>) -> Result<Reply, Problem> {
+    async fn try_append(&self, mut request: Box<Request>) -> Handled {
         let headers = std::mem::take(request.headers_mut());
         let body = self.body(&headers, request.into_body()).await?;
         let producer = turn(&headers)?;
@@ -61,7 +61,7 @@ impl Stream<'_> {
             Err(problem) => return Err(Box::pin(self.missing(problem)).await),
         };
         if reply.outcome == StreamOutcome::Taken {
-            let meters = self.client.shared.meters.of(&self.client.caller);
+            let meters = self.client.meters();
             (0..count).for_each(|_| meters.appended(payload_bytes / count));
         }
         let offsets = match reply.created_at {
@@ -122,11 +122,7 @@ fn turn(headers: &HeaderMap) -> Result<Option<Turn>, Problem> {
 fn answer(append: &StreamReply, offsets: Offsets, turn: Option<&Turn>, only_closes: bool) -> Reply {
     let refused = |code: Code| refusal(&code.into());
     let mut reply = match append.outcome {
-        StreamOutcome::Taken if turn.is_some() && !only_closes => {
-            let mut reply = reply::nothing();
-            *reply.status_mut() = StatusCode::OK;
-            reply
-        }
+        StreamOutcome::Taken if turn.is_some() && !only_closes => reply::empty(StatusCode::OK),
         StreamOutcome::Taken | StreamOutcome::Repeated => reply::nothing(),
         StreamOutcome::Closed => refused(Code::SessionClosed),
         StreamOutcome::OtherType => refused(Code::ContentTypeConflict),

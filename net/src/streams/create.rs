@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Problem, Reply, Request, reply};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use model::api::SessionRow;
@@ -14,9 +14,9 @@ use model::limits::STREAM_ANCESTORS_MAX;
 use model::stream::{StreamFork, StreamSettings};
 use runtime::rt;
 use sessions::audit::{Action, Actor, Entry};
-use sessions::clock::now;
 use sessions::creation::{SessionBeginning, begin};
 use sessions::events_page::{PageRequest, Place};
+use sessions::system::now;
 use sessions::{Scope, View, audit};
 
 use super::head::{self, Lifetime, describe};
@@ -86,7 +86,7 @@ struct Source {
 
 impl Stream<'_> {
     /// Answers `PUT`: makes the stream, or confirms that it is there with the same settings.
-    pub(super) async fn create(&self, request: Request) -> Result<Reply, Problem> {
+    pub(super) async fn create(&self, request: Request) -> Handled {
         let headers = request.headers().clone();
         let path = request.uri().path().to_owned();
         let lifetime = Lifetime::read(&headers)?;
@@ -165,7 +165,7 @@ impl Stream<'_> {
             row => row?,
         };
         let client = self.client;
-        client.shared.meters.of(&client.caller).created();
+        client.meters().created();
         let mut reply = self.made(StatusCode::CREATED, &row);
         let location = origin(&headers, client.shared) + &path;
         if let Ok(location) = HeaderValue::from_str(&location) {
@@ -186,8 +186,7 @@ impl Stream<'_> {
     }
 
     fn made(&self, status: StatusCode, row: &SessionRow) -> Reply {
-        let mut reply = reply::nothing();
-        *reply.status_mut() = status;
+        let mut reply = reply::empty(status);
         describe(&mut reply, self.offsets(row.created_at), row);
         reply
     }

@@ -1,6 +1,6 @@
 //! Headers of this protocol, and the answer that has nothing else.
 
-use http::{Problem, Reply, reply};
+use http::{Handled, Problem, Reply, reply};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use model::api::SessionRow;
@@ -21,10 +21,9 @@ const EXPIRES_AT: HeaderName = HeaderName::from_static("stream-expires-at");
 
 impl Stream<'_> {
     /// Answers `HEAD`.
-    pub(super) async fn head(&self) -> Result<Reply, Problem> {
+    pub(super) async fn head(&self) -> Handled {
         let row = self.row().await?;
-        let mut reply = reply::nothing();
-        *reply.status_mut() = StatusCode::OK;
+        let mut reply = reply::empty(StatusCode::OK);
         describe(&mut reply, self.offsets(row.created_at), &row);
         no_store(&mut reply);
         Ok(reply)

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use http::params::percent_decode;
-use http::{Problem, Reply, Request, reply};
+use http::{Handled, Problem, Reply, Request, reply};
 use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
@@ -76,7 +76,7 @@ impl Query {
 }
 
 impl Stream<'_> {
-    pub(super) async fn read(&self, request: &Request) -> Result<Reply, Problem> {
+    pub(super) async fn read(&self, request: &Request) -> Handled {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
         let row = self.row().await?;
         self.put_off_expiry(&row).await;
@@ -120,7 +120,7 @@ impl Stream<'_> {
     }
 
     /// What follows an offset, up to the size of a page.
-    async fn page(&self, row: &SessionRow, from: Seq) -> Result<Reply, Problem> {
+    async fn page(&self, row: &SessionRow, from: Seq) -> Handled {
         let request = PageRequest {
             life: row.life(),
             place: Place::After(from),
@@ -162,12 +162,7 @@ impl Stream<'_> {
     }
 
     /// Answers as soon as something follows the offset.
-    async fn poll(
-        &self,
-        row: Box<SessionRow>,
-        from: Seq,
-        cursor: Option<&str>,
-    ) -> Result<Reply, Problem> {
+    async fn poll(&self, row: Box<SessionRow>, from: Seq, cursor: Option<&str>) -> Handled {
         let mut row = row;
         let life = row.life();
         if from == row.last_seq && !row.closed && self.wait(&life, from).await? {
@@ -217,12 +212,7 @@ impl Stream<'_> {
     }
 
     /// Sends messages as events from now on.
-    async fn events(
-        &self,
-        row: Box<SessionRow>,
-        from: Seq,
-        cursor: Option<&str>,
-    ) -> Result<Reply, Problem> {
+    async fn events(&self, row: Box<SessionRow>, from: Seq, cursor: Option<&str>) -> Handled {
         let tail = self.follow(&row.life(), from).await?;
         let kind = Kind::of(content_type(&row));
         let stream = MessageStream::new(self.client, tail, kind, (from, &row), cursor);
@@ -233,8 +223,7 @@ impl Stream<'_> {
 fn whole(row: &SessionRow, body: Vec<u8>) -> Reply {
     let kind = Kind::of(content_type(row));
     let body = if body.is_empty() && kind == Kind::Json { b"[]".to_vec() } else { body };
-    let mut reply = reply::nothing();
-    *reply.status_mut() = StatusCode::OK;
+    let mut reply = reply::empty(StatusCode::OK);
     *reply.body_mut() = bytes::Bytes::from(body).into();
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         reply.headers_mut().insert(CONTENT_TYPE, kind);

@@ -24,7 +24,7 @@ use model::stream::{JSON, StreamAppend, StreamOutcome, Turn};
 use node::Readiness;
 use runtime::rt;
 use serde_json::json;
-use sessions::clock::now;
+use sessions::system::now;
 use sessions::{Identity, unexpected};
 
 use super::driver::Driver;

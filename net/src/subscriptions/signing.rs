@@ -12,6 +12,7 @@ use model::intent::SUBSCRIPTION_STATE;
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
+use sessions::system;
 
 use super::state::WakeName;
 use super::store::Store;
@@ -40,11 +41,7 @@ pub(super) fn session() -> SessionId {
 /// # Errors
 /// `InternalError` if the system has no random bytes.
 pub(super) fn new_metadata() -> Result<Box<str>, Problem> {
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed).map_err(|error| {
-        tracing::error!(%error, "the system gives no random bytes");
-        Problem::from(Code::InternalError)
-    })?;
+    let seed: [u8; 32] = system::random()?;
     Ok(json!({SEED: URL_SAFE_NO_PAD.encode(seed)}).to_string().into())
 }
 

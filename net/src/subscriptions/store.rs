@@ -19,9 +19,9 @@ use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
 use node::Gateway;
 use runtime::rt;
 use serde::{Deserialize, Serialize};
-use sessions::clock::now;
 use sessions::creation::inserted_at;
-use sessions::{Shared, unexpected};
+use sessions::system::now;
+use sessions::{Shared, system, unexpected};
 
 use super::state::{Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
@@ -381,11 +381,7 @@ fn is_seen(subscription: &Subscription, row: &SessionRow) -> bool {
 /// # Errors
 /// `InternalError` if the system has no random bytes.
 pub(super) fn moment() -> Result<Moment, Problem> {
-    let mut random = [0; 19];
-    getrandom::fill(&mut random).map_err(|error| {
-        tracing::error!(%error, "the system gives no random bytes");
-        Problem::from(Code::InternalError)
-    })?;
+    let random: [u8; 19] = system::random()?;
     let wake_id = format!("w_{}", URL_SAFE_NO_PAD.encode(&random[1..])).into();
     Ok(Moment { now: now().0, wake_id, random: random[0] })
 }

@@ -11,8 +11,7 @@ use proptest::prelude::*;
 use tungstenite::protocol::Role;
 use tungstenite::{Message, WebSocket};
 
-use crate::ws::frames::Frame;
-use crate::ws::{Allowance, CloseReason, Peer, Turn};
+use crate::ws::{Allowance, CloseReason, Frame, Peer, Turn};
 
 /// A client that parses the server's bytes, and sends its own.
 struct Client(WebSocket<Wire>);

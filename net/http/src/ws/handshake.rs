@@ -4,7 +4,7 @@ use hyper::header::{
     CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION,
     UPGRADE,
 };
-use hyper::{Method, Request, Response, StatusCode, Version};
+use hyper::{Method, Request, StatusCode, Version};
 use model::error::Code;
 use runtime::rt;
 use tungstenite::handshake::derive_accept_key;
@@ -12,7 +12,7 @@ use tungstenite::handshake::derive_accept_key;
 use crate::connection::Connection;
 use crate::headers::{lists, offers_websocket};
 use crate::problem::Problem;
-use crate::reply::{Body, Reply};
+use crate::reply::{self, Reply};
 use crate::request_body::RequestBody;
 use crate::ws::Allowance;
 use crate::ws::task::{self, Service};
@@ -34,7 +34,7 @@ impl Handshake {
         let is_upgrade = request.method() == Method::GET
             && request.version() == Version::HTTP_11
             && offers_websocket(headers)
-            && lists(headers, &CONNECTION, b"upgrade")
+            && lists(headers, CONNECTION, b"upgrade")
             && headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
         let mut keys = headers.get_all(SEC_WEBSOCKET_KEY).iter();
         let key = keys.next().filter(|key| key.len() == KEY_BYTES);
@@ -54,8 +54,7 @@ impl Handshake {
     ) -> Reply {
         let upgrade = move |upgraded| rt::spawn_local(task::run(upgraded, allowance, service));
         connection.upgrade.set(Some(Box::new(upgrade)));
-        let mut reply = Response::new(Body::default());
-        *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
         let headers = reply.headers_mut();
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));

@@ -50,21 +50,23 @@ impl End {
 
 /// The service behind a WebSocket.
 pub trait Service {
-    /// Handles a text message from the client.
-    fn receive(&mut self, text: &str);
+    /// Handles a text message from the client. Any message has already reset the idle timeout.
+    fn receive(&mut self, _text: &str) {}
 
     /// Whether it can handle more messages. If not, nothing is read from the client until the
     /// replies were written.
-    fn has_room(&self) -> bool;
+    fn has_room(&self) -> bool {
+        true
+    }
 
     /// Builds the next frame. Called when the last one is fully encoded.
     fn poll_frame(&mut self, cx: &mut Context<'_>, frame: &mut Frame) -> Poll<Result<(), End>>;
 
-    /// `bytes` more bytes of the last frame's events are encoded.
-    fn encoded(&mut self, bytes: u64);
+    /// So many more bytes of the last frame's events are encoded.
+    fn encoded(&mut self, _bytes: u64) {}
 
     /// All encoded bytes have been written to the socket.
-    fn written(&mut self);
+    fn written(&mut self) {}
 
     /// When it wants to be polled for a frame although nothing wakes it.
     fn next_look(&self) -> Option<Instant>;

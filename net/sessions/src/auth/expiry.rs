@@ -14,7 +14,7 @@ use model::ids::Micros;
 use node::Gateway;
 
 use super::{Caller, created_by};
-use crate::clock;
+use crate::system;
 
 /// How often an extension is tried while other requests change the session.
 const ATTEMPTS_MAX: usize = 16;
@@ -35,7 +35,7 @@ pub(super) async fn change(
         };
         let mut checked = change.clone();
         if row.creator != caller.identity.principal {
-            if shortens(&row, change.expiry, clock::now()) {
+            if shortens(&row, change.expiry, system::now()) {
                 let cause = "setting or shortening the expiry of a session that another principal \
                              created needs session:delete";
                 return Refusal::because(Code::ForbiddenScope, cause).into();

@@ -16,8 +16,8 @@ use model::life::Life;
 
 use super::keeping_forks;
 use crate::client::Client;
-use crate::clock::now;
 use crate::creation::{SessionBeginning, begin, holder};
+use crate::system::now;
 
 /// The deleted life that a session is the bridge of.
 pub(super) fn bridged(bridge: &SessionId) -> Option<Life> {

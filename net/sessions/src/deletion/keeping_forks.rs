@@ -21,7 +21,7 @@ use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
 
 use super::bridge::bridged;
-use crate::clock::now;
+use crate::system::now;
 
 /// A search ends once it has found more forks than this.
 pub(crate) const FORKS_MAX: usize = 10_000;
