@@ -41,6 +41,43 @@ const ORDERS: &[(&str, Layers)] = &[
             &["sabotage"],
         ],
     ),
+    (
+        "net/http/src/",
+        &[
+            &["headers", "link", "origin", "problem", "request_body"],
+            &["meters", "params", "reply", "socket"],
+            &["compress", "multipart", "sse"],
+            &["body"],
+            &["server"],
+            &["connection"],
+            &["first_request", "http2", "ws"],
+            &["accept"],
+        ],
+    ),
+    (
+        "net/sessions/src/",
+        &[
+            &["changes", "json", "notices", "system"],
+            &["identity", "input", "view"],
+            &["auth", "event"],
+            &["meters", "route"],
+            &["openapi", "shared"],
+            &["client"],
+            &["append", "audit", "follow", "life"],
+            &["events_page"],
+            &["session"],
+            &["creation", "render"],
+            &["deletion"],
+        ],
+    ),
+    (
+        "net/src/",
+        &[
+            &["contexts", "openai", "operator", "streams"],
+            &["native", "phoenix", "subscriptions"],
+            &["router"],
+        ],
+    ),
 ];
 /// The most Rust files in one folder.
 const FILES_MAX: usize = 25;
