@@ -1,6 +1,6 @@
-//! WebSockets of clients. [`frames`] encodes text frames piece by piece, so that a stalled socket
-//! holds a few kilobytes and shares the rest; [`life`] moves bytes between the socket, the protocol
-//! and the service behind it; [`Peer`] lets tungstenite parse what the client sends.
+//! WebSockets of clients. `frames` encodes text frames piece by piece, so that a stalled socket
+//! holds a few kilobytes and shares the rest; `task` moves bytes between the socket, the protocol
+//! and the service behind it; `Peer` lets tungstenite parse what the client sends.
 
 mod frames;
 mod handshake;
@@ -152,7 +152,7 @@ fn verdict(error: &Error) -> Turn {
     }
 }
 
-/// The memory that tungstenite reads from and writes to. [`life`] moves bytes between it and the
+/// The memory that tungstenite reads from and writes to. `task` moves bytes between it and the
 /// socket.
 #[derive(Debug, Default)]
 struct Pipe {

@@ -1,4 +1,4 @@
-//! Tables of routes. Each API declares its own with [`routes!`](net::routes); requests are routed
+//! Tables of routes. Each API declares its own with [`routes!`](crate::routes); requests are routed
 //! by it, and its OpenAPI description is generated from it.
 
 mod action;

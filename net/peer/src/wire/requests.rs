@@ -1,7 +1,7 @@
 //! The format of messages about client requests between nodes, as an archive that is read in place.
 //! The frame around it has a checksum and a seal, which are verified before anything is read.
 //!
-//! Requests are archived as `model` lays them out, replies as in `answer_wire`. Golden bytes in the
+//! Requests are archived as `model` lays them out, replies as in `replies`. Golden bytes in the
 //! tests detect accidental changes of the layout: another layout needs another version of the peer
 //! protocol. Protocol 5 only adds variants, and nodes of protocol 4 are not sent those.
 
