@@ -72,6 +72,8 @@ fn the_handshake_proves_that_it_was_understood() {
     let response = client.response().unwrap();
     assert_eq!(response.status, 101);
     assert_eq!(response.header("sec-websocket-accept"), Some("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));
+    // The server starts no frame after a close frame, so the event must have begun.
+    client.wait_for(b"\x8a\x02hi\x81\x7e".len());
     client.send(b"\x88\x80\0\0\0\0");
     let frames = client.rest();
     assert!(frames.starts_with(b"\x8a\x02hi\x81\x7e"), "pong, then the event: {frames:?}");

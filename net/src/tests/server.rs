@@ -298,6 +298,13 @@ impl Client {
         self.buffer.drain(..end);
     }
 
+    /// Waits until at least `bytes` bytes have arrived, and keeps them.
+    pub(super) fn wait_for(&mut self, bytes: usize) {
+        while self.buffer.len() < bytes {
+            assert_ne!(self.fill(), 0, "only {:?} came", self.buffer);
+        }
+    }
+
     /// Reads until the server closes, and returns what was left.
     pub(super) fn rest(mut self) -> Vec<u8> {
         while self.fill() != 0 {}
