@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-use crate::failure::Failure;
-use crate::output;
+use crate::base::failure::Failure;
+use crate::base::output;
 
 #[derive(Debug, Args)]
 pub(crate) struct Completions {

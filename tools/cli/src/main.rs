@@ -1,53 +1,24 @@
 //! The `starcite` binary: parses the arguments, runs the command, and returns its exit status.
 //!
-//! In reading order: [`serve`] starts a server from [`settings`] and [`cluster`]; [`copied`]
-//! decides the identity of a restored node. [`remote`] and [`tail`] are clients of a running
-//! server, [`ops`] is the operator's client. [`inspect`] reads the files of a stopped or crashed
-//! server. [`export`] and [`import`] move its sessions, in the format of [`history`]. [`doctor`]
-//! checks whether this machine can run a server.
+//! Each folder imports only from the folders below it:
+//!
+//! ```text
+//! server     serve, dev, demo, doctor; `server::serve` starts a server
+//! data       inspect, backup, export, import, archive, deletions
+//! operate    ops, rpc, status
+//! client     create, append, run, tail, delete
+//! settings   a server's variables and flags
+//! base       input, output, failures
+//! ```
 #![forbid(unsafe_code)]
 
-mod archive;
-mod archive_access;
-mod archiving;
-mod backlog;
-mod backup;
-mod certificates;
-mod check;
-mod cluster;
+mod base;
+mod client;
 mod completions;
-mod copied;
-mod delete;
-mod deletions;
-mod demo;
-mod disk_budget;
-mod doctor;
-mod export;
-mod failure;
-mod history;
-mod import;
-mod input;
-mod inspect;
-mod listeners;
-mod logging;
-mod machine;
-mod memory;
-mod notify;
-mod ops;
-mod output;
-mod own_name;
-mod pipe;
-mod ports;
-mod remote;
-mod run;
-mod serve;
-mod setting_warnings;
+mod data;
+mod operate;
+mod server;
 mod settings;
-mod signals;
-mod status;
-mod tail;
-mod text;
-mod tls;
 
 #[cfg(test)]
 mod tests;
@@ -57,7 +28,11 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use mimalloc::MiMalloc;
 
-use crate::failure::Failure;
+use crate::base::failure::Failure;
+use crate::client::{delete, remote, run, tail};
+use crate::data::{archive, backup, deletions, export, import, inspect};
+use crate::operate::{ops, status};
+use crate::server::{demo, doctor, serve};
 
 /// Requests and replies allocate many small blocks, for which this allocator is optimized.
 #[global_allocator]

@@ -2,6 +2,7 @@
 //! the table in `model::config`.
 
 pub(crate) mod env_file;
+mod own_name;
 pub(crate) mod quotes;
 
 use std::env;
@@ -14,9 +15,11 @@ use model::config::{self, DATA_DIR_DEFAULT, Environment, Kind, ServeConfig, Vari
 use model::error::Fatal;
 use node::storage::data_dir::read_manifest;
 
-use crate::failure::Failure;
-use crate::serve::DEV_DATA_DIR;
-use crate::{memory, own_name};
+use crate::base::failure::Failure;
+use crate::base::memory;
+
+/// The default data directory, in the current directory.
+pub(crate) const DEV_DATA_DIR: &str = "starcite-data";
 
 /// The values of flags, under the names of their variables.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

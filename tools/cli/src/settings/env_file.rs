@@ -7,8 +7,8 @@ use std::path::Path;
 
 use model::error::Fatal;
 
-use crate::failure::Failure;
-use crate::{output, text};
+use crate::base::failure::Failure;
+use crate::base::{output, text};
 
 /// The characters that a backslash escapes between double quotes. Before any other one the
 /// backslash stays.

@@ -1,6 +1,6 @@
 use model::config::variables;
 
-use crate::check::understood;
+use crate::server::check::understood;
 
 #[track_caller]
 fn check(name: &str, value: &str, shown: Option<&str>) {

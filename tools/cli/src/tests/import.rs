@@ -3,8 +3,8 @@ use model::history::{Import, ImportedExtras, ImportedSession};
 use model::ids::SessionId;
 use serde_json::Value;
 
-use crate::history::{End, Export, FORMAT, Line, Pieces, SessionLine, SessionState};
-use crate::import::read;
+use crate::data::export_format::{End, Export, FORMAT, Line, Pieces, SessionLine, SessionState};
+use crate::data::import::read;
 
 /// Texts and numbers of different lengths.
 const PAYLOAD: &str =

@@ -1,4 +1,4 @@
-use crate::input::TextLines;
+use crate::base::input::TextLines;
 
 /// Reads an input whose lines have at most 20 bytes: its lines with their numbers, and the error at
 /// the end.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use model::audit::AuditClass;
 use model::limits::LOG_QUEUE_BYTES;
 
-use crate::logging::{Class, Line, Queue, write};
+use crate::server::logging::{Class, Line, Queue, write};
 
 #[test]
 fn a_line_that_was_cut_is_ended_before_the_next() {

@@ -1,6 +1,6 @@
 use std::fs;
 
-use crate::memory::{group_limit, total};
+use crate::base::memory::{group_limit, total};
 
 #[test]
 fn the_machines_memory_is_known() {

@@ -1,4 +1,4 @@
-use crate::notify::stalled;
+use crate::server::notify::stalled;
 
 #[test]
 fn a_core_that_has_not_beaten_since_the_last_look_is_named() {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::ops::{Call, inspect, members_text, parse};
+use crate::operate::ops::{Call, inspect, members_text, parse};
 
 fn text(text: &str) -> String {
     text.to_owned()

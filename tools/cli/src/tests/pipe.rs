@@ -1,7 +1,7 @@
 use model::limits::BODY_BYTES_MAX;
 use serde_json::Value;
 
-use crate::pipe::{Content, Format};
+use crate::client::pipe::{Content, Format};
 
 fn feed(format: Option<Format>, parts: &[&[u8]]) -> (Option<Format>, Vec<u8>, Result<(), String>) {
     let (mut content, mut body) = (Content::new(format), Vec::new());

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use model::config::PORT;
 use rustix::net::sockopt::set_socket_reuseport;
 
-use crate::ports::{await_free, listens_in};
+use crate::server::ports::{await_free, listens_in};
 
 const TABLE: &str = "  \
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode

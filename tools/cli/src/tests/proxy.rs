@@ -1,4 +1,4 @@
-use crate::remote::proxy;
+use crate::client::remote::proxy;
 
 /// The proxy for a server with these variables, or the error.
 fn chosen(url: &str, variables: &[(&str, &str)]) -> String {

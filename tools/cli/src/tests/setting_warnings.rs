@@ -1,6 +1,6 @@
 use model::config::{Environment, ServeConfig};
 
-use crate::setting_warnings::{Process, setting_warnings};
+use crate::server::setting_warnings::{Process, setting_warnings};
 
 /// The warnings for these settings, on two cores and without privileges.
 fn found(settings: &[(&str, &str)]) -> Vec<String> {

@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::signals::is_second_signal;
+use crate::base::second_signal::is_second_signal;
 
 #[test]
 fn the_same_signal_within_a_second_is_one_order() {

@@ -1,6 +1,6 @@
 use serde_json::json;
 
-use crate::status::{size, text, time};
+use crate::operate::status::{size, text, time};
 
 #[test]
 fn the_table_is_aligned_and_lists_the_problems() {

@@ -1,4 +1,4 @@
-use crate::tail::{Block, EventStream, Printer, Unopened};
+use crate::client::tail::{Block, EventStream, Printer, Unopened};
 
 /// What a tail prints of frames, and whether it has enough.
 fn print(printer: &mut Printer, frames: &[&str]) -> Result<(Vec<String>, bool), String> {

@@ -14,6 +14,17 @@ type Layers = &'static [&'static [&'static str]];
 /// The crates that have an order, by the folder of their root.
 const ORDERS: &[(&str, Layers)] = &[
     (
+        "tools/cli/src/",
+        &[
+            &["base"],
+            &["settings"],
+            &["client"],
+            &["operate"],
+            &["data"],
+            &["server", "completions"],
+        ],
+    ),
+    (
         "engine/shard/src/",
         &[
             &["base"],

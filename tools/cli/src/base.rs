@@ -1,0 +1,9 @@
+//! What all commands share: input, output, failures, signals and TLS.
+
+pub(crate) mod failure;
+pub(crate) mod input;
+pub(crate) mod memory;
+pub(crate) mod output;
+pub(crate) mod second_signal;
+pub(crate) mod text;
+pub(crate) mod tls;

@@ -1,0 +1,90 @@
+//! The failure of a command, and its single error line.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use model::error::Fatal;
+
+use crate::base::output;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Failure {
+    end: Fatal,
+    /// `None` if the message was already printed or logged.
+    message: Option<String>,
+}
+
+impl Failure {
+    /// A failure with its exit status.
+    pub(crate) fn new(end: Fatal, message: impl fmt::Display) -> Failure {
+        Failure { end, message: Some(message.to_string()) }
+    }
+
+    /// A failure without an exit status of its own.
+    pub(crate) fn failed(message: impl fmt::Display) -> Failure {
+        Failure::new(Fatal::Failed, message)
+    }
+
+    /// A failure whose message was already printed or logged.
+    pub(crate) fn reported(end: Fatal) -> Failure {
+        Failure { end, message: None }
+    }
+
+    /// Whether data was damaged after it was written.
+    pub(crate) fn is_damage(&self) -> bool {
+        self.end == Fatal::Corruption
+    }
+
+    /// Handles clap's result: help, or invalid arguments.
+    pub(crate) fn arguments(error: &clap::Error) -> Result<(), Failure> {
+        // If the help cannot be printed, there is nothing else to do.
+        let _ = error.print();
+        if error.use_stderr() { Err(Failure::reported(Fatal::Configuration)) } else { Ok(()) }
+    }
+
+    /// Logs the failure instead of printing it, for a server with structured logs.
+    pub(crate) fn log(self) -> Failure {
+        if let Some(message) = &self.message {
+            tracing::error!(status = self.end.status(), "{message}");
+        }
+        Failure::reported(self.end)
+    }
+
+    /// Prints the message if that has not been done, and returns the exit status.
+    pub(crate) fn exit_code(self) -> ExitCode {
+        if let Some(message) = self.message {
+            output::note(&message);
+        }
+        ExitCode::from(self.end.status())
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message.as_deref().unwrap_or_default())
+    }
+}
+
+impl From<model::config::Problem> for Failure {
+    fn from(problem: model::config::Problem) -> Failure {
+        Failure::new(Fatal::Configuration, problem)
+    }
+}
+
+impl From<node::DataDirError> for Failure {
+    fn from(error: node::DataDirError) -> Failure {
+        Failure::new(error.fatal(), error)
+    }
+}
+
+impl From<node::storage::open::OpenError> for Failure {
+    fn from(error: node::storage::open::OpenError) -> Failure {
+        Failure::new(error.fatal, error.text)
+    }
+}
+
+impl From<node::CoresError> for Failure {
+    fn from(error: node::CoresError) -> Failure {
+        Failure::new(error.fatal(), error)
+    }
+}

@@ -1,0 +1,7 @@
+//! The commands that use a running server as an application does.
+
+pub(crate) mod delete;
+pub(crate) mod pipe;
+pub(crate) mod remote;
+pub(crate) mod run;
+pub(crate) mod tail;

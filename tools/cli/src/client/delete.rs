@@ -1,0 +1,171 @@
+//! `starcite delete`: deletes sessions, one by one or all with some metadata.
+
+mod search;
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
+
+use clap::Args;
+use model::error::{Code, Fatal};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::base::failure::Failure;
+use crate::base::{output, text};
+use crate::client::remote::{Client, Server, ServerReply, escape, unreachable};
+use search::Search;
+
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// The sessions' ids.
+    #[arg(required_unless_present_any = ["metadata", "from"], value_name = "SESSION")]
+    sessions: Vec<String>,
+    /// Delete all sessions whose metadata has this text or number, hidden ones too, and their forks
+    /// that lack the key. If given several times, a session must have all of them.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
+    metadata: Vec<(String, String)>,
+    /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as this
+    /// command prints them; `-` for standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "sessions")]
+    from: Option<String>,
+    /// Do not ask before all sessions with some metadata are deleted.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    server: Server,
+}
+
+fn pair(text: &str) -> Result<(String, String), String> {
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    let pair = pair.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    pair.ok_or_else(|| "it must be KEY=VALUE".to_owned())
+}
+
+/// A session, and when it was created. A repeated request never deletes a later session of the same
+/// id.
+#[derive(Deserialize)]
+struct Target {
+    id: String,
+    created_at: Option<String>,
+}
+
+impl Delete {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let client = Client::new(&self.server)?;
+        let targets = match &self.from {
+            Some(file) => read(file)?,
+            None if self.metadata.is_empty() => self.named(&client)?,
+            None => self.found(&client)?,
+        };
+        let mut failed = 0;
+        for target in &targets {
+            match self.delete(&client, target) {
+                Ok(line) => output::line(&line)?,
+                Err(failure) => {
+                    failed += 1;
+                    output::note(&format!("{}: {failure}", target.id));
+                }
+            }
+        }
+        if !self.metadata.is_empty() {
+            targets.iter().try_for_each(|target| self.name_keepers(&client, target))?;
+        }
+        if failed == 0 {
+            return Ok(());
+        }
+        Err(Failure::failed(format!("{failed} of {} sessions were not deleted", targets.len())))
+    }
+
+    /// The sessions that the arguments name.
+    fn named(&self, client: &Client) -> Result<Vec<Target>, Failure> {
+        let target = |id: &String| {
+            let reply = self.ask(client.get(&self.server.v1(&["sessions", id])?))?;
+            if reply.is(Code::SessionNotFound) {
+                // It may have been deleted before, and then that is no error.
+                return Ok(Target { id: id.clone(), created_at: None });
+            }
+            serde_json::from_str(&reply.success()?)
+                .map_err(|_| Failure::failed("the server sent no session"))
+        };
+        self.sessions.iter().map(target).collect()
+    }
+
+    /// All sessions with the metadata, if the user agrees.
+    fn found(&self, client: &Client) -> Result<Vec<Target>, Failure> {
+        let targets = Search { client, server: &self.server, wanted: &self.metadata }.targets()?;
+        if targets.is_empty() {
+            output::note("no session has this metadata");
+        }
+        if !self.yes && !targets.is_empty() {
+            agree(targets.len())?;
+        }
+        Ok(targets)
+    }
+
+    /// Names the sessions that still have text of a deleted one. No list leads to a fork whose
+    /// parent was deleted earlier, and it may belong to another person.
+    fn name_keepers(&self, client: &Client, target: &Target) -> Result<(), Failure> {
+        let reply = self.ask(client.get(&self.server.v1(&["deletions", &target.id])?))?;
+        let receipt: Value = serde_json::from_str(&reply.text).unwrap_or_default();
+        let keepers = receipt["kept_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let keepers = keepers.collect::<Vec<&str>>().join(", ");
+        if !keepers.is_empty() {
+            output::note(&format!("text of {} is kept by: {keepers}", target.id));
+        }
+        Ok(())
+    }
+
+    fn delete(&self, client: &Client, target: &Target) -> Result<String, Failure> {
+        let mut url = self.server.v1(&["sessions", &target.id])?;
+        if let Some(created_at) = &target.created_at {
+            url = format!("{url}?created_at={}", escape(created_at));
+        }
+        let reply = self.ask(client.delete(&url))?.success()?;
+        let mut deleted: Value = serde_json::from_str(&reply).unwrap_or_default();
+        if let (Value::Object(members), Some(created_at)) = (&mut deleted, &target.created_at) {
+            members.insert("created_at".to_owned(), created_at.as_str().into());
+        }
+        Ok(deleted.to_string())
+    }
+
+    fn ask(&self, reply: Result<ServerReply, ureq::Error>) -> Result<ServerReply, Failure> {
+        reply.map_err(|error| unreachable(&self.server, &error))
+    }
+}
+
+/// The sessions of a file.
+fn read(file: &str) -> Result<Vec<Target>, Failure> {
+    let cannot = |why: &dyn std::fmt::Display| {
+        Failure::new(Fatal::Configuration, format!("cannot read {file}: {why}"))
+    };
+    let text = match file {
+        "-" => text::read(io::stdin().lock()),
+        file => File::open(file).and_then(|file| text::read(BufReader::new(file))),
+    };
+    let text = text.map_err(|error| cannot(&error))?;
+    let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
+    let target = |(line, number): (&str, usize)| {
+        serde_json::from_str(line)
+            .map_err(|_| cannot(&format!("line {number} is no JSON object with an id")))
+    };
+    lines.map(target).collect()
+}
+
+/// Asks whether so many sessions are to be deleted.
+fn agree(count: usize) -> Result<(), Failure> {
+    let stdin = io::stdin();
+    if !stdin.is_terminal() {
+        let why = format!("{count} sessions would be deleted; confirm that with --yes");
+        return Err(Failure::new(Fatal::Configuration, why));
+    }
+    let mut terminal = io::stderr();
+    // Without an answer nothing is deleted.
+    let _ = write!(terminal, "Delete {count} sessions and all their events? [y/N] ");
+    let _ = terminal.flush();
+    let mut answer = String::new();
+    let read = stdin.lock().read_line(&mut answer);
+    if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        return Ok(());
+    }
+    Err(Failure::failed("nothing was deleted"))
+}

@@ -1,0 +1,300 @@
+//! Clients of a running server: creating sessions, appending events.
+
+mod append;
+mod payloads;
+mod proxy;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::env;
+use std::time::Duration;
+
+use clap::Args;
+use model::config::{TOKEN, URL};
+use model::error::{Code, Fatal};
+use model::ids::Micros;
+use model::json::too_deep;
+use model::limits::JSON_DEPTH_MAX;
+use net::ClientTls;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use ureq::http::HeaderValue;
+use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use ureq::http::uri::Authority;
+use ureq::{Agent, BodyReader, Proxy, RequestBuilder};
+
+use crate::base::failure::Failure;
+use crate::base::{output, tls};
+
+pub(crate) use append::Append;
+pub(crate) use proxy::{pass_on, proxy};
+
+/// The timeout of a request.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+
+const URL_DEFAULT: &str = "http://127.0.0.1:4000";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Server {
+    /// The server's address, `http://` or `https://`. The token in `STARCITE_TOKEN` is sent with
+    /// each request. The server's certificate must be signed by an authority that the system
+    /// trusts, or one in the file that `SSL_CERT_FILE` names. Remote servers are reached through
+    /// the proxy in `http_proxy`, `https_proxy` or `all_proxy`, except for those in `no_proxy`.
+    #[arg(long, env = URL.name, hide_env_values = true, default_value = URL_DEFAULT, value_name = "URL", value_parser = url)]
+    url: String,
+}
+
+/// An empty variable counts as absent, as it does for a server.
+fn url(text: &str) -> Result<String, Infallible> {
+    Ok(if text.is_empty() { URL_DEFAULT } else { text }.to_owned())
+}
+
+impl Server {
+    /// The server at this address.
+    pub(crate) fn at(url: String) -> Server {
+        Server { url }
+    }
+
+    /// The URL of a path below `/v1`; its parts are escaped.
+    ///
+    /// # Errors
+    /// If the address is not supported.
+    pub(crate) fn v1(&self, parts: &[&str]) -> Result<String, Failure> {
+        self.authority()?;
+        let path: String = parts.iter().map(|part| format!("/{}", escape(part))).collect();
+        Ok(format!("{}/v1{path}", self.url.trim_end_matches('/')))
+    }
+
+    /// Host and port.
+    ///
+    /// # Errors
+    /// If the address is not supported.
+    pub(crate) fn authority(&self) -> Result<&str, Failure> {
+        let rest = self.url.strip_prefix("http://").or_else(|| self.url.strip_prefix("https://"));
+        let Some(rest) = rest else {
+            return Err(self.unusable("it must begin with http:// or https://"));
+        };
+        let authority = rest.trim_end_matches('/');
+        if authority.contains('/') {
+            return Err(self.unusable("it must not have a path"));
+        }
+        match authority.parse::<Authority>() {
+            Ok(_) => Ok(authority),
+            Err(error) => Err(self.unusable(&error.to_string())),
+        }
+    }
+
+    /// The TLS configuration; `None` for an `http://` address.
+    ///
+    /// # Errors
+    /// If the system has no trusted authorities.
+    pub(crate) fn tls(&self) -> Result<Option<ClientTls>, Failure> {
+        let is_tls = self.url.starts_with("https://");
+        let tls = is_tls.then(ClientTls::with_authorities).transpose();
+        tls.map_err(|why| self.unusable(&why))
+    }
+
+    /// The proxy for this server, if there is one.
+    ///
+    /// # Errors
+    /// If the proxy settings are invalid.
+    pub(crate) fn proxy(&self) -> Result<Option<Proxy>, Failure> {
+        let authority = self.authority()?.parse::<Authority>();
+        let host = authority.as_ref().map(Authority::host).unwrap_or_default();
+        let proxy = proxy(self.url.starts_with("https://"), host, |name| env::var(name).ok());
+        proxy.map_err(|why| self.unusable(&why))
+    }
+
+    fn unusable(&self, why: &str) -> Failure {
+        Failure::new(Fatal::Configuration, format!("cannot use {}: {why}", self.url))
+    }
+}
+
+/// The value of the `authorization` header. The token comes from the environment, since other users
+/// of the machine can read arguments.
+///
+/// # Errors
+/// If the token is not a valid header value.
+pub(crate) fn authorization() -> Result<Option<HeaderValue>, Failure> {
+    let Some(token) = env::var_os(TOKEN.name).filter(|token| !token.is_empty()) else {
+        return Ok(None);
+    };
+    let token = [b"Bearer ", token.as_encoded_bytes().trim_ascii()].concat();
+    let mut value = HeaderValue::from_bytes(&token).map_err(|_| {
+        Failure::new(Fatal::Configuration, format!("{} is not a token", TOKEN.name))
+    })?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}
+
+/// Escapes a part of a path or a query value.
+pub(crate) fn escape(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+#[derive(Debug)]
+pub(crate) struct ServerReply {
+    pub(crate) status: u16,
+    /// The body, JSON from Starcite servers.
+    pub(crate) text: String,
+}
+
+impl ServerReply {
+    /// The body of a successful response.
+    ///
+    /// # Errors
+    /// If the server refused the request.
+    pub(crate) fn success(self) -> Result<String, Failure> {
+        if (200..300).contains(&self.status) {
+            return Ok(self.text);
+        }
+        Err(Failure::failed(self.refusal()))
+    }
+
+    /// When the session in the body was created.
+    pub(crate) fn created_at(&self) -> Option<Micros> {
+        let members: BTreeMap<&str, &RawValue> = serde_json::from_str(&self.text).ok()?;
+        members.get("created_at")?.get().trim_matches('"').parse().ok()
+    }
+
+    /// Whether the server asks the worker of a run to stop.
+    pub(crate) fn says_stop(&self) -> bool {
+        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
+        body.get("stop") == Some(&Value::Bool(true))
+    }
+
+    /// Whether the server refused the request with this error code.
+    pub(crate) fn is(&self, code: Code) -> bool {
+        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
+        body.get("error").and_then(Value::as_str) == Some(code.name())
+    }
+
+    pub(crate) fn refusal(&self) -> String {
+        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
+        let text = |name| body.get(name).and_then(Value::as_str);
+        let code = text("error").unwrap_or("no reason given");
+        let message = text("message").map(|message| format!(": {message}")).unwrap_or_default();
+        format!("the server refused with status {}, {code}{message}", self.status)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Client {
+    agent: Agent,
+    authorization: Option<HeaderValue>,
+}
+
+impl Client {
+    /// Creates a client; the server need not run yet.
+    ///
+    /// # Errors
+    /// If the token is invalid, or TLS is needed and the system has no trusted authorities.
+    pub(crate) fn new(server: &Server) -> Result<Client, Failure> {
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .timeout_global(Some(TIMEOUT))
+            .proxy(server.proxy()?)
+            .build();
+        Ok(Client { agent: tls::agent(config, server.tls()?), authorization: authorization()? })
+    }
+
+    /// Sends a GET request.
+    ///
+    /// # Errors
+    /// If there is no response.
+    pub(crate) fn get(&self, url: &str) -> Result<ServerReply, ureq::Error> {
+        answer(self.signed(self.agent.get(url)).call()?)
+    }
+
+    /// Begins a stream of server-sent events, which may last.
+    ///
+    /// # Errors
+    /// If there is no response.
+    pub(crate) fn follow(&self, url: &str) -> Result<BodyReader<'static>, ureq::Error> {
+        let request = self.agent.get(url).config().timeout_global(None).build();
+        let response = self.signed(request.header(ACCEPT, "text/event-stream")).call()?;
+        Ok(response.into_body().into_reader())
+    }
+
+    /// Sends a POST request with a JSON body.
+    ///
+    /// # Errors
+    /// If there is no response: the request may have been carried out.
+    pub(crate) fn post(&self, url: &str, body: &str) -> Result<ServerReply, ureq::Error> {
+        let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
+        answer(self.signed(request).send(body)?)
+    }
+
+    /// Sends a DELETE request.
+    ///
+    /// # Errors
+    /// If there is no response: the request may have been carried out.
+    pub(crate) fn delete(&self, url: &str) -> Result<ServerReply, ureq::Error> {
+        answer(self.signed(self.agent.delete(url)).call()?)
+    }
+
+    fn signed<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        match &self.authorization {
+            Some(value) => request.header(AUTHORIZATION, value),
+            None => request,
+        }
+    }
+}
+
+fn answer(mut response: ureq::http::Response<ureq::Body>) -> Result<ServerReply, ureq::Error> {
+    let status = response.status().as_u16();
+    let text = response.body_mut().read_to_string()?;
+    Ok(ServerReply { status, text })
+}
+
+/// The failure for a server that did not respond.
+pub(crate) fn unreachable(server: &Server, error: &ureq::Error) -> Failure {
+    Failure::failed(format!("no answer from {}: {error}", server.url))
+}
+
+#[derive(Debug, Args, Serialize)]
+pub(crate) struct Create {
+    /// The session's id; generated by the server if omitted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    /// The session's title.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    title: Option<String>,
+    /// The session's metadata, a JSON object.
+    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = object)]
+    metadata: Box<RawValue>,
+    #[command(flatten)]
+    #[serde(skip)]
+    server: Server,
+}
+
+impl Create {
+    /// Prints the created session.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let body = serde_json::to_string(&self);
+        let body = body.map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
+        let url = self.server.v1(&["sessions"])?;
+        let answer = Client::new(&self.server)?.post(&url, &body);
+        let session = answer.map_err(|error| unreachable(&self.server, &error))?.success()?;
+        output::line(&session)
+    }
+}
+
+/// Parses a JSON object, whose text is sent unchanged.
+///
+/// # Errors
+/// If a server would refuse it.
+fn object(text: &str) -> Result<Box<RawValue>, String> {
+    let value: Box<RawValue> =
+        serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
+    if !value.get().starts_with('{') {
+        return Err("it must be a JSON object".to_owned());
+    }
+    if too_deep(text.as_bytes()) {
+        return Err(format!("it nests deeper than {JSON_DEPTH_MAX} levels"));
+    }
+    Ok(value)
+}

@@ -1,0 +1,9 @@
+//! The commands that read or move stored data: a data directory, an archive or an export.
+
+pub(crate) mod archive;
+pub(crate) mod backup;
+pub(crate) mod deletions;
+pub(crate) mod export;
+pub(crate) mod export_format;
+pub(crate) mod import;
+pub(crate) mod inspect;

@@ -1,0 +1,232 @@
+//! `starcite archive`: reads an archive without a server, and never writes to it.
+
+pub(crate) mod messages;
+mod restore;
+
+use archive::Browser;
+use clap::{Args, Subcommand};
+use model::api::SessionRow;
+use model::config::{self, ArchiveSettings, Variable};
+use model::error::Fatal;
+use model::fork::is_keeper;
+use model::ids::{Seq, SessionId};
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::settings::ServeFlags;
+
+#[derive(Debug, Args)]
+pub(crate) struct Archive {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    place: ArchiveFlags,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Show which archive it is and whether it can be read.
+    Status,
+    /// List the sessions, one JSON object a line.
+    Ls,
+    /// Print the events of a session, one JSON object a line.
+    Cat {
+        /// The session's id.
+        session: String,
+    },
+    /// Read every event and report damage and gaps.
+    Verify,
+    /// Restore sessions to a running server.
+    Restore(restore::Restore),
+}
+
+/// The location of the archive; missing values are taken from the environment, as `serve` does it.
+#[derive(Debug, Args)]
+pub(crate) struct ArchiveFlags {
+    /// The kind of archive: local, s3 or postgres.
+    #[arg(long, global = true, value_name = "WORD")]
+    archive_adapter: Option<String>,
+    /// The directory of a local archive.
+    #[arg(long, global = true, value_name = "DIR")]
+    archive_dir: Option<String>,
+    /// The bucket of an archive in an S3 store.
+    #[arg(long, global = true, value_name = "NAME")]
+    s3_bucket: Option<String>,
+    /// The region that requests are signed for.
+    #[arg(long, global = true, value_name = "NAME")]
+    s3_region: Option<String>,
+    /// The address of a store other than Amazon's.
+    #[arg(long, global = true, value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// The prefix of all object names.
+    #[arg(long, global = true, value_name = "TEXT")]
+    s3_prefix: Option<String>,
+}
+
+impl ArchiveFlags {
+    pub(crate) fn settings(self) -> Result<ArchiveSettings, Failure> {
+        let mut environment = ServeFlags::default().over_process()?;
+        let flags: [(Variable, Option<String>); 6] = [
+            (config::ARCHIVE_ADAPTER, self.archive_adapter),
+            (config::ARCHIVE_DIR, self.archive_dir),
+            (config::S3_BUCKET, self.s3_bucket),
+            (config::S3_REGION, self.s3_region),
+            (config::S3_ENDPOINT, self.s3_endpoint),
+            (config::S3_PREFIX, self.s3_prefix),
+        ];
+        for (variable, value) in flags {
+            environment.extend(value.map(|value| (variable.name.to_owned(), value)));
+        }
+        Ok(ArchiveSettings::read(&environment)?)
+    }
+}
+
+impl Archive {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let settings = self.place.settings()?;
+        let browser =
+            Browser::new(&settings).map_err(|error| Failure::new(Fatal::Configuration, error))?;
+        match self.action {
+            Action::Status => status(&browser, &settings),
+            Action::Ls => sessions(&browser, list),
+            Action::Cat { session } => {
+                let session = SessionId::new(session).ok_or_else(|| {
+                    Failure::new(Fatal::Configuration, "the session's id is empty")
+                })?;
+                cat(&browser, &session)
+            }
+            Action::Verify => verify(&browser),
+            Action::Restore(restore) => restore.run(&browser),
+        }
+    }
+}
+
+fn status(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> {
+    let id = browser.id().map_err(Failure::failed)?.map(|id| id.to_string());
+    let place = settings.adapter.to_string();
+    output::line(&json!({ "archive": place, "reason": settings.reason, "id": id }).to_string())
+}
+
+/// A line of `ls`.
+#[derive(Serialize)]
+struct Listed<'a> {
+    id: &'a str,
+    title: Option<&'a str>,
+    tenant_id: &'a str,
+    /// Not parsed: it may hold half a surrogate pair.
+    metadata: &'a RawValue,
+    created_at: String,
+    updated_at: String,
+    version: u64,
+    archived: bool,
+}
+
+fn list(row: &SessionRow) -> Result<(), Failure> {
+    let metadata = row.metadata.replace(['\n', '\r'], " ");
+    let listed = Listed {
+        id: row.id.as_str(),
+        title: row.title.as_deref(),
+        tenant_id: &row.creator.tenant_id,
+        metadata: serde_json::from_str(&metadata).map_err(Failure::failed)?,
+        created_at: row.created_at.to_string(),
+        updated_at: row.updated_at.to_string(),
+        version: row.version,
+        archived: row.hidden,
+    };
+    output::line(&serde_json::to_string(&listed).map_err(Failure::failed)?)
+}
+
+/// Calls `each` for each session. Damaged ones are reported, and make the command fail at the end.
+fn sessions(
+    browser: &Browser,
+    mut each: impl FnMut(&SessionRow) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (mut after, mut damaged) = (None, 0);
+    loop {
+        let page = browser.sessions(after.as_deref()).map_err(Failure::failed)?;
+        // The archive has each fork whole, so keepers hold nothing that it lacks otherwise.
+        page.rows.iter().filter(|row| !is_keeper(row.id.as_str())).try_for_each(&mut each)?;
+        damaged += page.damaged.len();
+        page.damaged.iter().for_each(|text| output::note(text));
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    if 0 < damaged {
+        return Err(Failure::failed(format!("{damaged} sessions are damaged")));
+    }
+    Ok(())
+}
+
+fn cat(browser: &Browser, session: &SessionId) -> Result<(), Failure> {
+    let bounds = browser.bounds(session).map_err(Failure::failed)?;
+    let (first, last) = bounds.ok_or_else(|| {
+        Failure::failed(format!("the archive has no events of session {session}"))
+    })?;
+    let missing =
+        read(browser, session, first, last, |json| output::line(&String::from_utf8_lossy(json)))?;
+    if missing.is_empty() { Ok(()) } else { Err(Failure::failed(missing.join("; "))) }
+}
+
+/// Reads the events of a range; returns descriptions of gaps and damage.
+fn read(
+    browser: &Browser,
+    session: &SessionId,
+    first: Seq,
+    last: Seq,
+    mut each: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let (mut next, mut from, mut gaps) = (first, first, Vec::new());
+    while from <= last {
+        let events = match browser.events(session, from) {
+            Ok(events) => events,
+            Err(error) => {
+                gaps.push(error);
+                return Ok(gaps);
+            }
+        };
+        for event in &events {
+            if event.seq != next {
+                gaps.push(format!("events {next} to {} are missing", event.seq.0 - 1));
+            }
+            each(&event.json)?;
+            next = event.seq.next();
+        }
+        // None of these 256 events is left; the next ones may exist.
+        from = match events.last() {
+            Some(event) => event.seq.next(),
+            None => Seq(archive::object_start(from).0 + model::limits::ARCHIVE_OBJECT_EVENTS),
+        };
+    }
+    Ok(gaps)
+}
+
+fn verify(browser: &Browser) -> Result<(), Failure> {
+    let (mut checked, mut events, mut faults) = (0_u64, 0_u64, 0_u64);
+    sessions(browser, |row| {
+        checked += 1;
+        let faults_found = match browser.bounds(&row.id) {
+            Ok(None) => return Ok(()),
+            Ok(Some(bounds)) => {
+                let count = |_: &[u8]| {
+                    events += 1;
+                    Ok(())
+                };
+                // Events missing before the first one count too.
+                read(browser, &row.id, Seq(1), bounds.1, count)?
+            }
+            Err(error) => vec![error],
+        };
+        for fault in faults_found {
+            faults += 1;
+            output::line(&json!({ "session": row.id.as_str(), "fault": fault }).to_string())?;
+        }
+        Ok(())
+    })?;
+    output::line(&json!({ "sessions": checked, "events": events, "faults": faults }).to_string())?;
+    if faults == 0 { Ok(()) } else { Err(Failure::failed(format!("found {faults} faults"))) }
+}

@@ -1,0 +1,33 @@
+//! `backup`: copies a node's data directory while the node runs.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::settings;
+
+#[derive(Debug, Args)]
+pub(crate) struct Backup {
+    /// The directory for the copy. It must not exist, or be empty.
+    #[arg(value_name = "DIRECTORY")]
+    to: PathBuf,
+    /// The node's data directory. Without it, that of the environment, as `serve` reads it.
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
+}
+
+impl Backup {
+    /// Copies the directory, and checks that the copy can be read.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let from = settings::data_dir(self.data_dir)?;
+        for archive in node::storage::backup::copy(&from, &self.to)? {
+            output::note(&format!(
+                "the copy needs archive {archive}, which alone holds older events: back it up \
+                 too, and give `export` its settings"
+            ));
+        }
+        output::line(&format!("{} copied to {}", from.display(), self.to.display()))
+    }
+}

@@ -1,0 +1,149 @@
+//! `import`: sends the sessions of an export to a running server or cluster. Events that a session
+//! already has are compared, so an interrupted import can be repeated.
+
+mod cut_runs;
+mod parts;
+mod sender;
+mod split;
+mod values;
+
+use std::collections::hash_map::DefaultHasher;
+use std::fs::File;
+use std::hash::{Hash, Hasher};
+use std::io::{self, BufRead, BufReader};
+use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::{self, ScopedJoinHandle};
+
+use clap::Args;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::base::text::utf_8;
+use crate::data::archive::ArchiveFlags;
+use crate::data::export_format::configured_archive;
+use crate::operate::ops::LocalServer;
+use cut_runs::CutRuns;
+use parts::Parts;
+use sender::Sum;
+pub(crate) use sender::{Sender, Target};
+pub(crate) use split::{Part, Splitter};
+use values::Values;
+
+/// Concurrent requests. Operators' requests have 16 connections a core.
+const SENDERS: usize = 8;
+/// Parts queued for each sender.
+const WAITING_PARTS: usize = 2;
+
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    /// The output of `export`; standard input if no file is named.
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Import deleted sessions again too. Otherwise those that were deleted in the last 30 days stay
+    /// deleted.
+    #[arg(long)]
+    deleted: bool,
+    #[command(flatten)]
+    server: LocalServer,
+    #[command(flatten)]
+    archive: ArchiveFlags,
+}
+
+impl Import {
+    /// Sends all sessions, ends the runs that they cut through, and prints the result.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let target = &Target::new(self.server.console()?, self.deleted);
+        let (read, senders) = thread::scope(|scope| {
+            let (queues, senders): (Vec<SyncSender<Part>>, Vec<_>) = (0..SENDERS)
+                .map(|_| {
+                    let (queue, parts) = sync_channel(WAITING_PARTS);
+                    (queue, scope.spawn(move || send_all(target, &parts)))
+                })
+                .unzip();
+            let read = read_all(&self.files, &queues);
+            drop(queues);
+            (read, senders.into_iter().map(ended).collect::<Result<Vec<_>, Failure>>())
+        });
+        let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
+        // The failure of a sender is the cause if reading stopped early.
+        for sender in senders? {
+            sum.add(sender.sum);
+            cut_runs.append(sender.cut_runs);
+        }
+        output::line(&sum.to_string())?;
+        // What was not read may continue the runs. The repeated import ends them.
+        read?;
+        if !cut_runs.is_empty() {
+            let archive = configured_archive(self.archive).map(|(browser, _)| browser);
+            match cut_runs.end(target, archive.as_ref(), 0)? {
+                0 => {}
+                count => output::note(&format!("{count} runs were cut off, and ended as lost")),
+            }
+        }
+        sum.complete()
+    }
+}
+
+fn send_all<'a>(target: &'a Target, parts: &Receiver<Part>) -> Result<Sender<'a>, Failure> {
+    let mut sender = Sender::new(target, "imported");
+    for part in parts {
+        sender.send(part)?;
+    }
+    Ok(sender)
+}
+
+fn ended<T>(sender: ScopedJoinHandle<'_, Result<T, Failure>>) -> Result<T, Failure> {
+    sender.join().unwrap_or_else(|_| Err(Failure::failed("a thread of the import panicked")))
+}
+
+/// Distributes the parts of all files to the senders.
+fn read_all(files: &[PathBuf], queues: &[SyncSender<Part>]) -> Result<(), Failure> {
+    let mut give = |part: Part| {
+        let mut hasher = DefaultHasher::new();
+        part.restored.part.session.as_str().hash(&mut hasher);
+        // One sender gets all parts of a session, since they must be sent in order.
+        let queue = hasher.finish() % queues.len() as u64;
+        let queue = &queues[usize::try_from(queue).expect("there are few")];
+        // A sender that has ended reports the reason itself.
+        queue.send(part).map_err(|_| Failure::failed("the import has ended early"))
+    };
+    if files.is_empty() {
+        return read("standard input", io::stdin().lock(), &mut give);
+    }
+    for path in files {
+        let name = path.display().to_string();
+        let file = File::open(path);
+        let file = file.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
+        read(&name, BufReader::new(file), &mut give)?;
+    }
+    Ok(())
+}
+
+/// Reads one export to its end.
+///
+/// # Errors
+/// If the export is malformed, with the position.
+pub(crate) fn read(
+    name: &str,
+    input: impl BufRead,
+    give: &mut impl FnMut(Part) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let input = utf_8(input).map_err(|error| Failure::failed(format!("{name}: {error}")))?;
+    let (mut values, mut parts) = (Values::new(name, input), Parts::default());
+    while let Some(text) = values.next()? {
+        let taken = parts.line(text);
+        taken.map_err(|what| values.wrong(what))?;
+        while let Some(part) = parts.take() {
+            give(part)?;
+        }
+    }
+    parts.end().map_err(|what| Failure::failed(format!("{name}: {what}")))?;
+    if parts.is_unproven() {
+        output::note(&format!(
+            "{name} was rewritten by another program, and comes from a version whose exports have no digests: if that \
+             program rounded numbers, they were imported so"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,202 @@
+//! Splits a session into parts, small enough for one request and one log record, however long the
+//! session is.
+
+use model::history::{
+    CutRun, Import, ImportedDedupe, ImportedWindow, RestoredPart, RunEvent, WindowEntry,
+};
+use model::ids::{Micros, Seq};
+
+use crate::data::export_format::{PIECE_BYTES, PIECE_EVENTS, SessionState};
+
+/// Bytes of a part, unless a single event is longer. The digests of an export cover parts of the
+/// same size, so each part is verified before it is sent.
+const PART_BYTES: usize = PIECE_BYTES;
+const PART_EVENTS: usize = PIECE_EVENTS;
+
+/// A part of a session, ready to be sent.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) created_at: Micros,
+    pub(crate) restored: RestoredPart,
+    pub(crate) is_first: bool,
+    pub(crate) expires_at: Option<Micros>,
+    /// In the last part: the run whose end the source lacks.
+    pub(crate) cut_run: Option<CutRun>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Splitter {
+    state: SessionState,
+    part: Import,
+    bytes: usize,
+    is_first: bool,
+    open_run: Option<CutRun>,
+}
+
+impl Splitter {
+    pub(crate) fn new(state: SessionState) -> Splitter {
+        let part = Import { made: state.rest.made.clone(), ..empty(&state.rest, 1) };
+        Splitter { bytes: part.bytes(), part, state, is_first: true, open_run: None }
+    }
+
+    pub(crate) fn state(&self) -> &SessionState {
+        &self.state
+    }
+
+    /// Replaces the state that follows the events.
+    pub(crate) fn set_state(&mut self, state: SessionState) {
+        self.state = state;
+    }
+
+    /// The seq of the next event.
+    pub(crate) fn next(&self) -> u64 {
+        self.part.next()
+    }
+
+    pub(crate) fn has_events(&self) -> bool {
+        !self.part.events.is_empty()
+    }
+
+    /// Whether this many more bytes do not fit.
+    pub(crate) fn is_full(&self, bytes: usize) -> bool {
+        let is_empty = !self.has_events() && self.part.made.is_none();
+        !is_empty && (PART_BYTES < self.bytes + bytes || PART_EVENTS <= self.part.events.len())
+    }
+
+    /// Adds the next event, which was appended at this time.
+    pub(crate) fn add(&mut self, event: &str, at: Micros) {
+        self.follow_runs(event);
+        self.state.rest.last_at = self.state.rest.last_at.max(at.0);
+        self.bytes += event.len();
+        self.part.events.push(event.into());
+    }
+
+    /// Ends the part and begins the next one.
+    pub(crate) fn cut(&mut self) -> Part {
+        let next = empty(&self.state.rest, self.part.next());
+        self.bytes = next.bytes();
+        let part = std::mem::replace(&mut self.part, next);
+        self.ready(part)
+    }
+
+    /// The remaining parts after the last event. They repeat the row before the window and the
+    /// tables: a session that is continued has skipped the first part.
+    pub(crate) fn finish(mut self) -> Vec<Part> {
+        let follows = empty(&self.state.rest, self.part.next());
+        let bare = Import { made: self.state.rest.made.clone(), ..follows.clone() };
+        let rest = std::mem::replace(&mut self.state.rest, bare.clone());
+        let mut parts = Vec::new();
+        if self.bytes + rest.bytes() <= PART_BYTES {
+            let (first, events) = (self.part.first, std::mem::take(&mut self.part.events));
+            parts.push(self.ready(Import { first, events, ..rest }));
+        } else {
+            parts.push(self.cut());
+            let size = |known: &ImportedDedupe| size_of_val(known) + known.name.len();
+            let mut others = vec![bare];
+            for producers in pieces(rest.producers, size) {
+                others.push(Import { producers, ..follows.clone() });
+            }
+            for keys in pieces(rest.keys, size) {
+                others.push(Import { keys, ..follows.clone() });
+            }
+            for batches in pieces(rest.batches, size) {
+                others.push(Import { batches, ..follows.clone() });
+            }
+            for window in window_parts(rest.window.map(|it| it.entries).unwrap_or_default()) {
+                others.push(Import { window: Some(window), ..follows.clone() });
+            }
+            others.push(Import { is_last: rest.is_last, ..follows });
+            parts.extend(others.into_iter().map(|part| self.ready(part)));
+        }
+        if let Some(last) = parts.last_mut().filter(|last| last.restored.part.is_last) {
+            last.cut_run = self.cut_run();
+        }
+        parts
+    }
+
+    fn ready(&mut self, part: Import) -> Part {
+        let (state, is_first) = (&self.state, std::mem::take(&mut self.is_first));
+        let made = state.made();
+        let restored = RestoredPart {
+            part,
+            extras: state.extras.clone(),
+            tenant_id: made.creator.tenant_id.clone(),
+            updated_at: Micros(made.updated_at),
+            ttl_from: state.ttl_from,
+        };
+        let (created_at, expires_at) = (Micros(made.created_at), state.expires_at());
+        Part { created_at, restored, is_first, expires_at, cut_run: None }
+    }
+
+    fn follow_runs(&mut self, event: &str) {
+        let seq = Seq(self.next());
+        match RunEvent::read(event) {
+            Some(RunEvent::Started { run, worker }) => {
+                self.open_run = Some(CutRun {
+                    session: self.part.session.clone(),
+                    last_seq: seq,
+                    run,
+                    first: seq,
+                    worker,
+                    on_lost: None,
+                    wait_seconds: 0,
+                });
+            }
+            Some(RunEvent::Ended(run)) => drop(self.open_run.take_if(|open| open.run == run)),
+            None => {}
+        }
+    }
+
+    /// The open run. One that a fork shares with its origin has ended where the fork begins.
+    fn cut_run(self) -> Option<CutRun> {
+        let shared = self.state.extras.forked_from.as_ref().map_or(Seq(0), |origin| origin.seq);
+        let open = self.open_run.filter(|open| shared < open.first)?;
+        let last_seq = self.state.last_seq();
+        let on_lost = self.state.on_lost.filter(|(run, _)| *run == open.run);
+        Some(CutRun { last_seq, on_lost: on_lost.map(|(_, event)| event), ..open })
+    }
+}
+
+/// An empty part that continues a session with event `first`.
+fn empty(rest: &Import, first: u64) -> Import {
+    Import {
+        session: rest.session.clone(),
+        kind: rest.kind,
+        made: None,
+        first,
+        events: Vec::new(),
+        last_at: rest.last_at,
+        producers: Vec::new(),
+        keys: Vec::new(),
+        batches: Vec::new(),
+        window: None,
+        is_last: false,
+    }
+}
+
+/// Splits a window into parts that can be sent.
+fn window_parts(entries: Vec<WindowEntry>) -> Vec<ImportedWindow> {
+    let mut place = 0;
+    let part = |entries: Vec<WindowEntry>| {
+        let count = u32::try_from(entries.len()).expect("a window is bounded");
+        place += count;
+        ImportedWindow { place: place - count, entries }
+    };
+    pieces(entries, WindowEntry::held).into_iter().map(part).collect()
+}
+
+/// Splits a list so that no piece exceeds the size of a part, unless a single element does.
+fn pieces<T>(list: Vec<T>, size: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut pieces, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for element in list {
+        bytes += size(&element);
+        match pieces.last_mut().filter(|_| bytes <= PART_BYTES) {
+            Some(piece) => piece.push(element),
+            None => {
+                bytes = size(&element);
+                pieces.push(vec![element]);
+            }
+        }
+    }
+    pieces
+}

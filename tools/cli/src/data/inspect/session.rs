@@ -1,0 +1,105 @@
+//! `inspect session`: shows everything the files contain about one session, oldest first.
+
+use clap::Args;
+use model::command::decode;
+use model::ids::{GroupId, Micros};
+use serde_json::{Value, json};
+use shard::checkpoint::Reader;
+use shard::wal::{Record, RecordKind};
+
+use super::DataDirFlag;
+use super::files::{Files, ShardFiles};
+use super::wal::describe;
+use crate::base::failure::Failure;
+use crate::base::output;
+
+#[derive(Debug, Args)]
+pub(crate) struct Session {
+    /// The session's id.
+    id: String,
+    #[command(flatten)]
+    place: DataDirFlag,
+}
+
+impl Session {
+    /// Shows the newest checkpoint's row, the blocks that hold events, and the later log.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let files = Files::open(&self.place)?;
+        let placement = files.manifest.placement;
+        let group = placement.founding_group(&self.id);
+        let shard = files.shard(placement.shard(group));
+        let (group_number, shard_number) = (group.0, shard.identity.shard.0);
+        output::escaped_line(&format!(
+            "session {} group {group_number} shard {shard_number}",
+            self.id
+        ))?;
+        let seen = self.checkpoint(&shard, group)? | self.log(&shard)?;
+        if seen { Ok(()) } else { Err(Failure::failed(format!("there is no session {}", self.id))) }
+    }
+
+    /// Shows the session in the newest checkpoint; returns whether it is there.
+    fn checkpoint(&self, shard: &ShardFiles, group: GroupId) -> Result<bool, Failure> {
+        let Some((number, bytes)) = shard.checkpoints()?.pop_last() else { return Ok(false) };
+        let damaged = |what: String| shard.damaged(number, &what);
+        let (_, mut reader) = Reader::open(&bytes, shard.identity).map_err(damaged)?;
+        while let Some((id, session)) = reader.next_session().map_err(damaged)? {
+            if id.as_str() != self.id {
+                continue;
+            }
+            output::escaped_line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
+            if session.group != group {
+                output::escaped_line(&format!(
+                    "  in group {} since groups were doubled",
+                    session.group.0
+                ))?;
+            }
+            if let Some(base) = session.base() {
+                let (last, base) = (session.shared_seq(), base.as_str());
+                output::escaped_line(&format!(
+                    "  events up to {last} shared with session {base:?}"
+                ))?;
+            }
+            for extent in &session.extents {
+                output::escaped_line(&match extent.archive() {
+                    Some(archive) => format!("  events from {} in archive {archive}", extent.first),
+                    None => format!(
+                        "  events from {} in chunk {} at byte {}, {} bytes",
+                        extent.first, extent.chunk, extent.offset, extent.bytes
+                    ),
+                })?;
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Shows the log records that name the session; returns whether there are any. Retries and
+    /// conflicts have a record too: their outcome is decided when they are applied.
+    fn log(&self, shard: &ShardFiles) -> Result<bool, Failure> {
+        let mut lines = Vec::new();
+        let images = shard.segments()?;
+        shard.recover(&images, &mut |record: &Record<'_>| {
+            let RecordKind::Entry { payload, .. } = record.kind else { return };
+            if decode(payload).is_ok_and(|c| c.session() == self.id) {
+                lines.push(describe(record));
+            }
+        })?;
+        lines.iter().try_for_each(|line| output::escaped_line(&format!("log: {line}")))?;
+        Ok(!lines.is_empty())
+    }
+}
+
+fn row(row: &model::api::SessionRow) -> Value {
+    let time = |at: Micros| at.to_string();
+    json!({
+        "id": row.id.as_str(),
+        "title": row.title,
+        "metadata": serde_json::from_str(&row.metadata).unwrap_or(Value::Null),
+        "tenant_id": row.creator.tenant_id,
+        "last_seq": row.last_seq.0,
+        "created_at": time(row.created_at),
+        "updated_at": time(row.updated_at),
+        "version": row.version,
+        "archived": row.hidden,
+    })
+}

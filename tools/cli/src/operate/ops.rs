@@ -1,0 +1,271 @@
+//! The operator's commands for a running server: with plain output, and as the expressions that
+//! runbooks of the reference implementation send to its remote console.
+
+mod console;
+mod elixir;
+mod expression;
+mod listing;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use console::Wait;
+use model::error::Fatal;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::settings;
+pub(crate) use console::{
+    Console, Imported, Trouble, write_address, write_certificate, write_token,
+};
+#[cfg(test)]
+pub(crate) use elixir::inspect;
+#[cfg(test)]
+pub(crate) use expression::{Call, parse};
+#[cfg(test)]
+pub(crate) use listing::members as members_text;
+
+/// The default timeout in milliseconds.
+const WAIT_MS: u64 = 30_000;
+
+/// The default timeout for moving groups, which takes as long as copying their data.
+const WAIT_MEMBERS_MS: u64 = 600_000;
+
+/// Selects the server.
+#[derive(Debug, Args)]
+pub(crate) struct LocalServer {
+    /// The server's data directory, which contains its address and token. Without it, that of the
+    /// environment, as `serve` reads it, or that of `dev` in the current directory.
+    #[arg(long, global = true, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
+}
+
+impl LocalServer {
+    pub(crate) fn console(self) -> Result<Console, Failure> {
+        settings::server_data_dir(self.data_dir).map(Console::new)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Ops {
+    #[command(flatten)]
+    server: LocalServer,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Print the full status of the node and what it knows about others, as JSON.
+    Status,
+    /// Print the nodes that accept requests.
+    ReadyNodes,
+    /// Drain a node: move its leaderships away and mark it not ready.
+    Drain {
+        /// The node's name; by default that of the data directory.
+        node: Option<String>,
+    },
+    /// Return a drained node to service; waits if the node is still starting.
+    Undrain {
+        /// The node's name; by default that of the data directory.
+        node: Option<String>,
+    },
+    /// Transfer the leadership of a group to a node, now and whenever that node can lead; waits
+    /// until it is done.
+    Transfer {
+        /// The group's number.
+        group: String,
+        /// The new leader, which must hold a copy of the group.
+        #[arg(required_unless_present = "release")]
+        node: Option<String>,
+        /// Remove the preference, so that the group is led by its default node again.
+        #[arg(long, conflicts_with = "node")]
+        release: bool,
+    },
+    /// Move sessions to another tenant, online. Can be repeated.
+    MoveSessions {
+        /// The new tenant.
+        #[arg(long, value_name = "TENANT")]
+        to: String,
+        /// Move all sessions of this tenant; `service` for those created without tokens.
+        #[arg(long, value_name = "TENANT", required_unless_present = "session")]
+        from: Option<String>,
+        /// Move one session.
+        #[arg(long, value_name = "ID", conflicts_with = "from")]
+        session: Option<String>,
+    },
+    /// Print the nodes that hold data, or change them online.
+    Members {
+        #[command(subcommand)]
+        action: Option<MembersAction>,
+    },
+    /// Print the number of groups, or double it online.
+    Groups {
+        #[command(subcommand)]
+        action: Option<GroupsAction>,
+    },
+    /// Print the nodes that should hold a group, its preferred leader first.
+    GroupReplicas {
+        /// The group's number.
+        id: String,
+    },
+    /// Wait until this node accepts requests.
+    WaitReady {
+        /// The timeout in milliseconds.
+        #[arg(default_value_t = WAIT_MS)]
+        milliseconds: u64,
+    },
+    /// Wait until this node is drained and every live node knows it.
+    WaitDrained {
+        /// The timeout in milliseconds.
+        #[arg(default_value_t = WAIT_MS)]
+        milliseconds: u64,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum MembersAction {
+    /// Print each node, the groups it holds and leads, and the groups being moved.
+    List,
+    /// Add a data node. Others learn its address, even if it is not in their configuration.
+    Add {
+        /// `name@host[:port]` with its peer port; the name alone if it is configured.
+        node: String,
+    },
+    /// Remove a data node: its groups move to others, online.
+    Remove {
+        /// The node to remove.
+        node: String,
+    },
+    /// Wait until every group is held by exactly the nodes that should hold it.
+    Wait {
+        /// The timeout in milliseconds.
+        #[arg(default_value_t = WAIT_MEMBERS_MS)]
+        milliseconds: u64,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum GroupsAction {
+    /// Divide each group into two; waits until all are divided. This cannot be undone.
+    Double {
+        /// The present number of groups. With it, a repeated command does not double them again.
+        #[arg(long, value_name = "GROUPS")]
+        from: Option<u64>,
+        /// The timeout in milliseconds.
+        #[arg(default_value_t = WAIT_MEMBERS_MS)]
+        milliseconds: u64,
+    },
+}
+
+impl Ops {
+    /// Runs the action and prints its result.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let console = self.server.console()?;
+        let line = match self.action {
+            Action::Status => console.status()?.to_string(),
+            Action::ReadyNodes => format!("ready_nodes={}", console.ready_nodes()?.join(",")),
+            Action::Drain { node } => {
+                format!("node {} marked draining", console.drain(node.as_deref())?)
+            }
+            Action::Undrain { node } => {
+                format!("node {} marked ready", console.undrain(node.as_deref())?)
+            }
+            Action::Transfer { group, node, .. } => transfer(&console, &group, node.as_deref())?,
+            Action::MoveSessions { to, from, session } => {
+                let what = match (&from, &session) {
+                    (_, Some(session)) => ("session", session.as_str()),
+                    (Some(from), None) => ("from", from.as_str()),
+                    (None, None) => unreachable!("clap requires one of them"),
+                };
+                let moved = console.move_sessions(what, &to)?;
+                format!("{moved} sessions moved to {to}")
+            }
+            Action::Members { action } => members(&console, action.unwrap_or(MembersAction::List))?,
+            Action::Groups { action: None } => format!("groups={}", console.groups()?),
+            Action::Groups { action: Some(GroupsAction::Double { from, milliseconds }) } => {
+                double_groups(&console, from, milliseconds)?
+            }
+            Action::GroupReplicas { id } => {
+                format!("group_replicas={}", console.replicas(&id)?.join(","))
+            }
+            Action::WaitReady { milliseconds } => wait(&console, Wait::Ready, milliseconds)?,
+            Action::WaitDrained { milliseconds } => wait(&console, Wait::Drained, milliseconds)?,
+        };
+        output::line(&line)
+    }
+}
+
+fn wait(console: &Console, wait: Wait, milliseconds: u64) -> Result<String, Failure> {
+    let key = wait.key();
+    if console.wait(wait, milliseconds) {
+        return Ok(format!("{key}=true"));
+    }
+    Err(Failure::failed(format!("timeout waiting for {key} after {milliseconds}ms")))
+}
+
+fn transfer(console: &Console, group: &str, node: Option<&str>) -> Result<String, Failure> {
+    let Some(node) = node else {
+        console.release(group)?;
+        return Ok(format!("group {group} may be led by any node that holds it"));
+    };
+    let node = console.transfer(group, node)?;
+    let leads = || console.leader(group).is_ok_and(|leader| leader.as_deref() == Some(&*node));
+    if console.wait_until(WAIT_MS, leads) {
+        return Ok(format!("group {group} led by {node}"));
+    }
+    let seconds = WAIT_MS / 1_000;
+    let text = format!(
+        "timed out after {seconds} s: {node} does not lead group {group} yet; the transfer stays requested"
+    );
+    Err(Failure::failed(text))
+}
+
+fn double_groups(
+    console: &Console,
+    from: Option<u64>,
+    milliseconds: u64,
+) -> Result<String, Failure> {
+    let from = from.map_or_else(|| console.groups(), Ok)?;
+    console.double_groups(from)?;
+    let to = 2 * from;
+    if console.wait_until(milliseconds, || console.groups().is_ok_and(|groups| to <= groups)) {
+        return Ok(format!("groups={to}"));
+    }
+    Err(Failure::failed(format!(
+        "timed out after {milliseconds} ms: not all of the {from} groups have divided yet; the doubling goes on"
+    )))
+}
+
+fn members(console: &Console, action: MembersAction) -> Result<String, Failure> {
+    Ok(match action {
+        MembersAction::List => listing::members(&console.members()?),
+        MembersAction::Add { node } => {
+            format!("node {} added to the data nodes", console.member("add", &node)?)
+        }
+        MembersAction::Remove { node } => {
+            format!("node {} removed from the data nodes", console.member("remove", &node)?)
+        }
+        MembersAction::Wait { milliseconds } => wait(console, Wait::Settled, milliseconds)?,
+    })
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Rpc {
+    #[command(flatten)]
+    server: LocalServer,
+    /// `Starcite.ControlPlane.Ops.<function>(<arguments>)`
+    expression: String,
+}
+
+impl Rpc {
+    /// Evaluates the expression and prints its value. `{:error, _}` is printed too, and makes the
+    /// command fail.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let call = expression::parse(&self.expression)
+            .map_err(|why| Failure::new(Fatal::Configuration, why))?;
+        let value = elixir::evaluate(&self.server.console()?, call)?;
+        output::line(&value)?;
+        if value.starts_with("{:error,") { Err(Failure::reported(Fatal::Failed)) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,356 @@
+//! The operator's client of a running server. The server writes its address and a token to its data
+//! directory. So everyone who can read the directory has access, and no one else.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::command::Command;
+use model::config::Secret;
+use net::ClientTls;
+use serde_json::Value;
+use ureq::Agent;
+
+use crate::base::failure::Failure;
+use crate::base::tls;
+use crate::client::remote::escape;
+
+const TOKEN_FILE: &str = "ops-token";
+const ADDRESS_FILE: &str = "ops-address";
+const CERTIFICATE_FILE: &str = "ops-certificate";
+const TOKEN_HEADER: &str = "x-starcite-ops-token";
+const TOKEN_BYTES: usize = 32;
+/// The timeout of a request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a starting server may take to accept a command.
+const STARTS: Duration = Duration::from_secs(30);
+/// The pause between two polls.
+const POLL: Duration = Duration::from_millis(200);
+
+/// What became of a part of an imported session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Imported {
+    New,
+    /// It was there already.
+    Known,
+    /// The session was deleted, and stays so.
+    Deleted,
+}
+
+/// Creates a token for this start of the server and writes it to the data directory.
+///
+/// # Errors
+/// If no random numbers are available, or the token cannot be written.
+pub(crate) fn write_token(data_dir: &Path) -> Result<Secret, Failure> {
+    let mut random = [0; TOKEN_BYTES];
+    getrandom::fill(&mut random)
+        .map_err(|error| Failure::failed(format!("no random number: {error}")))?;
+    let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    leave(data_dir, TOKEN_FILE, &token)?;
+    Ok(Secret::new(token.into_bytes()))
+}
+
+/// Writes the server's address to the data directory, and whether it uses TLS.
+///
+/// # Errors
+/// If the file cannot be written.
+pub(crate) fn write_address(
+    data_dir: &Path,
+    listen: SocketAddr,
+    is_tls: bool,
+) -> Result<(), Failure> {
+    let scheme = if is_tls { "https" } else { "http" };
+    let ip = match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    leave(data_dir, ADDRESS_FILE, &format!("{scheme}://{}", SocketAddr::new(ip, listen.port())))
+}
+
+/// Writes the server's certificate to the data directory, in PEM. The operator's client trusts only
+/// this one.
+///
+/// # Errors
+/// If the file cannot be written.
+pub(crate) fn write_certificate(data_dir: &Path, certificate: &str) -> Result<(), Failure> {
+    leave(data_dir, CERTIFICATE_FILE, certificate.trim_end())
+}
+
+/// Writes a line to a file that only its owner may read. The file is replaced atomically.
+fn leave(data_dir: &Path, name: &str, line: &str) -> Result<(), Failure> {
+    let (place, fresh) = (data_dir.join(name), data_dir.join(format!("{name}.new")));
+    let write = || -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
+        writeln!(file, "{line}")?;
+        fs::rename(&fresh, &place)
+    };
+    write().map_err(|error| Failure::failed(format!("cannot write {}: {error}", place.display())))
+}
+
+/// Why a request failed.
+#[derive(Debug)]
+pub(crate) enum Trouble {
+    /// The server refused it.
+    Refused {
+        code: String,
+        /// The complete message.
+        text: String,
+        /// Whether a retry may succeed soon.
+        passes: bool,
+    },
+    /// The server did not answer: it may be starting.
+    Silent(Failure),
+    /// The request could not be sent.
+    Failed(Failure),
+}
+
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Failure {
+        match trouble {
+            Trouble::Refused { text, .. } => Failure::failed(text),
+            Trouble::Silent(failure) | Trouble::Failed(failure) => failure,
+        }
+    }
+}
+
+/// A condition to wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// The node accepts requests.
+    Ready,
+    Drained,
+    /// Every group is held by exactly the nodes that should hold it.
+    Settled,
+}
+
+impl Wait {
+    /// Its name in responses.
+    pub(crate) fn key(self) -> &'static str {
+        match self {
+            Wait::Ready => "local_ready",
+            Wait::Drained => "local_drained",
+            Wait::Settled => "settled",
+        }
+    }
+}
+
+/// A client of the server of a data directory.
+#[derive(Debug)]
+pub(crate) struct Console {
+    data_dir: PathBuf,
+    agent: Agent,
+}
+
+impl Console {
+    /// Creates the client; the server need not run yet.
+    pub(crate) fn new(data_dir: PathBuf) -> Console {
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .timeout_global(Some(TIMEOUT))
+            // The server is on this machine.
+            .proxy(None)
+            .build();
+        let tls = ClientTls::with_certificate(data_dir.join(CERTIFICATE_FILE));
+        Console { data_dir, agent: tls::agent(config, Some(tls)) }
+    }
+
+    /// The full status of the node.
+    pub(crate) fn status(&self) -> Result<Value, Trouble> {
+        self.ask("GET", "/ops/status")
+    }
+
+    /// The summary of the cluster.
+    pub(crate) fn overview(&self) -> Result<Value, Trouble> {
+        self.ask("GET", "/ops/overview")
+    }
+
+    /// The nodes that accept requests.
+    pub(crate) fn ready_nodes(&self) -> Result<Vec<String>, Trouble> {
+        Ok(words(&self.ask("GET", "/ops/ready-nodes")?["ready_nodes"]))
+    }
+
+    /// Returns a node to service, by default this one, which may still be starting. Returns its
+    /// name.
+    pub(crate) fn undrain(&self, node: Option<&str>) -> Result<String, Trouble> {
+        let began = Instant::now();
+        loop {
+            match self.say("undrain", node) {
+                Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
+                    if began.elapsed() < STARTS =>
+                {
+                    thread::sleep(POLL);
+                }
+                said => return said,
+            }
+        }
+    }
+
+    /// Sends `drain` or `undrain` for a node, by default this one. Returns its name.
+    fn say(&self, word: &str, node: Option<&str>) -> Result<String, Trouble> {
+        let query = node.map(|node| format!("?node={}", escape(node))).unwrap_or_default();
+        let said = self.ask("POST", &format!("/ops/{word}{query}"))?;
+        Ok(said["node"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Drains a node, by default this one. Returns its name.
+    pub(crate) fn drain(&self, node: Option<&str>) -> Result<String, Trouble> {
+        self.say("drain", node)
+    }
+
+    /// Requests that a node lead a group whenever it can. Returns the node's name.
+    pub(crate) fn transfer(&self, group: &str, node: &str) -> Result<String, Trouble> {
+        let query = format!("?group={}&node={}", escape(group), escape(node));
+        let said = self.ask("POST", &format!("/ops/transfer{query}"))?;
+        Ok(said["node"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Removes the preferred leader of a group.
+    pub(crate) fn release(&self, group: &str) -> Result<(), Trouble> {
+        self.ask("POST", &format!("/ops/release?group={}", escape(group))).map(drop)
+    }
+
+    /// Sends `add` or `remove` for a data node. Returns its name.
+    pub(crate) fn member(&self, word: &str, node: &str) -> Result<String, Trouble> {
+        let said = self.ask("POST", &format!("/ops/members/{word}?node={}", escape(node)))?;
+        Ok(said["node"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Moves a session, or those of a tenant, to another tenant. `what` is a query parameter.
+    /// Returns how many were moved. Steps that fail temporarily are repeated.
+    pub(crate) fn move_sessions(&self, what: (&str, &str), to: &str) -> Result<u64, Trouble> {
+        let (mut moved, mut cursor, mut since) = (0, String::new(), Instant::now());
+        loop {
+            let (name, value) = what;
+            let query = format!("?to={}&{name}={}{cursor}", escape(to), escape(value));
+            match self.ask("POST", &format!("/ops/sessions/move{query}")) {
+                Ok(step) => {
+                    moved += step["moved"].as_u64().unwrap_or_default();
+                    let Some(next) = step["cursor"].as_str() else { return Ok(moved) };
+                    (cursor, since) = (format!("&cursor={}", escape(next)), Instant::now());
+                }
+                Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
+                    if since.elapsed() < STARTS =>
+                {
+                    thread::sleep(POLL);
+                }
+                Err(trouble) => return Err(trouble),
+            }
+        }
+    }
+
+    /// The number of groups. A doubling counts once all groups have divided.
+    pub(crate) fn groups(&self) -> Result<u64, Trouble> {
+        Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())
+    }
+
+    /// Has so many groups divide. A repetition does not double them again.
+    pub(crate) fn double_groups(&self, from: u64) -> Result<(), Trouble> {
+        self.ask("POST", &format!("/ops/groups/double?from={from}")).map(drop)
+    }
+
+    /// The nodes, and the groups they hold.
+    pub(crate) fn members(&self) -> Result<Value, Trouble> {
+        self.ask("GET", "/ops/members")
+    }
+
+    pub(crate) fn leader(&self, group: &str) -> Result<Option<String>, Trouble> {
+        let group = self.ask("GET", &format!("/ops/groups/{}", escape(group)))?;
+        Ok(group["leader"].as_str().map(str::to_owned))
+    }
+
+    /// The nodes that should hold a group.
+    pub(crate) fn replicas(&self, group: &str) -> Result<Vec<String>, Trouble> {
+        let group = self.ask("GET", &format!("/ops/groups/{}", escape(group)))?;
+        Ok(words(&group["replicas"]))
+    }
+
+    /// Waits for a condition; returns false after the timeout. A server that does not answer may be
+    /// starting.
+    pub(crate) fn wait(&self, wait: Wait, milliseconds: u64) -> bool {
+        let so = |answer: Result<Value, Trouble>| {
+            answer.is_ok_and(|answer| answer[wait.key()] == Value::Bool(true))
+        };
+        self.wait_until(milliseconds, || match wait {
+            Wait::Ready | Wait::Drained => so(self.status()),
+            Wait::Settled => so(self.members()),
+        })
+    }
+
+    /// Polls a condition; returns false after the timeout.
+    pub(crate) fn wait_until(&self, milliseconds: u64, is_so: impl Fn() -> bool) -> bool {
+        let (began, timeout) = (Instant::now(), Duration::from_millis(milliseconds));
+        loop {
+            if is_so() {
+                return true;
+            }
+            let left = timeout.saturating_sub(began.elapsed());
+            if left.is_zero() {
+                return false;
+            }
+            thread::sleep(POLL.min(left));
+        }
+    }
+
+    /// Sends a part of an imported session.
+    pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported, Trouble> {
+        let target = if takes_deleted { "/ops/import?deleted=true" } else { "/ops/import" };
+        let answer = self.request("POST", target, Some(&part.to_bytes()))?;
+        let is = |name: &str| answer[name] == Value::Bool(true);
+        Ok(match (is("imported"), is("deleted")) {
+            (true, _) => Imported::New,
+            (_, true) => Imported::Deleted,
+            _ => Imported::Known,
+        })
+    }
+
+    fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {
+        self.request(method, target, None)
+    }
+
+    fn request(&self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Value, Trouble> {
+        let (token, address) = (self.left(TOKEN_FILE)?, self.left(ADDRESS_FILE)?);
+        let url = format!("{address}{target}");
+        let post = || self.agent.post(&url).header(TOKEN_HEADER, &token);
+        let answer = match (method, body) {
+            (_, Some(body)) => post().send(body),
+            ("POST", None) => post().send_empty(),
+            _ => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
+        };
+        let unreachable =
+            |error| Trouble::Silent(Failure::failed(format!("no answer from {address}: {error}")));
+        let mut answer = answer.map_err(unreachable)?;
+        let status = answer.status().as_u16();
+        let text = answer.body_mut().read_to_string().map_err(unreachable)?;
+        let body: Value = serde_json::from_str(&text).unwrap_or_default();
+        if (200..300).contains(&status) {
+            return Ok(body);
+        }
+        let part = |name: &str| body[name].as_str().unwrap_or("no reason given").to_owned();
+        let (code, message) = (part("error"), part("message"));
+        let text = format!("the server refused with status {status}, {code}: {message}");
+        Err(Trouble::Refused { code, text, passes: status == 503 })
+    }
+
+    /// Reads a file that the server has written.
+    fn left(&self, name: &str) -> Result<String, Trouble> {
+        let place = self.data_dir.join(name);
+        let read = fs::read_to_string(&place).map(|line| line.trim_end().to_owned());
+        read.map_err(|error| {
+            let why = format!("cannot read {}: {error}", place.display());
+            Trouble::Failed(Failure::failed(format!(
+                "{why}; is a server running on this directory? Use `--data-dir` to select another one"
+            )))
+        })
+    }
+}
+
+fn words(list: &Value) -> Vec<String> {
+    let list = list.as_array().map(Vec::as_slice).unwrap_or_default();
+    list.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+}

@@ -1,0 +1,179 @@
+//! `status`: an aligned table of the cluster's nodes, a verdict, and an exit status for scripts.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use model::error::Fatal;
+use serde_json::Value;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::base::text::escaped;
+use crate::operate::ops::LocalServer;
+
+/// The refresh interval of `--watch`.
+const POLL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    #[command(flatten)]
+    server: LocalServer,
+    /// Refresh every second, until interrupted.
+    #[arg(long)]
+    watch: bool,
+    /// Print the full status as JSON; with `--watch` one object a line.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Status {
+    /// Prints the state of the cluster. Fails if it is not healthy.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let console = self.server.console()?;
+        loop {
+            let overview = console.overview().map_err(Failure::from);
+            if self.watch && !self.json {
+                output::clear()?;
+            }
+            match &overview {
+                Ok(overview) if self.json => output::line(&overview.to_string())?,
+                Ok(overview) => output::line(&text(overview))?,
+                // A restarting server will answer again soon.
+                Err(failure) if self.watch => output::escaped_line(&failure.to_string())?,
+                Err(_) => {}
+            }
+            if !self.watch {
+                let healthy = overview?["verdict"].as_str() == Some("healthy");
+                return if healthy { Ok(()) } else { Err(Failure::reported(Fatal::Failed)) };
+            }
+            thread::sleep(POLL);
+        }
+    }
+}
+
+/// The table, followed by the verdict and its reasons.
+pub(crate) fn text(overview: &Value) -> String {
+    let heads =
+        ["NODE", "STATE", "GROUPS", "LEADS", "LAG", "DISK FREE", "MEMORY", "VERSION", "UPTIME"];
+    let mut rows: Vec<Vec<String>> = vec![heads.map(str::to_owned).to_vec()];
+    let nodes = overview["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+    rows.extend(nodes.iter().map(row));
+    let widths: Vec<usize> = (0..heads.len())
+        .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
+        .collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        cells.collect::<Vec<String>>().join("  ").trim_end().to_owned()
+    };
+    let mut lines: Vec<String> = rows.iter().map(line).collect();
+    let groups = overview["leaders"].as_array().map_or(0, Vec::len);
+    let moving = overview["groups_moving"].as_u64().unwrap_or(0);
+    let verdict = overview["verdict"].as_str().unwrap_or("unknown");
+    let on_the_move = if 0 < moving { format!(", {moving} on the move") } else { String::new() };
+    let count = nodes.len();
+    let many = if count == 1 { "" } else { "s" };
+    lines.push(format!("\n{verdict}: {count} node{many}, {groups} groups{on_the_move}"));
+    let problems = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
+    lines.extend(
+        problems.iter().filter_map(Value::as_str).map(|problem| format!("- {}", escaped(problem))),
+    );
+    lines.extend(io_paths(nodes));
+    let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
+    lines.extend(archives.iter().map(archive));
+    if overview["groups_doubling"] == true {
+        lines.push("the groups are being doubled".to_owned());
+    }
+    if let Some(left) = overview["deletions_pending"].as_u64().filter(|left| 0 < *left) {
+        lines.push(format!("deleted sessions that are not erased everywhere yet: {left}"));
+    }
+    if let Some(groups) = overview["groups_lost_with_a_zone"].as_u64().filter(|groups| 0 < *groups)
+    {
+        lines.push(format!("groups that would have no majority if one zone failed: {groups}"));
+    }
+    lines.join("\n")
+}
+
+/// How the nodes do IO: one line if they agree, else one for each way, with its nodes.
+fn io_paths(nodes: &[Value]) -> Vec<String> {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in nodes {
+        if let (Some(io), Some(name)) = (node["report"]["io"].as_str(), node["node"].as_str()) {
+            names.entry(io).or_default().push(name);
+        }
+    }
+    let line = |(io, names): (&str, Vec<&str>)| {
+        let place = if names.len() == nodes.len() {
+            String::new()
+        } else {
+            format!(" on {}", names.join(", "))
+        };
+        escaped(&format!("io{place}: {io}")).into_owned()
+    };
+    names.into_iter().map(line).collect()
+}
+
+/// The archive, and how many events are not archived yet.
+fn archive(archive: &Value) -> String {
+    let place = archive["place"].as_str().unwrap_or_default();
+    let behind = match (archive["pending_events"].as_u64(), archive["pending_sessions"].as_u64()) {
+        (Some(0), _) => "all events are archived".to_owned(),
+        (Some(events), Some(sessions)) => {
+            format!("{events} events of {sessions} sessions are not archived yet")
+        }
+        _ => "the number of unarchived events is unknown".to_owned(),
+    };
+    let advice = archive["advice"].as_str().map(|advice| format!("\n  {}", escaped(advice)));
+    format!("archive: {place}; {behind}{}", advice.unwrap_or_default())
+}
+
+fn row(node: &Value) -> Vec<String> {
+    let report = &node["report"];
+    let word = |value: &Value| escaped(value.as_str().unwrap_or("-")).into_owned();
+    let known = |key: &str| report[key].as_u64().filter(|number| 0 < *number);
+    let state = match report["reason"].as_str() {
+        Some(reason) if node["state"] == "starting" => format!("starting ({reason})"),
+        _ => word(&node["state"]),
+    };
+    let disk = known("disk_bytes").map(|disk| {
+        let free = report["disk_free_bytes"].as_u64().unwrap_or(0);
+        format!("{} ({} %)", size(free), free.saturating_mul(100) / disk)
+    });
+    vec![
+        word(&node["node"]),
+        state,
+        if node["data"] == true { node["groups"].to_string() } else { "router".to_owned() },
+        node["leads"].to_string(),
+        node["lag_entries"].to_string(),
+        disk.unwrap_or_else(|| "-".to_owned()),
+        known("memory_bytes").map_or_else(|| "-".to_owned(), size),
+        word(&report["version"]),
+        report["uptime_seconds"].as_u64().map_or_else(|| "-".to_owned(), time),
+    ]
+}
+
+/// Bytes in the largest unit with a value of at least 10, or with one decimal digit.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    let Some((shift, unit)) = units.into_iter().find(|(shift, _)| 0 < bytes >> shift) else {
+        return format!("{bytes} B");
+    };
+    let (whole, rest) = (bytes >> shift, bytes & ((1 << shift) - 1));
+    if whole < 10 {
+        format!("{whole}.{} {unit}", (rest * 10) >> shift)
+    } else {
+        format!("{whole} {unit}")
+    }
+}
+
+/// Seconds in the two largest units.
+pub(crate) fn time(seconds: u64) -> String {
+    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    match () {
+        () if 0 < days => format!("{days}d {}h", hours % 24),
+        () if 0 < hours => format!("{hours}h {}m", minutes % 60),
+        () if 0 < minutes => format!("{minutes}m {}s", seconds % 60),
+        () => format!("{seconds}s"),
+    }
+}

@@ -1,0 +1,85 @@
+//! What a server needs of the machine: cores, open files, and a way to write its log. A start and
+//! `serve --check` both ask here, so they agree.
+
+use std::path::Path;
+
+use model::config::{IO, LogSync, ServeConfig};
+use model::error::Fatal;
+use model::metric::Metric;
+use node::cores::{check_sync, core_count};
+use runtime::io_path;
+use runtime::{SyncStrategy, direct};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::base::failure::Failure;
+
+/// Files open beside connections: segments, chunks, rings, sockets.
+pub(crate) const FILES_RESERVED: u64 = 512;
+
+/// Checks the cores and the device, and chooses how this process does IO. `dir` is the data
+/// directory, or its nearest existing parent.
+///
+/// # Errors
+/// If the machine cannot provide what a setting requires.
+pub(crate) fn prepare(
+    config: &ServeConfig,
+    dir: &Path,
+    cores: u32,
+    shards: u32,
+) -> Result<(), Failure> {
+    core_count(Some(usize::try_from(cores).expect("a number of 32 bits")))?;
+    check_sync(sync_strategy(config), dir)?;
+    io_path::choose(config.io, cores, shards).map_err(|obstacle| {
+        let name = IO.name;
+        let fix = "set it to auto or plain, or run `starcite doctor`";
+        Failure::new(Fatal::Machine, format!("{name} is uring, but {obstacle}; {fix}"))
+    })?;
+    direct::probe(dir);
+    Ok(())
+}
+
+pub(crate) fn sync_strategy(config: &ServeConfig) -> SyncStrategy {
+    match config.log_sync {
+        LogSync::Link => SyncStrategy::Link,
+        LogSync::Dsync => SyncStrategy::Dsync,
+    }
+}
+
+/// Logs how this process does IO, and records it as a metric.
+pub(crate) fn report_io() {
+    let chosen = io_path::current();
+    let (path, reason) = (chosen.name(), chosen.reason());
+    let writes = if direct::is_buffered() { "buffered" } else { "direct" };
+    tracing::info!(path, reason, writes, "IO path chosen: {}", io_path::summary());
+    let name = Metric::IoInfo.name();
+    metrics::gauge!(name, "path" => path, "reason" => reason, "writes" => writes).set(1.0);
+}
+
+/// Raises the limit of open files as far as possible, and keeps connections below it.
+///
+/// # Errors
+/// If the limit leaves no room for a connection.
+pub(crate) fn connections_max(wanted: u32) -> Result<u32, Failure> {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    let files = match setrlimit(Resource::Nofile, raised) {
+        Ok(()) => limit.maximum,
+        Err(_) => limit.current,
+    };
+    let room = files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED));
+    let fits =
+        u32::try_from(room.min(u64::from(wanted))).expect("no more than a number of 32 bits");
+    if fits == 0 {
+        let files = files.unwrap_or(0);
+        let text = format!("the limit of {files} open files leaves no room for connections");
+        return Err(Failure::new(Fatal::Machine, text));
+    }
+    if fits < wanted {
+        tracing::info!(
+            wanted,
+            connections_max = fits,
+            "max connections lowered to fit the open-file limit"
+        );
+    }
+    Ok(fits)
+}

@@ -1,0 +1,419 @@
+//! Starts a server: settings, data directory, shards, cores, listeners.
+
+mod dev;
+
+pub(crate) use dev::Dev;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use archive::Archiver;
+use clap::Args;
+use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
+use model::doubling::groups_default;
+use model::error::Fatal;
+use model::health::Cause;
+use model::ids::{ArchiveId, ShardId};
+use model::intent::Intent;
+use model::limits::{ERASE_PASSES, SEGMENT_BYTES};
+use model::metric::Metric;
+use net::{
+    Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener,
+    Webhooks,
+};
+use node::storage::open;
+use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
+use shard::cluster::Cluster;
+use shard::shard::{Options, Shard};
+
+use crate::base::failure::Failure;
+use crate::base::memory;
+use crate::data::export_format;
+use crate::operate::ops;
+use crate::server::archive_access::ArchiveAccess;
+use crate::server::archiving::{Archiving, log_missing};
+use crate::server::backlog::Backlog;
+use crate::server::disk_budget::DiskBudget;
+use crate::server::listeners::{self, Services};
+use crate::server::notify::Notifier;
+use crate::server::setting_warnings::in_memory;
+use crate::server::signals::Guard;
+use crate::server::{certificates, check, cluster, logging, machine, ports};
+use crate::settings::{self, ServeFlags, Understood, env_file};
+
+/// How long a node that is listed only in DNS waits until it is listed.
+const NAMED: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    #[command(flatten)]
+    flags: ServeFlags,
+    /// Print what the settings mean and whether a server would start with them, without starting
+    /// it.
+    #[arg(long)]
+    check: bool,
+    /// A file of settings that override the environment, in the format of systemd's
+    /// `EnvironmentFile`.
+    #[arg(long, value_name = "FILE")]
+    env_file: Option<PathBuf>,
+}
+
+impl Serve {
+    /// Runs a server until it is stopped, or checks the settings.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let file = self.env_file.as_deref().map(env_file::read).transpose()?;
+        let file = file.into_iter().flatten().map(|(name, value)| (name.into(), value.into()));
+        let environment = self.flags.over(env::vars_os().chain(file))?;
+        if self.check {
+            return check::run(environment);
+        }
+        run(environment, Audience::Everyone, |_, _| Ok(()))
+    }
+}
+
+/// The clients whose requests are accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// All clients that reach the port.
+    Everyone,
+    /// Programs and pages of this machine. Requests of other web pages in a local browser are
+    /// refused.
+    ThisMachine,
+}
+
+/// Runs a server until it is stopped. When it accepts requests, `when_up` is called with its
+/// settings and its operator's token.
+fn run(
+    environment: Environment,
+    audience: Audience,
+    when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let Understood { config, warnings, harmless, .. } = settings::understand(environment, NAMED)?;
+    logging::start(config.log_format, config.log_level, config.audit)?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    for line in harmless {
+        tracing::debug!("{line}");
+    }
+    let outcome = serve_configured(config, audience, when_up).map_err(Failure::log);
+    logging::finish();
+    outcome
+}
+
+fn serve_configured(
+    mut config: ServeConfig,
+    audience: Audience,
+    when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    memory::take_small_pages();
+    let is_open = config.auth == AuthMode::None && config.contexts.api_key.is_none();
+    if is_open && !config.listen.ip().is_loopback() {
+        tracing::warn!(listen = %config.listen, "authentication is off: anyone who can reach this address has full access");
+    }
+    if let Some(warning) = in_memory(&config) {
+        tracing::warn!("{warning}");
+    }
+    check::usable(&config)?;
+    // Before the first metric is recorded: earlier values are lost.
+    let exposition = if config.telemetry { Exposition::install() } else { Ok(Exposition::off()) };
+    let exposition = exposition.map_err(Failure::failed)?;
+    let timeout = Duration::from_millis(config.shutdown_timeout_ms);
+    let notifier = Notifier::start();
+    let guard = Guard::start(timeout, notifier.clone())?;
+    config.connections_max = machine::connections_max(config.connections_max)?;
+    let cores = config.cores.unwrap_or_else(cores_default);
+    let mut data_dir =
+        DataDir::open(&config.data_dir, &config.cluster.own, wanted(&config, cores))?;
+    machine::prepare(&config, data_dir.path(), cores, data_dir.manifest().placement.shards())?;
+    machine::report_io();
+    ports::of(&config).try_for_each(|(address, variable)| ports::await_free(address, variable))?;
+    // The following steps may take long, since they depend on other nodes and on the size of the
+    // log.
+    let token = ops::write_token(data_dir.path())?;
+    let tls = server_tls(&config, data_dir.path())?;
+    let progress = StartProgress::default();
+    let intent = wanted_last(&data_dir);
+    let groups = groups_now(&data_dir, &intent);
+    let startup_listener =
+        startup_listener(&config, tls.clone(), token.clone(), progress.clone(), groups)?;
+    let (address, is_tls) = match config.ops_listen {
+        Some(address) => (address, false),
+        None => (config.listen, tls.is_some()),
+    };
+    ops::write_address(data_dir.path(), address, is_tls)?;
+    notifier.ready();
+    notifier.follow(progress.clone());
+    let membership = cluster::join(&mut data_dir, &mut config, &progress)?;
+    record_constants(&config, cores);
+    let groups = groups_now(&data_dir, &intent);
+    if let Some(configured) = config.groups.filter(|configured| groups < *configured) {
+        tracing::warn!(
+            "{} is {configured}, but this node knows of {groups} groups; only `starcite ops groups double` adds groups to a cluster",
+            config::NUM_GROUPS.name
+        );
+    }
+    let cluster = membership.for_shards(&config, &intent);
+    let shards = open_shards(&data_dir, cores, &config, &cluster, &progress)?;
+    // Opening has freed a segment for each core, and applying the log allocates as much again.
+    runtime::allocator::release_freed_memory();
+    let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
+    let archiving = start_archiver(&config, data_dir.path(), needed)?;
+    let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
+    let settings = Settings {
+        data_dir: data_dir.path().to_owned(),
+        cores: Some(usize::try_from(cores).expect("a number of 32 bits")),
+        placement: data_dir.manifest().placement,
+        sync: machine::sync_strategy(&config),
+        segment_bytes: SEGMENT_BYTES,
+        cluster,
+        intent,
+        archive: archive.map(|archiver| Arc::new(ArchiveAccess(archiver)) as Arc<dyn Archive>),
+    };
+    let (startup, provenance) = (membership.startup(), membership.provenance());
+    let links = membership.links(&config);
+    let operator = Operator::new(OperatorConfig {
+        cluster: config.cluster.clone(),
+        groups: settings.placement.groups(),
+        data_dir: config.data_dir.clone(),
+        token: token.clone(),
+        startup,
+        links: links.clone(),
+        keeper: Some(SettingsFile::start(data_dir.path()).map_err(Failure::failed)?),
+    });
+    let backlog = archiving.as_ref().map(|archiving| Backlog::new(&archiving.archiver, cores));
+    let notices = certificates::watch(&config).map_err(Failure::failed)?;
+    let (own_tokens, rate) = (config.own_tokens.as_ref(), config.tenant_requests_per_second);
+    let auth = Auth::start(&config.auth, own_tokens, rate, data_dir.path());
+    let auth = auth.map_err(Failure::failed)?;
+    let webhooks = Webhooks::new(config.webhook_allow.clone());
+    let operator = operator
+        .with_archive(backlog.as_ref().map(Backlog::watch))
+        .with_archived_end(export_format::archived_end_of(&config.archive))
+        .with_bounds(Bounds {
+            session_store_bytes: config.session_store_bytes,
+            fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
+        })
+        .with_notices(Cause::CertificateExpires, notices)
+        .with_notices(Cause::IssuerKeys, auth.notices())
+        .with_notices(Cause::Subscriptions, webhooks.notices());
+    let services = Services { tls, auth, exposition, operator, links, archiving, webhooks };
+    let (task, opened, serving) = listeners::of(&config, audience, cores, services);
+    let task = match backlog {
+        Some(backlog) => backlog.counted_beside(task),
+        None => task,
+    };
+    let node = Cores::start(&settings, shards, task)?;
+    node.stopper().status().set_provenance(provenance);
+    guard.watch(node.stopper());
+    notifier.watch(node.stopper());
+    progress.follow(node.stopper());
+    if (0..cores).all(|_| opened.recv() == Ok(true)) {
+        startup_listener.close();
+        serving.store(true, Ordering::Release);
+        notifier.status("Serving");
+        log_started(&config, &settings, cores);
+        when_up(&config, &token)?;
+    }
+    node.join()?;
+    tracing::info!("stopped");
+    drop(data_dir);
+    Ok(())
+}
+
+/// The number of groups, as far as the directory knows.
+fn groups_now(data_dir: &DataDir, intent: &Intent) -> u32 {
+    data_dir.manifest().placement.groups_after(intent.doublings().complete)
+}
+
+/// The expected layout of the data directory.
+pub(crate) fn wanted(config: &ServeConfig, cores: u32) -> Wanted {
+    Wanted {
+        groups: config.groups,
+        groups_default: groups_default(config.cluster.write.len()),
+        shards: config.shards,
+        shards_default: cores,
+    }
+}
+
+/// TLS for clients, if it is configured. The certificate is also written to the data directory for
+/// the operator's commands.
+fn server_tls(config: &ServeConfig, data_dir: &Path) -> Result<Option<ServerTls>, Failure> {
+    let Some(files) = &config.tls else { return Ok(None) };
+    let data_dir = data_dir.to_owned();
+    let announce = move |certificate: &str| {
+        if let Err(why) = ops::write_certificate(&data_dir, certificate) {
+            tracing::warn!("{why}; `starcite ops` cannot connect to this server");
+        }
+    };
+    let tls = ServerTls::load(files, Box::new(announce));
+    tls.map(Some).map_err(|why| Failure::new(Fatal::Configuration, why))
+}
+
+/// Answers health checks at all client addresses during the start.
+fn startup_listener(
+    config: &ServeConfig,
+    tls: Option<ServerTls>,
+    token: Secret,
+    progress: StartProgress,
+    groups: u32,
+) -> Result<StartupListener, Failure> {
+    let addresses = [Some((config.listen, tls)), config.ops_listen.map(|address| (address, None))];
+    let node = StartingNode {
+        name: config.cluster.own.to_string(),
+        is_router: config.cluster.is_router(),
+        groups,
+        token,
+        progress,
+    };
+    StartupListener::open(addresses.into_iter().flatten(), node)
+        .map_err(|error| Failure::failed(format!("cannot listen on {}: {error}", config.listen)))
+}
+
+/// Starts archiving, if an archive is configured.
+fn start_archiver(
+    config: &ServeConfig,
+    data_dir: &Path,
+    needed: BTreeSet<ArchiveId>,
+) -> Result<Option<Archiving>, Failure> {
+    let settings = &config.archive;
+    tracing::info!(archive = %settings.adapter, reason = %settings.reason, "archive chosen");
+    if settings.adapter == Adapter::None {
+        needed.into_iter().for_each(log_missing);
+        return Ok(None);
+    }
+    let archiver = Archiver::start(settings).map_err(Failure::failed)?;
+    Ok(Some(Archiving {
+        archiver,
+        interval: Duration::from_millis(settings.flush_interval_ms),
+        linger: Duration::from_millis(settings.linger_ms),
+        budget: DiskBudget::start(data_dir, settings.disk_max_bytes).map_err(Failure::failed)?,
+        needed,
+    }))
+}
+
+fn log_started(config: &ServeConfig, settings: &Settings, cores: u32) {
+    tracing::info!(
+        listen = %config.listen,
+        tls = config.tls.is_some(),
+        ops_listen = config.ops_listen.map(tracing::field::display),
+        peer_listen = config.cluster.peer_listen.map(tracing::field::display),
+        data_dir = %config.data_dir.display(),
+        groups = settings.placement.groups_after(settings.intent.doublings().complete),
+        shards = settings.placement.shards(),
+        cores,
+        event_store_bytes = config.event_store_bytes,
+        session_store_bytes = config.session_store_bytes,
+        connections_max = config.connections_max,
+        version = env!("CARGO_PKG_VERSION"),
+        "server started"
+    );
+}
+
+/// Records the metrics that do not change while the process runs.
+fn record_constants(config: &ServeConfig, cores: u32) {
+    // Exact up to 2^53 bytes.
+    let bytes = config.event_store_bytes as f64;
+    metrics::gauge!(Metric::EventStoreLimitBytes.name()).set(bytes);
+    let bytes = config.session_store_bytes as f64;
+    metrics::gauge!(Metric::SessionStoreLimitBytes.name()).set(bytes);
+    logging::register_metrics();
+    metrics::gauge!(Metric::Cores.name()).set(f64::from(cores));
+    let version = env!("CARGO_PKG_VERSION");
+    metrics::gauge!(Metric::BuildInfo.name(), "version" => version).set(1.0);
+}
+
+/// The number of cores this process may use, including a container's quota, minus one. The kernel's
+/// writer threads and the disk's interrupts need CPU time too, and a delayed sync delays every
+/// append.
+pub(crate) fn cores_default() -> u32 {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    u32::try_from(cores).expect("no machine has that many").saturating_sub(1).max(1)
+}
+
+/// The operators' last known orders. If they cannot be read, other nodes send them.
+fn wanted_last(data_dir: &DataDir) -> Intent {
+    kept_intent(data_dir.path()).unwrap_or_else(|why| {
+        tracing::warn!("{why}; operator settings are read from other nodes");
+        Intent::default()
+    })
+}
+
+/// The pause between two passes that erase deleted sessions.
+fn erase_pause_micros(config: &ServeConfig) -> u64 {
+    let within = u64::try_from(config.erase_within.as_micros()).unwrap_or(u64::MAX);
+    within / ERASE_PASSES
+}
+
+/// Opens all shards, as many concurrently as there are cores, since each holds a segment in memory.
+fn open_shards(
+    data_dir: &DataDir,
+    cores: u32,
+    config: &ServeConfig,
+    cluster: &Cluster,
+    progress: &StartProgress,
+) -> Result<Vec<(ShardId, Shard)>, Failure> {
+    let manifest = data_dir.manifest();
+    let shards = manifest.placement.shards();
+    let life = DataDir::draw_life()
+        .map_err(|error| Failure::new(Fatal::Failed, format!("no random numbers: {error}")))?;
+    let hot_bytes_max = config.event_store_bytes / u64::from(shards);
+    let options = |shard: ShardId| {
+        let log_id = manifest.identity(shard).log_id;
+        Options {
+            session_bytes_max: config.session_store_bytes / u64::from(shards),
+            kept_events: config.archive.kept_events,
+            erase_pause_micros: erase_pause_micros(config),
+            has_archive: config.archive.adapter != Adapter::None,
+            ..Options::new(manifest.placement, shard, log_id, life, hot_bytes_max, cluster.clone())
+        }
+    };
+    let all: Vec<ShardId> = (0..shards).map(ShardId).collect();
+    open::expect(data_dir.path(), all.iter().copied(), progress);
+    let mut opened = Vec::with_capacity(all.len());
+    for some in all.chunks(usize::try_from(cores).expect("a number of 32 bits")) {
+        thread::scope(|scope| {
+            let start = |shard: &ShardId| {
+                let options = options(*shard);
+                (*shard, scope.spawn(move || open_shard(data_dir, options, progress)))
+            };
+            let openings: Vec<_> = some.iter().map(start).collect();
+            for (shard, opening) in openings {
+                let shard_opened = opening.join().expect("a panic would have ended the process");
+                opened.push((shard, shard_opened?));
+            }
+            Ok::<(), Failure>(())
+        })?;
+    }
+    Ok(opened)
+}
+
+fn open_shard(
+    data_dir: &DataDir,
+    options: Options,
+    progress: &StartProgress,
+) -> Result<Shard, Failure> {
+    let (start, number) = (Instant::now(), options.shard.0);
+    let opened = open::open(data_dir.path(), options, false, progress);
+    let (shard, found) = opened.map_err(|error| Failure::new(error.fatal, error.text))?;
+    tracing::info!(
+        shard = number,
+        segments = found.segments,
+        records = found.records,
+        milliseconds = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX),
+        "shard opened: checkpoint read, write-ahead log replayed"
+    );
+    if let Some((segment, byte)) = found.cut {
+        tracing::warn!(
+            shard = number,
+            segment = segment.0,
+            byte,
+            "the log ended with an incomplete batch, which was never acknowledged; it was truncated there"
+        );
+    }
+    Ok(shard)
+}
