@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::{event, start, with};
-use crate::event_stream::Stream;
 use crate::http::Request;
 use crate::issuer::Issuer;
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::{Api, loose, numbered, unique};
+use crate::sse::Stream;
+use crate::tokens::{event, start, with};
 
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
 

@@ -12,9 +12,9 @@ use services::node_packages;
 
 use crate::browser::Browser;
 use crate::chat_app::{ChatApp, counted, example};
-use crate::cluster::until;
 use crate::http::Request;
 use crate::server::Server;
+use crate::wait::until;
 
 fn texts(page: &mut Browser) -> Vec<String> {
     let texts = page.value("texts");

@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster::until;
-use crate::evicting::{CRAMPED, borrowed, evicted, fill, local, metric, s3};
-use crate::server::{Directory, Server, starcite};
+use crate::archive::{CRAMPED, borrowed, evicted, fill, local, s3};
+use crate::directory::Directory;
+use crate::operator::metric;
+use crate::server::{Server, starcite};
+use crate::wait::until;
 
 /// How a relay treats connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,12 +4,12 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::cluster::until;
-use crate::cluster_ops::run;
-use crate::ending::AT_ONCE;
-use crate::evicting::{borrowed, evicted, fill, local, metric};
-use crate::server::{Directory, Server, starcite};
-use crate::transfer::export;
+use crate::archive::{borrowed, evicted, fill, local};
+use crate::deletion::AT_ONCE;
+use crate::directory::Directory;
+use crate::operator::{export, metric, run};
+use crate::server::{Server, starcite};
+use crate::wait::until;
 
 const OFTEN: (&str, &str) = ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "50");
 

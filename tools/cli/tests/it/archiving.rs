@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster::until;
-use crate::cluster_ops::run;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, TIMEOUT, starcite};
+use crate::operator::run;
+use crate::server::{Server, TIMEOUT, starcite};
 use crate::session::Api;
+use crate::wait::until;
 
 /// Waits until a session is archived completely, which its next append shows. Returns the seq of
 /// that append.

@@ -8,28 +8,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::cluster::until;
-use crate::cluster_ops::run;
 use crate::http::{Connection, Request, Response};
 use crate::issuer::{Issuer, Serve, now};
+use crate::operator::run;
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::Api;
-
-pub(crate) fn start(issuer: &Issuer, more: &[(&str, &str)]) -> Server {
-    let environment = issuer.environment();
-    let mut all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();
-    all.extend_from_slice(more);
-    Server::start_as_wanted(&all)
-}
-
-pub(crate) fn with(token: &str, request: Request) -> Request {
-    request.header("authorization", &format!("Bearer {token}"))
-}
-
-pub(crate) fn event(n: u64) -> Value {
-    json!({"type": "content", "payload": {"n": n}, "producer_id": "p", "producer_seq": n})
-}
+use crate::tokens::{event, start, with};
+use crate::wait::until;
 
 #[test]
 fn b25_a_request_brings_one_token_in_one_place() {

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::event_stream::Stream;
 use crate::http::Request;
 use crate::issuer::{Issuer, now};
 use crate::phoenix::Phoenix;
+use crate::sse::Stream;
+use crate::tokens::{start, with};
 use crate::ws::Tail;
 
 #[test]

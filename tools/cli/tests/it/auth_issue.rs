@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::{event, start, with};
 use crate::http::{Request, Response};
 use crate::issuer::Issuer;
 use crate::server::Server;
 use crate::session::Api;
+use crate::tokens::{event, start, with};
 
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
 

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::auth::{start, with};
-use crate::cluster::until;
 use crate::http::{Connection, Request, Response};
 use crate::issuer::Issuer;
 use crate::server::Server;
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 /// Repeats a request on one connection until the response has another status; returns the number of
 /// requests.

@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::with;
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
+use crate::clusters::Cluster;
 use crate::http::Request;
 use crate::issuer::Issuer;
+use crate::operator::run;
+use crate::tokens::with;
+use crate::wait::until;
 
 #[test]
 fn an_open_node_reaches_nothing_through_one_that_asks_for_tokens() {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
 use crate::http::Request;
 use crate::issuer::Issuer;
 use crate::phoenix::Phoenix;
 use crate::random::Random;
 use crate::server::Server;
 use crate::session::Api;
+use crate::tokens::{start, with};
 
 const SCOPES: [&str; 3] = ["session:create", "session:read", "session:append"];
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::auth::{event, with};
-use crate::cluster_ops::{run, says};
+use crate::directory::Directory;
 use crate::http::Request;
 use crate::issuer::Issuer;
-use crate::server::{Directory, Server, free_port};
+use crate::operator::{run, says};
+use crate::server::{Server, free_port};
 use crate::session::Api;
+use crate::tokens::{event, with};
 use crate::ws::Tail;
 
 #[test]

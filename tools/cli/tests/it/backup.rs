@@ -9,12 +9,13 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
+use crate::clusters::Cluster;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, TIMEOUT, starcite};
+use crate::operator::{export, run};
+use crate::server::{Server, TIMEOUT, starcite};
 use crate::session::Api;
-use crate::transfer::export;
+use crate::wait::until;
 
 const WRITERS: usize = 4;
 

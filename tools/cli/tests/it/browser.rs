@@ -12,9 +12,10 @@ use services::apt;
 use tungstenite::stream::MaybeTlsStream;
 use tungstenite::{Message, WebSocket, connect};
 
-use crate::cluster::until;
-use crate::server::{Directory, TIMEOUT};
+use crate::directory::Directory;
+use crate::server::TIMEOUT;
 use crate::session::Api;
+use crate::wait::until;
 
 /// A browser with one page.
 pub(crate) struct Browser {

@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::auth::{event, start, with};
 use crate::http::Request;
 use crate::issuer::Issuer;
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::{loose, numbered};
+use crate::tokens::{event, start, with};
 
 fn ok() -> Value {
     json!({"status": "ok", "response": {}})

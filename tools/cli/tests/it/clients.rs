@@ -5,7 +5,8 @@ use std::process::Command;
 
 use services::{node_project, python_requirements};
 
-use crate::server::Directory;
+use crate::directory::Directory;
+use crate::sources::sources;
 
 /// A copy of a client's sources: what its tools write stays out of them.
 fn copied(client: &str) -> (Directory, PathBuf) {
@@ -14,10 +15,6 @@ fn copied(client: &str) -> (Directory, PathBuf) {
     let status = Command::new("cp").arg("-r").arg(sources).arg(&place).status();
     assert!(status.expect("there is cp").success());
     (folder, place)
-}
-
-pub(crate) fn sources(client: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients").join(client)
 }
 
 /// Runs a command in a client's folder, with the server that it is to test.

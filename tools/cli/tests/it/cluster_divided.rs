@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
+use crate::clusters::Cluster;
 use crate::http::Request;
+use crate::operator::run;
 use crate::server::Server;
 use crate::session::{Api, numbered};
+use crate::wait::until;
 
 /// Starts some nodes separately, each with an event in the same session, and stops them.
 fn start_alone(cluster: &mut Cluster, nodes: &[usize]) {

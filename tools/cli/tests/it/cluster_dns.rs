@@ -10,10 +10,11 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use crate::cluster::until;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, free_port, starcite};
+use crate::server::{free_port, starcite};
 use crate::session::{Api, numbered};
+use crate::wait::until;
 
 /// Gives a program its own hosts file.
 const WITH_HOSTS: &str = r#"mount --bind "$0" /etc/hosts && exec "$@""#;

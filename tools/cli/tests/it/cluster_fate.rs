@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::clusters::Cluster;
 use crate::http::Request;
 use crate::session::{Api, loose};
+use crate::wait::until;
 
 const CLIENTS: usize = 48;
 

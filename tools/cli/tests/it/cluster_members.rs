@@ -2,49 +2,22 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::{Ends, load, ready, run, says};
+use crate::clusters::Cluster;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, free_port};
+use crate::load::{Ends, await_events, load};
+use crate::operator::{ask, insists, ready, refuses, run, says};
+use crate::server::{Server, free_port};
 use crate::session::Api;
-
-/// The response of a node's operator API.
-pub(crate) fn ask(server: &Server, target: &str) -> Value {
-    let token = std::fs::read_to_string(server.data().join("ops-token")).expect("there is one");
-    let request = Request::get(target).header("x-starcite-ops-token", token.trim());
-    Api::new(server.address()).call(&request).expect(200)
-}
+use crate::wait::until;
 
 fn leader(server: &Server, group: u32) -> Value {
     ask(server, &format!("/ops/groups/{group}"))["leader"].clone()
-}
-
-/// Repeats a command until it succeeds: groups may be without a leader for a moment.
-#[track_caller]
-pub(crate) fn insists(server: &Server, words: &[&str], expected: &str) {
-    let mut said = (0, String::new());
-    until("it is taken", || {
-        said = run(server, words);
-        said.0 == 0 || !["raft_", "no answer"].iter().any(|why| said.1.contains(why))
-    });
-    assert_eq!(said, (0, expected.to_owned()), "{words:?}");
-}
-
-#[track_caller]
-pub(crate) fn refuses(server: &Server, words: &[&str], code: &str) {
-    let (status, text) = run(server, words);
-    assert!(status == 1 && text.contains(code), "{words:?}: {status} {text}");
-}
-
-/// Waits until this many events were appended to every session.
-pub(crate) fn await_events(n: &AtomicU64, more: u64) {
-    let wanted = n.load(Ordering::Relaxed) + more;
-    until("appends go on", || wanted <= n.load(Ordering::Relaxed));
 }
 
 #[test]

@@ -1,79 +1,20 @@
 //! Operating three real processes: draining a node, restarting it, and returning it to service.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::http::{Request, Response};
-use crate::server::{Server, TIMEOUT, starcite};
-use crate::session::{Api, numbered};
-
-/// Runs a command with a server's data directory; returns its status and output.
-pub(crate) fn run(server: &Server, words: &[&str]) -> (i32, String) {
-    let mut command = starcite();
-    command.args(words).env("STARCITE_DATA_DIR", server.data());
-    let output = command.output().expect("the binary can be started");
-    let text = [output.stdout, output.stderr].concat();
-    let text = String::from_utf8(text).expect("it prints text");
-    (output.status.code().expect("it ends by itself"), text.trim_end().to_owned())
-}
-
-#[track_caller]
-pub(crate) fn says(server: &Server, words: &[&str], expected: &str) {
-    assert_eq!(run(server, words), (0, expected.to_owned()), "{words:?}");
-}
+use crate::clusters::Cluster;
+use crate::http::Request;
+use crate::load::{Ends, load};
+use crate::operator::{json_of, ready, run, says};
+use crate::server::Server;
+use crate::session::Api;
+use crate::wait::until;
 
 fn rpc(server: &Server, call: &str) -> (i32, String) {
     run(server, &["rpc", &format!("Starcite.ControlPlane.Ops.{call}")])
-}
-
-fn json_of(answer: &Response) -> Value {
-    serde_json::from_str(&answer.text()).expect("it answers in JSON")
-}
-
-pub(crate) fn ready(server: &Server) -> Value {
-    json_of(&Api::new(server.address()).get("/health/ready"))
-}
-
-/// Stops the load when it is dropped.
-pub(crate) struct Ends<'a>(pub(crate) &'a AtomicBool);
-
-impl Drop for Ends<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Appends numbered events to sessions at any node that accepts them, until it is stopped.
-pub(crate) fn load(
-    addresses: &[std::net::SocketAddr],
-    sessions: &[String],
-    stop: &AtomicBool,
-    n: &AtomicU64,
-) {
-    while !stop.load(Ordering::Relaxed) {
-        let next = n.load(Ordering::Relaxed) + 1;
-        for session in sessions {
-            let target = format!("/v1/sessions/{session}/append");
-            let request = Request::post(&target).json(&numbered("writer", next));
-            let start = Instant::now();
-            let took = |address: &std::net::SocketAddr| {
-                let answer = Api::new(*address).try_call(&request);
-                answer.is_ok_and(|answer| {
-                    assert!(answer.status < 300 || answer.status == 503, "{answer:?}");
-                    answer.status < 300
-                })
-            };
-            while !addresses.iter().any(took) {
-                assert!(start.elapsed() < TIMEOUT, "no node accepts an append");
-                thread::sleep(Duration::from_millis(5));
-            }
-        }
-        n.store(next, Ordering::Relaxed);
-    }
 }
 
 /// The runbook's steps for one node; the first command runs at another one.

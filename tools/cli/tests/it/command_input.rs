@@ -5,7 +5,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::server::{Directory, Server, starcite};
+use crate::directory::Directory;
+use crate::server::{Server, starcite};
 use crate::session::{Api, unique};
 
 struct Ended {

@@ -13,7 +13,8 @@ use std::{fs, thread};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::server::{Directory, Server, TIMEOUT, starcite};
+use crate::directory::Directory;
+use crate::server::{Server, TIMEOUT, starcite};
 
 /// Runs a command with this standard input until it ends.
 fn run_with(words: &[&str], input: &str) -> Output {

@@ -5,10 +5,10 @@ use std::io::Read;
 use flate2::read::GzDecoder;
 use serde_json::json;
 
-use crate::event_stream::Stream;
 use crate::http::{Connection, Request, Response};
 use crate::server::Server;
 use crate::session::{loose, unique};
+use crate::sse::Stream;
 
 fn accepting(request: Request) -> Request {
     request.header("accept-encoding", "gzip, deflate, br")

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use crate::server::{Directory, Server, starcite};
+use crate::directory::Directory;
+use crate::server::{Server, starcite};
 
 /// The exit status for an invalid configuration.
 const CONFIGURATION: i32 = 64;

@@ -6,11 +6,12 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::clusters::Cluster;
 use crate::http::Request;
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::{Api, is_timestamp, unique};
+use crate::wait::until;
 use crate::ws::Tail;
 
 const SOCKET: &str = "/socket/websocket?vsn=2.0.0";

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
+use crate::directory::Directory;
 use crate::http::{Request, Response};
-use crate::server::{Directory, Server};
+use crate::server::Server;
 use crate::session::{Api, is_timestamp, unique};
 
 /// Nodes that get the requests in turn.

@@ -1,20 +1,22 @@
 //! A full disk, and a disk that corrupts data.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::clusters::Cluster;
+use crate::directory::Directory;
+use crate::disks::{SmallDisk, flip};
 use crate::http::{Request, Response};
-use crate::server::{Directory, Server, TIMEOUT, alone};
+use crate::server::{Server, TIMEOUT, alone};
 use crate::session::Api;
+use crate::wait::until;
 use crate::ws::Frame;
 
 /// How long a node with a full disk is observed: it checks for space twice a second.
@@ -25,64 +27,6 @@ const SMALL: usize = 1_000;
 const BLOCK: usize = 4096;
 /// The exit status of a start with a corrupt log.
 const CORRUPTION: i32 = 70;
-
-/// A file system in a file.
-#[derive(Debug)]
-pub(crate) struct SmallDisk {
-    mount: PathBuf,
-}
-
-impl SmallDisk {
-    /// Creates a file system of this size and mounts it, or returns why the machine does not allow
-    /// it.
-    pub(crate) fn new(directory: &Path, name: &str, bytes: u64) -> Result<SmallDisk, String> {
-        let (image, mount) = (directory.join("image"), directory.join(name));
-        let file = File::create(&image).map_err(|error| error.to_string())?;
-        file.set_len(bytes).map_err(|error| error.to_string())?;
-        fs::create_dir(&mount).map_err(|error| error.to_string())?;
-        run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&image))?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&mount))?;
-        Ok(SmallDisk { mount })
-    }
-
-    pub(crate) fn mount(&self) -> &Path {
-        &self.mount
-    }
-
-    fn free_bytes(&self) -> u64 {
-        let state = rustix::fs::statvfs(&self.mount).expect("a mounted disk has a state");
-        state.f_bavail * state.f_frsize
-    }
-
-    /// Fills it until this many bytes are free.
-    pub(crate) fn fill(&self, left: u64) {
-        let mut ballast = File::create(self.mount.join("ballast")).expect("it can be made");
-        let block = vec![1; 1024 * 1024];
-        while left + 1024 * 1024 < self.free_bytes() {
-            if ballast.write_all(&block).and_then(|()| ballast.sync_data()).is_err() {
-                break;
-            }
-        }
-    }
-
-    pub(crate) fn relieve(&self) {
-        fs::remove_file(self.mount.join("ballast")).expect("the ballast is there");
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.mount).status();
-    }
-}
-
-fn run(command: &mut Command) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()))
-}
 
 /// The `n`th event of the only producer, with so many bytes of unique data.
 fn event(n: u64, bytes: usize) -> Value {
@@ -138,7 +82,7 @@ fn a_full_disk_refuses_appends_and_recovers() {
             return;
         }
     };
-    let mut server = Server::stopped(Arc::clone(&directory), disk.mount.join("data"));
+    let mut server = Server::stopped(Arc::clone(&directory), disk.mount().join("data"));
     // Little memory: the sooner it is full, the less there is to read after each start.
     server.set_environment(&[("STARCITE_EVENT_STORE_MAX_SIZE", "8MB")]);
     server.run();
@@ -289,14 +233,6 @@ fn find(directory: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
         }
     }
     found
-}
-
-pub(crate) fn flip(path: &Path, offset: usize) {
-    let file = OpenOptions::new().read(true).write(true).open(path).expect("it can be opened");
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, offset as u64).expect("it can be read");
-    file.write_all_at(&[byte[0] ^ 0x20], offset as u64).expect("it can be written");
-    file.sync_all().expect("it can be synced");
 }
 
 /// A unique text in the log.

@@ -7,14 +7,15 @@ use std::thread;
 
 use serde_json::json;
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_members::{ask, await_events, insists, refuses};
-use crate::cluster_ops::{Ends, load, run, says};
+use crate::clusters::Cluster;
+use crate::directory::Directory;
 use crate::http::Request;
+use crate::load::{Ends, await_events, load};
+use crate::operator::{ask, export, insists, refuses, run, says};
 use crate::phoenix::Phoenix;
-use crate::server::{Directory, Server};
+use crate::server::Server;
 use crate::session::{Api, numbered};
-use crate::transfer::export;
+use crate::wait::until;
 
 /// The ids of all sessions, read in small pages.
 fn listed(api: &Api) -> Vec<String> {

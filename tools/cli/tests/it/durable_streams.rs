@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use services::{node_packages, python_package};
 
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
+use crate::directory::Directory;
 use crate::http::Request;
 use crate::on_three_nodes;
-use crate::server::{Directory, Server, alone};
+use crate::server::{Server, alone};
 
 /// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every ten seconds. The tests
 /// repeat no request, so they are connected to a fourth node, which holds no data.

@@ -1,51 +1,22 @@
 //! The end of a session: closing, deletion, and that nothing is left of a deleted one.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
-use crate::event_stream::Stream;
-use crate::evicting::{borrowed, local, s3};
+use crate::archive::{borrowed, local, s3};
+use crate::clusters::Cluster;
+use crate::deletion::{AT_ONCE, has_text};
+use crate::directory::Directory;
 use crate::http::Request;
 use crate::issuer::Issuer;
+use crate::operator::{export, run};
 use crate::phoenix::Phoenix;
-use crate::server::{Directory, Server, starcite};
+use crate::server::{Server, starcite};
 use crate::session::{Api, loose, numbered, unique};
-use crate::transfer::export;
-
-/// Passes that erase deleted sessions follow each other at once.
-pub(crate) const AT_ONCE: (&str, &str) = ("STARCITE_ERASE_WITHIN", "1s");
-
-impl Api {
-    pub(crate) fn delete(&self, session: &str) -> Value {
-        self.call(&Request::new("DELETE", &format!("/v1/sessions/{session}"))).expect(200)
-    }
-
-    fn receipt(&self, session: &str) -> Value {
-        self.get(&format!("/v1/deletions/{session}")).expect(200)
-    }
-
-    pub(crate) fn await_erased(&self, session: &str) -> Value {
-        until("nothing is left", || self.receipt(session).get("erased_at").is_some());
-        self.receipt(session)
-    }
-}
-
-/// Whether a text is in any file below a directory.
-pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
-    fs::read_dir(directory).unwrap().map(Result::unwrap).any(|entry| {
-        if entry.path().is_dir() {
-            return has_text(&entry.path(), text);
-        }
-        // A file may be replaced meanwhile.
-        let bytes = fs::read(entry.path()).unwrap_or_default();
-        memchr::memmem::find(&bytes, text.as_bytes()).is_some()
-    })
-}
+use crate::sse::Stream;
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 #[test]
 fn a_closed_session_ends_for_all_its_readers() {

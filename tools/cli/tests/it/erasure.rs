@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
-use crate::disk::flip;
-use crate::ending::{AT_ONCE, has_text};
+use crate::clusters::Cluster;
+use crate::deletion::{AT_ONCE, has_text};
+use crate::disks::flip;
 use crate::http::Request;
+use crate::operator::run;
 use crate::server::Server;
 use crate::session::{Api, loose};
+use crate::wait::until;
 
 const SECRET: &str = "the words of a user";
 

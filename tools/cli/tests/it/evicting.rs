@@ -5,96 +5,21 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cluster_tls::Authority;
-use crate::event_stream::Stream;
+use crate::archive::{CRAMPED, borrowed, evicted, fill, local, replay, s3};
+use crate::authority::Authority;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::phoenix::Phoenix;
-use crate::reading::backwards;
-use crate::server::{Directory, Server, TIMEOUT, starcite};
+use crate::operator::metric;
+use crate::server::{Server, starcite};
 use crate::session::Api;
-
-/// Settings with so little space that all archived events are evicted.
-pub(crate) const CRAMPED: [(&str, &str); 4] = [
-    ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"),
-    ("STARCITE_EVENT_STORE_MAX_SIZE", "2MB"),
-    ("STARCITE_DISK_MAX_SIZE", "1MB"),
-    ("STARCITE_ARCHIVE_READ_CACHE_MAX_SIZE", "1MB"),
-];
-
-/// Appends events `first` to `last` of four kilobytes each.
-pub(crate) fn fill(api: &Api, id: &str, first: u64, last: u64) {
-    let text = "x".repeat(4_000);
-    for n in first..=last {
-        let body = json!({
-            "type": "content", "payload": {"n": n, "text": text}, "producer_id": "p", "producer_seq": n,
-        });
-        api.append(id, &body).expect(201);
-    }
-}
-
-/// A metric, summed over its series.
-pub(crate) fn metric(api: &Api, name: &str) -> f64 {
-    let text = api.get("/metrics").text();
-    let series = text.lines().filter(|line| line.starts_with(name));
-    series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-}
-
-fn await_that(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < TIMEOUT, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// A server that has evicted most of a session, with the session's id and events.
-pub(crate) fn evicted(environment: &[(&str, &str)]) -> (Server, String, Vec<Value>) {
-    let server = Server::start_with(&[environment, &CRAMPED].concat());
-    let api = server.api();
-    let id = api.session("cold");
-    fill(&api, &id, 1, 1_200);
-    let events = api.events(&id);
-    // Of 4.7 MB, those that are neither in memory nor in the last object.
-    await_that("events leave the disk", || {
-        2_000_000.0 < metric(&api, "starcite_archive_evicted_bytes_total")
-    });
-    (server, id, events)
-}
-
-/// Reads a session in every possible way.
-pub(crate) fn replay(server: &Server, id: &str, events: &[Value]) {
-    let api = server.api();
-    assert!(api.events(id) == events, "pages");
-    assert!(backwards(&api, id, 100, "") == events, "pages from the end");
-    let mut tail = api.tail(id, "cursor=0");
-    assert!(tail.events(events.len()) == events, "a raw tail");
-    let mut stream = Stream::open(server, &format!("/v1/sessions/{id}/tail?cursor=100"), &[]);
-    assert!(events[100..].iter().all(|event| stream.event().1 == *event), "server-sent events");
-    let mut socket = Phoenix::connect(api.address());
-    let topic = format!("tail:{id}");
-    socket.join("1", &topic, &json!({"cursor": 0, "batch_size": 500}));
-    let mut seqs = Vec::new();
-    while seqs.len() < events.len() {
-        seqs.extend(socket.events("1", &topic).iter().map(|event| event["seq"].as_u64().unwrap()));
-    }
-    assert!(seqs.into_iter().eq(1..=events.len() as u64), "a channel");
-}
-
-pub(crate) fn local(directory: &Directory) -> [(&'static str, String); 2] {
-    let path = directory.path().join("archive").to_str().unwrap().to_owned();
-    [("STARCITE_ARCHIVE_ADAPTER", "local".to_owned()), ("STARCITE_ARCHIVE_DIR", path)]
-}
-
-pub(crate) fn borrowed<'a>(pairs: &'a [(&'static str, String)]) -> Vec<(&'a str, &'a str)> {
-    pairs.iter().map(|(name, value)| (*name, value.as_str())).collect()
-}
+use crate::wait::until;
 
 #[test]
 fn b09_b10_a_session_replays_from_a_directory_through_a_crash() {
     let directory = Directory::new();
     let (mut server, id, mut events) = evicted(&borrowed(&local(&directory)));
     replay(&server, &id, &events);
-    await_that("it was read from the archive", || {
+    until("it was read from the archive", || {
         0.0 < metric(&server.api(), "starcite_archive_reads_total")
     });
     server.kill();
@@ -110,7 +35,7 @@ fn b09_b10_a_session_replays_from_a_directory_through_a_crash() {
     let evicted = || metric(&api, "starcite_archive_evicted_bytes_total");
     let before = evicted();
     fill(&api, &id, 1_202, 2_400);
-    await_that("what was there leaves, and some of the new", || before + 3_500_000.0 < evicted());
+    until("what was there leaves, and some of the new", || before + 3_500_000.0 < evicted());
     assert!(behind.events(1_199) == api.events(&id)[1_201..]);
 }
 
@@ -126,21 +51,11 @@ fn a_session_replays_from_a_database_that_was_away() {
     postgres.run();
     let api = server.api();
     // Each page may hit a broken connection while the archive counts as unavailable.
-    await_that("it can be read again", || {
+    until("it can be read again", || {
         let page = |cursor| format!("/v1/sessions/{id}/events?cursor={cursor}&limit=100");
         (0..events.len()).step_by(100).all(|cursor| api.get(&page(cursor)).status == 200)
     });
     assert!(api.events(&id)[..events.len()] == events);
-}
-
-pub(crate) fn s3(bucket: &services::Bucket) -> [(&str, &str); 5] {
-    [
-        ("STARCITE_ARCHIVE_ADAPTER", "s3"),
-        ("STARCITE_S3_BUCKET", &bucket.name),
-        ("STARCITE_S3_ENDPOINT", &bucket.endpoint),
-        ("STARCITE_S3_ACCESS_KEY_ID", &bucket.access_key_id),
-        ("STARCITE_S3_SECRET_ACCESS_KEY", &bucket.secret_access_key),
-    ]
 }
 
 #[test]
@@ -177,7 +92,7 @@ fn a_session_replays_from_a_bucket_that_was_away() {
     server.run();
     let api = server.api();
     // Each page may hit a broken connection while the archive counts as unavailable.
-    await_that("it can be read again", || {
+    until("it can be read again", || {
         let page = |cursor| format!("/v1/sessions/{id}/events?cursor={cursor}&limit=100");
         (0..events.len()).step_by(100).all(|cursor| api.get(&page(cursor)).status == 200)
     });
@@ -192,7 +107,7 @@ fn without_archive(server: &Server, id: &str, events: &[Value]) {
     // A cursor far ahead: the first events may still be in the read cache.
     let began = Instant::now();
     let cold = format!("/v1/sessions/{id}/events?cursor=300&limit=1000");
-    await_that("it is noticed", || api.get(&cold).status == 503);
+    until("it is noticed", || api.get(&cold).status == 503);
     api.get(&cold).refused(503, "archive_read_unavailable");
     // Lists need no archive.
     let listed = api.get("/v1/sessions").expect(200);
@@ -223,12 +138,10 @@ fn another_archive_than_the_one_with_the_events_is_said() {
     let api = server.api();
     let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));
     cold.refused(503, "archive_read_unavailable");
-    await_that("it is logged", || {
-        server.log().contains("are in an archive that is not configured")
-    });
+    until("it is logged", || server.log().contains("are in an archive that is not configured"));
     // The new archive gets the events that are still on the node.
     fill(&api, &id, 1_201, 1_210);
-    await_that("it starts again", || other.join("events").exists());
+    until("it starts again", || other.join("events").exists());
     // With the first archive all events are readable again.
     server.kill();
     let first = directory.path().join("archive");
@@ -246,15 +159,13 @@ fn nothing_leaves_for_the_archive_of_another_cluster() {
     let id = "ses_demo";
     theirs.api().post("/v1/sessions", &json!({"id": id})).expect(201);
     fill(&theirs.api(), id, 1, 600);
-    await_that("theirs leave", || {
-        0.0 < metric(&theirs.api(), "starcite_archive_evicted_bytes_total")
-    });
+    until("theirs leave", || 0.0 < metric(&theirs.api(), "starcite_archive_evicted_bytes_total"));
     let ours = Server::start_with(&environment);
     let api = ours.api();
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
     fill(&api, id, 1, 700);
     let events = api.events(id);
-    await_that("the conflict is reported", || 0.0 < metric(&api, "starcite_archive_conflicts"));
+    until("the conflict is reported", || 0.0 < metric(&api, "starcite_archive_conflicts"));
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), 0.0);
     assert!(api.events(id) == events);
@@ -277,8 +188,8 @@ fn a_new_cluster_gets_its_sessions_back_from_an_archive() {
             .read_dir()
             .is_ok_and(|mut it| it.next().is_some())
     };
-    await_that("the title is archived", || is_there("session-states/v1"));
-    await_that("all is archived", || metric(&api, "starcite_archive_pending_rows") == 0.0);
+    until("the title is archived", || is_there("session-states/v1"));
+    until("all is archived", || metric(&api, "starcite_archive_pending_rows") == 0.0);
     server.kill();
     let exported = starcite().arg("export").arg(server.data()).output().unwrap();
     assert!(String::from_utf8_lossy(&exported.stderr).contains("are only in archive"));
@@ -317,7 +228,7 @@ fn a_damaged_session_keeps_no_other_from_being_restored() {
         let folder = directory.path().join("archive/events/v1").join(name);
         let object = || Some(folder.read_dir().ok()?.next()?.ok()?.path());
         let text = || object().and_then(|object| std::fs::read_to_string(object).ok());
-        await_that("all is archived", || text().is_some_and(|text| text.lines().count() == 3));
+        until("all is archived", || text().is_some_and(|text| text.lines().count() == 3));
         object().expect("it is there")
     });
     std::fs::write(&objects[0], "{").expect("it can be damaged");
@@ -362,7 +273,7 @@ fn a_context_larger_than_its_disk_is_whole_after_a_crash() {
     }
     let log = messages(&api, target);
     assert!(log.iter().map(|it| it["seq"].as_u64()).eq((1..=1_200).map(Some)));
-    await_that("messages leave the disk", || {
+    until("messages leave the disk", || {
         2_000_000.0 < metric(&api, "starcite_archive_evicted_bytes_total")
     });
     let window = api.get(&format!("{target}/context")).expect(200);
@@ -373,7 +284,7 @@ fn a_context_larger_than_its_disk_is_whole_after_a_crash() {
     let api = server.api();
     assert_eq!(api.get(&format!("{target}/context")).expect(200), window);
     // Events evicted last may be on the disk again, because no checkpoint recorded their eviction.
-    await_that("some of it is read from the archive", || {
+    until("some of it is read from the archive", || {
         assert!(messages(&api, target) == log, "the log is whole");
         0.0 < metric(&api, "starcite_archive_reads_total")
     });

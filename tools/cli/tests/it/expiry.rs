@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::cluster::until;
 use crate::server::Server;
 use crate::session::{loose, unique};
+use crate::wait::until;
 
 #[test]
 fn a_session_ends_when_its_time_is_over() {

@@ -3,15 +3,17 @@
 use model::limits::FORK_DEPTH_MAX;
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::{Cluster, until};
-use crate::ending::{AT_ONCE, has_text};
-use crate::evicting::{borrowed, evicted, local, replay};
+use crate::archive::{borrowed, evicted, local, replay};
+use crate::clusters::Cluster;
+use crate::deletion::{AT_ONCE, has_text};
+use crate::directory::Directory;
 use crate::http::{Request, Response};
 use crate::issuer::Issuer;
-use crate::server::{Directory, Server, starcite};
+use crate::operator::export;
+use crate::server::{Server, starcite};
 use crate::session::{Api, loose, numbered, unique};
-use crate::transfer::export;
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 impl Api {
     fn fork(&self, session: &str, seq: u64) -> String {

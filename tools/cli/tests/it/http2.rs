@@ -22,8 +22,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
+use crate::authority::Authority;
 use crate::browser::Browser;
-use crate::cluster_tls::Authority;
 use crate::server::{Server, TIMEOUT, free_port, starcite};
 
 /// Streams that a client may have open on one connection.

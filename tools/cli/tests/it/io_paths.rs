@@ -5,12 +5,12 @@ use std::{env, fs};
 
 use serde_json::json;
 
-use crate::cluster::until;
-use crate::cluster_ops::run;
 use crate::confined::{self, Confinement};
-use crate::demo::Demo;
+use crate::newcomer::Demo;
+use crate::operator::run;
 use crate::server::{Server, serve, starcite};
 use crate::session::Api;
+use crate::wait::until;
 
 /// The exit status if the machine lacks something.
 const MACHINE: i32 = 69;

@@ -19,7 +19,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
 
 pub(crate) const NAME: &str = "https://issuer.example";
 pub(crate) const AUDIENCE: &str = "starcite-api";

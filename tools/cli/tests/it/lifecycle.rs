@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::clusters::Cluster;
 use crate::http::Request;
 use crate::issuer::{Issuer, now};
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::{Api, numbered, unique};
+use crate::wait::until;
 
 fn ok() -> Value {
     json!({"status": "ok", "response": {}})

@@ -5,12 +5,13 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
-use crate::event_stream::Stream;
+use crate::clusters::Cluster;
 use crate::http::{Connection, Request};
 use crate::phoenix::Phoenix;
 use crate::server::{Server, TIMEOUT};
 use crate::session::{Api, unique};
+use crate::sse::Stream;
+use crate::wait::until;
 
 const SESSIONS: &str = "/v1/sessions";
 

@@ -14,8 +14,9 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::directory::Directory;
 use crate::http::{Connection, Request};
-use crate::server::{Directory, TIMEOUT, free_port, serve};
+use crate::server::{TIMEOUT, free_port, serve};
 
 /// A server with a log chosen by the test.
 struct Logging {

@@ -8,6 +8,8 @@
 mod activity;
 #[cfg(test)]
 mod ai_chat;
+#[cfg(test)]
+mod archive;
 mod archive_faults;
 #[cfg(test)]
 mod archive_lives;
@@ -27,6 +29,8 @@ mod auth_modes;
 mod auth_table;
 #[cfg(test)]
 mod auth_tenants;
+#[cfg(test)]
+mod authority;
 #[cfg(test)]
 mod backup;
 #[cfg(test)]
@@ -51,6 +55,8 @@ mod cluster_ops;
 #[cfg(test)]
 mod cluster_tls;
 #[cfg(test)]
+mod clusters;
+#[cfg(test)]
 mod command_input;
 #[cfg(test)]
 mod commands;
@@ -65,10 +71,16 @@ mod context_sockets;
 #[cfg(test)]
 mod contexts;
 #[cfg(test)]
+mod deletion;
+#[cfg(test)]
 mod demo;
 #[cfg(test)]
 mod deployment;
+#[cfg(test)]
+mod directory;
 mod disk;
+#[cfg(test)]
+mod disks;
 #[cfg(test)]
 mod doubling;
 #[cfg(test)]
@@ -112,12 +124,16 @@ mod lifecycle;
 #[cfg(test)]
 mod lives;
 #[cfg(test)]
+mod load;
+#[cfg(test)]
 mod logging;
 #[cfg(test)]
 mod manual;
 mod memory;
 #[cfg(test)]
 mod migration;
+#[cfg(test)]
+mod newcomer;
 #[cfg(test)]
 mod official_client;
 #[cfg(test)]
@@ -127,9 +143,13 @@ mod openai;
 #[cfg(test)]
 mod openapi;
 #[cfg(test)]
+mod operator;
+#[cfg(test)]
 mod operator_page;
 #[cfg(test)]
 mod ops;
+#[cfg(test)]
+mod pages;
 #[cfg(test)]
 mod phoenix;
 #[cfg(test)]
@@ -183,6 +203,10 @@ mod session;
 #[cfg(test)]
 mod shutdown;
 #[cfg(test)]
+mod sources;
+#[cfg(test)]
+mod sse;
+#[cfg(test)]
 mod status;
 #[cfg(test)]
 mod subscriptions;
@@ -193,9 +217,13 @@ mod tail_slow;
 #[cfg(test)]
 mod tls;
 #[cfg(test)]
+mod tokens;
+#[cfg(test)]
 mod transfer;
 #[cfg(test)]
 mod tutorial;
+#[cfg(test)]
+mod wait;
 #[cfg(test)]
 mod ws;
 #[cfg(test)]

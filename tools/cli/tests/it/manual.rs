@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use services::{node_packages, python_package};
 
 use crate::browser::Browser;
-use crate::cluster::until;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, free_port};
+use crate::server::{Server, free_port};
 use crate::session::Api;
+use crate::wait::until;
 
 /// The words of a model's answer.
 const WORDS: u32 = 40;

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::evicting::metric;
+use crate::operator::metric;
 use crate::server::{Server, alone};
 use crate::session::loose;
 

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use model::metric::{Metric, OLDER_NAMES};
 use serde_json::json;
 
-use crate::cluster::until;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, serve};
+use crate::server::{Server, serve};
+use crate::wait::until;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")

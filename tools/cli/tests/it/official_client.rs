@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use services::node_packages;
 
 use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
 use crate::server::Server;
 
 const FOLLOW: &str = include_str!("official_client.js");

@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::cluster::{Cluster, until};
-use crate::status::left;
+use crate::clusters::Cluster;
+use crate::operator::left;
+use crate::wait::until;
 
 #[test]
 fn an_operator_finds_reads_and_drains() {

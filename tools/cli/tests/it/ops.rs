@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use serde_json::json;
 
+use crate::directory::Directory;
 use crate::http::{Connection, Request};
-use crate::server::{Directory, Server, free_port};
+use crate::server::{Server, free_port};
 use crate::session::{Api, loose, numbered};
 
 fn metrics(api: &Api) -> String {

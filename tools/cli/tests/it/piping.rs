@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::until;
 use crate::http::{Connection, Request, Response};
 use crate::issuer::Issuer;
 use crate::server::Server;
 use crate::session::{Api, loose, unique};
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 /// A request whose body goes on.
 struct Pipe {

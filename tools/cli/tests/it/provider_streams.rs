@@ -5,10 +5,10 @@ mod run_events;
 
 use serde_json::{Value, json};
 
-use crate::event_stream::Stream;
 use crate::http::{Request, Response};
 use crate::server::Server;
 use crate::session::Api;
+use crate::sse::Stream;
 
 /// Pipes server-sent events into a session.
 fn pipe(api: &Api, session: &str, query: &str, body: &str) -> Response {

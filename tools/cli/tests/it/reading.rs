@@ -1,17 +1,17 @@
 //! What readers may ask for: the newest events, those before a place, some types alone, joined texts, payloads.
 
-use std::collections::VecDeque;
-
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::event_stream::Stream;
-use crate::evicting::{fill, metric};
+use crate::archive::fill;
 use crate::http::Request;
 use crate::issuer::Issuer;
+use crate::operator::metric;
+use crate::pages::{backwards, events_of, page};
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::{Api, loose};
+use crate::sse::Stream;
+use crate::tokens::{start, with};
 
 /// Appends events without a producer, in batches that a busy machine stores in time.
 fn append_all(api: &Api, id: &str, events: &[Value]) {
@@ -38,14 +38,6 @@ fn talk(api: &Api, events: u64) -> String {
     id
 }
 
-fn page(api: &Api, id: &str, query: &str) -> Value {
-    api.get(&format!("/v1/sessions/{id}/events?{query}")).expect(200)
-}
-
-fn events_of(page: &Value) -> &Vec<Value> {
-    page["events"].as_array().expect("a list of events")
-}
-
 fn seqs(events: &[Value]) -> Vec<u64> {
     events.iter().map(|event| event["seq"].as_u64().expect("a seq")).collect()
 }
@@ -61,20 +53,6 @@ fn forwards(api: &Api, id: &str, limit: u64, more: &str) -> Vec<Value> {
         assert!(cursor.is_none_or(|next| at < next), "the next page is another one: {page}");
     }
     events
-}
-
-/// Reads a session from its end to its beginning; gives the events in their order.
-pub(crate) fn backwards(api: &Api, id: &str, limit: u64, more: &str) -> Vec<Value> {
-    let mut events = VecDeque::new();
-    let mut place = format!("last={limit}");
-    loop {
-        let page = page(api, id, &format!("{place}{more}"));
-        events_of(&page).iter().rev().for_each(|event| events.push_front(event.clone()));
-        let Some(before) = page["previous_cursor"].as_u64() else { return events.into() };
-        let next = format!("before={before}&limit={limit}");
-        assert_ne!(place, next, "the page before is another one: {page}");
-        place = next;
-    }
 }
 
 #[test]

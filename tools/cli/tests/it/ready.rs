@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cluster_ops::run;
+use crate::operator::run;
 use crate::server::Server;
 
 #[test]

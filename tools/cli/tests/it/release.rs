@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::cluster_ops::says;
-use crate::server::{Directory, Server};
+use crate::directory::Directory;
+use crate::operator::says;
+use crate::server::Server;
 use crate::session::Api;
 
 const SESSIONS: usize = 6;

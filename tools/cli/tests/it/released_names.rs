@@ -10,10 +10,11 @@ use model::metric::{Metric, OLDER_NAMES};
 use serde_json::json;
 use services::{node_project, python_requirements};
 
-use crate::clients::sources;
-use crate::cluster::until;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, Server, starcite};
+use crate::server::{Server, starcite};
+use crate::sources::sources;
+use crate::wait::until;
 
 const NAMES: &str = include_str!("released_names/names.txt");
 const KINDS: [&str; 8] =

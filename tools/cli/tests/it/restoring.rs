@@ -11,8 +11,10 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use crate::evicting::{borrowed, local, metric};
-use crate::server::{Directory, Server, TIMEOUT, starcite};
+use crate::archive::{borrowed, local};
+use crate::directory::Directory;
+use crate::operator::metric;
+use crate::server::{Server, TIMEOUT, starcite};
 
 const FAST: (&str, &str) = ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100");
 

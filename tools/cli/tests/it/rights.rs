@@ -7,12 +7,12 @@ mod texts;
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
 use crate::http::{Request, Response};
 use crate::issuer::{Issuer, now};
 use crate::phoenix::Phoenix;
 use crate::server::Server;
 use crate::session::unique;
+use crate::tokens::{start, with};
 
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
 const REACH: &str = "STARCITE_AUTH_JWT_REACH";

@@ -5,9 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::cluster::until;
 use crate::server::{Server, starcite};
 use crate::session::unique;
+use crate::wait::until;
 
 fn command(server: &Server, words: &[&str]) -> Command {
     let place = words.iter().position(|word| *word == "--").unwrap_or(words.len());

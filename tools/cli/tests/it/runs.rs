@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::until;
-use crate::event_stream::Stream;
 use crate::http::{Request, Response};
 use crate::issuer::Issuer;
 use crate::server::Server;
 use crate::session::{Api, loose, numbered, unique};
+use crate::sse::Stream;
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 impl Api {
     fn run(&self, session: &str, body: &Value) -> Response {

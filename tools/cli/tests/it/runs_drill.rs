@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::cluster::Cluster;
+use crate::clusters::Cluster;
 use crate::random::Random;
 use crate::server::{Server, starcite};
 use crate::session::Api;

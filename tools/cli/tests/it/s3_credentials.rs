@@ -5,10 +5,10 @@ use std::fs;
 
 use services::{KeyIssuer, MemoryStore};
 
-use crate::cluster::until;
-use crate::cluster_ops::run;
-use crate::evicting::metric;
-use crate::server::{Directory, Server, free_port, serve, starcite};
+use crate::directory::Directory;
+use crate::operator::{metric, run};
+use crate::server::{Server, free_port, serve, starcite};
+use crate::wait::until;
 
 /// The exit status and all output of a command, which has no secret.
 fn output(command: &mut std::process::Command) -> (i32, String) {

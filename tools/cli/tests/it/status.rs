@@ -14,11 +14,13 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
-use crate::disk::SmallDisk;
-use crate::server::{Directory, Server, free_port, serve, starcite};
+use crate::clusters::Cluster;
+use crate::directory::Directory;
+use crate::disks::SmallDisk;
+use crate::operator::{left, run};
+use crate::server::{Server, free_port, serve, starcite};
 use crate::session::Api;
+use crate::wait::until;
 
 fn overview(server: &Server) -> Value {
     let (_, text) = run(server, &["status", "--json"]);
@@ -56,12 +58,6 @@ fn the_table_is_right_while_nodes_die() {
     cluster.kill(1);
     until("a lost quorum is seen", || overview(&cluster.nodes[0])["verdict"] == "unavailable");
     assert!(run(&cluster.nodes[0], &["status"]).1.contains("have no leader"));
-}
-
-/// A file that a server has written to its data directory for operators.
-pub(crate) fn left(server: &Server, name: &str) -> String {
-    let text = fs::read_to_string(server.data().join(name)).expect("the server left it");
-    text.trim().to_owned()
 }
 
 /// Enters a token in the page.

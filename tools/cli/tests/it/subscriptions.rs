@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::auth::with;
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
+use crate::clusters::Cluster;
 use crate::http::{Request, Response};
 use crate::issuer::Issuer;
+use crate::operator::run;
 use crate::server::{Server, TIMEOUT};
 use crate::session::{Api, unique};
+use crate::tokens::with;
+use crate::wait::until;
 
 /// What a webhook does with a call.
 type Answer = (u16, Value);

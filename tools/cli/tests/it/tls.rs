@@ -10,12 +10,13 @@ use model::ids::Micros;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::until;
-use crate::cluster_tls::Authority;
+use crate::authority::Authority;
+use crate::directory::Directory;
 use crate::http::Request;
 use crate::issuer::{Issuer, now};
-use crate::server::{Directory, Server, free_port, starcite};
+use crate::server::{Server, free_port, starcite};
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 fn text(file: &Path) -> &str {
     file.to_str().expect("paths of tests are texts")

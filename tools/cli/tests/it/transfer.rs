@@ -8,6 +8,7 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 
 use crate::http::Request;
+use crate::operator::export;
 use crate::server::{Server, TIMEOUT, starcite};
 use crate::session::{loose, numbered};
 
@@ -25,25 +26,6 @@ fn run(words: &[&str], directory: &Path, input: Vec<u8>) -> Output {
     let output = child.wait_with_output().expect("a child can be waited for");
     writer.join().expect("the writer ends");
     output
-}
-
-/// The export of a stopped server, sorted, so that it does not depend on the layout on disk.
-#[track_caller]
-pub(crate) fn export(directory: &Path) -> Vec<String> {
-    let output = run(&["export"], directory, Vec::new());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(0), "{errors}");
-    let text = String::from_utf8(output.stdout).expect("JSON is UTF-8");
-    let mut sessions: Vec<String> = Vec::new();
-    for line in text.lines() {
-        match sessions.last_mut().filter(|_| line.starts_with("{\"seq\":")) {
-            Some(session) => *session = format!("{session}\n{line}"),
-            None => sessions.push(line.to_owned()),
-        }
-    }
-    let last = sessions.len() - 1;
-    sessions[1..last].sort();
-    sessions
 }
 
 /// Imports an export into a running server; returns the status and the output.

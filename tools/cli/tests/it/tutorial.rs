@@ -8,12 +8,13 @@ use serde_json::json;
 use services::{node_packages, python_requirements};
 
 use crate::browser::Browser;
-use crate::clients::sources;
-use crate::cluster::until;
-use crate::demo::Demo;
+use crate::directory::Directory;
 use crate::http::Request;
-use crate::server::{Directory, free_port};
+use crate::newcomer::Demo;
+use crate::server::free_port;
 use crate::session::Api;
+use crate::sources::sources;
+use crate::wait::until;
 
 const TUTORIAL: &str = include_str!("../../../../docs/start/tutorial.md");
 

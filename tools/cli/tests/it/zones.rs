@@ -5,9 +5,11 @@ use std::thread;
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::{Ends, load, run};
+use crate::clusters::Cluster;
+use crate::load::{Ends, load};
+use crate::operator::run;
 use crate::server::Server;
+use crate::wait::until;
 
 const ZONES: [&str; 4] = ["east", "east", "west", "north"];
 

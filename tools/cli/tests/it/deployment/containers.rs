@@ -7,9 +7,9 @@ use rustix::process::Signal;
 
 use super::image::{Container, Image, Options, User};
 use super::{documents, in_own_network, ip, source, text};
-use crate::cluster::until;
-use crate::server::Directory;
+use crate::directory::Directory;
 use crate::session::Api;
+use crate::wait::until;
 
 /// The number that `useradd --system` gave the user and the group in the released images.
 const USER: u32 = 999;

@@ -11,9 +11,9 @@ use std::thread;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{shipped, source};
-use crate::cluster::until;
 use crate::confined;
-use crate::server::Directory;
+use crate::directory::Directory;
+use crate::wait::until;
 
 pub(super) struct Image {
     root: Directory,

@@ -20,8 +20,9 @@ use services::Namespace;
 use super::image::{Container, Image, Options, User};
 use super::release::Release;
 use super::{ip, list, number, text};
+use crate::directory::Directory;
 use crate::http::{Connection, Request};
-use crate::server::{Directory, TIMEOUT};
+use crate::server::TIMEOUT;
 
 /// How long DNS and the Service take to notice a change.
 const DELAY: Duration = Duration::from_secs(1);

@@ -15,11 +15,11 @@ use services::{Proxy, ProxyKind};
 use tokio_rustls::TlsConnector;
 
 use super::{in_own_network, shipped};
-use crate::cluster::until;
-use crate::cluster_tls::Authority;
+use crate::authority::Authority;
 use crate::http::{Connection, Request};
 use crate::server::{Server, TIMEOUT};
 use crate::session::Api;
+use crate::wait::until;
 
 const PLAIN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 4000));
 const TLS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 443));

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{documents, list, output, source};
-use crate::server::Directory;
+use crate::directory::Directory;
 
 pub(super) const CHART: &str = "tools/package/helm/starcite";
 

@@ -10,9 +10,9 @@ use hyper::StatusCode;
 use tokio::net::TcpStream;
 
 use super::{Client, run};
-use crate::cluster::until;
 use crate::http::{Connection, Request};
 use crate::server::Server;
+use crate::wait::until;
 
 /// The client's preface, and its empty settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

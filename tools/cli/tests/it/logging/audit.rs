@@ -2,14 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::auth::{start, with};
-use crate::cluster::until;
-use crate::cluster_ops::run;
 use crate::http::{Connection, Request};
 use crate::issuer::Issuer;
+use crate::operator::{left, run};
 use crate::phoenix::Phoenix;
 use crate::server::Server;
-use crate::status::left;
+use crate::tokens::{start, with};
+use crate::wait::until;
 
 /// In every title and text.
 const PRIVATE: &str = "what a person has said";

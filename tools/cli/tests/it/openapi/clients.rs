@@ -6,7 +6,8 @@ use std::process::Command;
 
 use services::{node_packages, python_package};
 
-use crate::server::{Directory, Server};
+use crate::directory::Directory;
+use crate::server::Server;
 
 /// Runs commands that make a client and start the program `name`, which uses it.
 fn check(name: &str, program: &str, tools: &Path, commands: &str) {

@@ -6,7 +6,7 @@ use super::{
     Archive, append_many, await_that, backup, create, export, exported, import, seen,
     stop_archiving,
 };
-use crate::evicting::{evicted, fill};
+use crate::archive::{evicted, fill};
 use crate::http::Request;
 use crate::server::Server;
 use crate::session::{loose, numbered};

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::{
     Archive, Ended, await_that, create, exported, import, import_command, seen, stop_archiving,
 };
-use crate::evicting::metric;
 use crate::http::Request;
+use crate::operator::metric;
 use crate::server::Server;
 
 /// Creates the session `s` with a run that has written one event.

@@ -6,10 +6,10 @@ use model::ids::Micros;
 use serde_json::{Value, json};
 
 use super::Deployment;
-use crate::auth::with;
 use crate::http::Request;
 use crate::issuer::now;
 use crate::session::{Api, unique};
+use crate::tokens::with;
 
 const USER: [&str; 4] = ["issuer", "user", "no", "no"];
 

@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use super::Deployment;
-use crate::auth::with;
 use crate::http::Request;
 use crate::server::Server;
+use crate::tokens::with;
 
 const PAGE: &str = "<script>alert(1)</script>";
 

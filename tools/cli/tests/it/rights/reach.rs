@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 
 use super::{Deployment, REACH};
-use crate::cluster_ops::run;
+use crate::directory::Directory;
 use crate::http::Request;
 use crate::issuer::Issuer;
+use crate::operator::run;
 use crate::phoenix::Phoenix;
-use crate::server::{Directory, starcite};
+use crate::server::starcite;
 
 const USERS: (&str, &str) = ("STARCITE_AUTH_JWT_PRINCIPAL", "user");
 

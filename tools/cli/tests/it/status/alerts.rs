@@ -7,11 +7,13 @@ use serde_json::{Value, json};
 
 use super::promtool::{self, MINUTES, Scrapes, firing, samples};
 use super::{overview, problems};
-use crate::cluster::{Cluster, until};
-use crate::cluster_ops::run;
-use crate::disk::SmallDisk;
+use crate::clusters::Cluster;
+use crate::directory::Directory;
+use crate::disks::SmallDisk;
 use crate::http::Request;
-use crate::server::{Directory, Server};
+use crate::operator::run;
+use crate::server::Server;
+use crate::wait::until;
 
 /// Alerts and series that depend on the machine that runs the tests.
 const OF_MACHINE: &str = "StarciteShortOfCpu|StarciteDisk(Low|Filling)";

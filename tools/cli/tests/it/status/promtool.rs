@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::server::Directory;
+use crate::directory::Directory;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../package/alerts.yaml");
 /// How long each of two scrapes lasts: longer than any rule waits.
