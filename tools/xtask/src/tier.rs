@@ -16,14 +16,20 @@ use crate::{cargo, drill, gate, sabotage, suites, tree};
 
 /// The suites that `check` leaves out, except for the tests in [`CHECKED`].
 const UNCHECKED: [&str; 6] = ["it::", "faults::", "stores::", "sim::", "bench::", "doc::"];
-const CHECKED: [&str; 5] =
-    ["it::rest_", "it::tail::", "it::runs::", "it::release", "stores::events::local::"];
+const CHECKED: [&str; 6] = [
+    "it::api::rest::",
+    "it::api::tail::",
+    "it::api::runs::",
+    "it::storage::release::",
+    "it::program::released_names::",
+    "stores::events::local::",
+];
 /// `check` skips a test that has taken longer.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The skips that `full` accepts: a part of the test's name, and a part of its reason.
 const SKIPS_ALLOWED: [(&str, &str); 4] = [
-    ("it::openapi::clients::in_go", "there is no Go"),
+    ("it::ecosystem::openapi::clients::in_go", "there is no Go"),
     // Only a clone without the commit has no such server. A failed build is a failure.
     ("upgrade", "names no released server"),
     // Most distributions have control groups of version 2 alone.

@@ -12,7 +12,7 @@ use crate::switch::NODES;
 /// How long nodes of both versions run together after each replacement, in milliseconds.
 const TOGETHER_MS: u64 = 2_000;
 
-/// The steps of `docs/operating/operations.md` for one node, which runs another binary afterwards.
+/// The steps of `docs/operating/upgrades.md` for one node, which runs another binary afterwards.
 fn replace(stage: &mut Stage, node: usize, binary: Option<&Path>) {
     stage.fleet.drain(node);
     until("it leads nothing", || stage.fleet.led(node) == 0);

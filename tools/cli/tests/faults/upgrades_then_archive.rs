@@ -25,7 +25,7 @@ fn with_archive(folder: &Path) -> PathBuf {
     program
 }
 
-/// Restarts a node with another program, as `docs/operating/operations.md` describes.
+/// Restarts a node with another program, as `docs/operating/upgrades.md` describes.
 fn replace(stage: &mut Stage, node: usize, program: Option<&Path>) {
     stage.fleet.drain(node);
     assert_eq!(stage.fleet.nodes[node].stop().code(), Some(0), "it stops in order");

@@ -27,9 +27,9 @@ fn selected(tier: Tier, words: &[&str], state: u64) -> (Vec<String>, String) {
     let results = [
         ended("net::quick", Outcome::Passed, 1),
         ended("shard::slow", Outcome::Passed, 9),
-        ended("it::drill::kills", Outcome::Failed("lost".to_owned()), 20),
-        ended("it::browser", Outcome::Needs("chromium".to_owned()), 0),
-        ended("it::disk", skipped(&["no root"]), 2),
+        ended("it::storage::drill::kills", Outcome::Failed("lost".to_owned()), 20),
+        ended("it::harness::browser", Outcome::Needs("chromium".to_owned()), 0),
+        ended("it::storage::disk", skipped(&["no root"]), 2),
     ];
     let (mut record, directory) = (Record::default(), Directory::new());
     results.iter().for_each(|ended| record.add(ended, &Tier::Ci.run_name(STATE)));
@@ -45,7 +45,7 @@ fn selected(tier: Tier, words: &[&str], state: u64) -> (Vec<String>, String) {
 #[test]
 fn full_runs_what_ci_has_left_and_keeps_its_failures() {
     let (tests, counts) = selected(Tier::Full, &[], STATE);
-    assert_eq!(tests, ["it::browser", "it::disk", "sabotage::Bug"]);
+    assert_eq!(tests, ["it::harness::browser", "it::storage::disk", "sabotage::Bug"]);
     assert_eq!(counts, "0 passed, 1 failed, 0 skipped");
 }
 
@@ -57,7 +57,16 @@ fn full_runs_everything_once_a_file_has_changed() {
 #[test]
 fn ci_runs_the_longest_test_first() {
     let (tests, _) = selected(Tier::Ci, &[], STATE);
-    assert_eq!(tests, ["it::drill::kills", "shard::slow", "it::browser", "it::disk", "net::quick"]);
+    assert_eq!(
+        tests,
+        [
+            "it::storage::drill::kills",
+            "shard::slow",
+            "it::harness::browser",
+            "it::storage::disk",
+            "net::quick"
+        ]
+    );
 }
 
 #[test]
@@ -82,11 +91,11 @@ fn full_accepts_only_the_skips_that_are_named() {
         report.counts()
     };
     let (accepted, refused) = ("0 passed, 0 failed, 1 skipped", "0 passed, 1 failed, 0 skipped");
-    let go = "it::openapi::clients::in_go";
+    let go = "it::ecosystem::openapi::clients::in_go";
     assert_eq!(counts(Tier::Full, go, &["there is no Go"]), accepted);
     assert_eq!(counts(Tier::Full, go, &["there is no Go", "no root"]), refused);
-    assert_eq!(counts(Tier::Full, "it::disk", &["there is no Go"]), refused);
-    assert_eq!(counts(Tier::Ci, "it::disk", &["no root"]), accepted);
+    assert_eq!(counts(Tier::Full, "it::storage::disk", &["there is no Go"]), refused);
+    assert_eq!(counts(Tier::Ci, "it::storage::disk", &["no root"]), accepted);
 }
 
 #[test]

@@ -14,6 +14,10 @@ type Layers = &'static [&'static [&'static str]];
 /// The crates that have an order, by the folder of their root.
 const ORDERS: &[(&str, Layers)] = &[
     (
+        "tools/cli/tests/",
+        &[&["harness"], &["api", "cluster", "ecosystem", "faults", "program", "storage"], &["it"]],
+    ),
+    (
         "tools/cli/src/",
         &[
             &["base"],

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// An RSA key made with openssl, since `ring` generates none. The black-box tests sign tokens with
 /// it, too.
-const RSA: &[u8] = include_bytes!("../../../../../tools/cli/tests/it/issuer/key-1.der");
+const RSA: &[u8] = include_bytes!("../../../../../tools/cli/tests/harness/issuer/key-1.der");
 
 #[derive(Debug)]
 pub(super) enum Pair {

@@ -1,0 +1,159 @@
+//! Streams for clients of the Durable Streams protocol.
+
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use services::{node_packages, python_package};
+
+use crate::harness::cluster::Cluster;
+use crate::harness::directory::Directory;
+use crate::harness::http::Request;
+use crate::harness::on_three_nodes;
+use crate::harness::server::{Server, alone};
+
+/// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every ten seconds. The tests
+/// repeat no request, so they are connected to a fourth node, which holds no data.
+#[test]
+fn the_public_tests_pass() {
+    // Tests of subscriptions have webhooks there.
+    let environment = [("STARCITE_WEBHOOK_ALLOW", "127.0.0.1")];
+    if !on_three_nodes::is_wanted() {
+        return pass_public_tests(Server::start_with(&environment).address());
+    }
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
+    let mut cluster = cluster.started();
+    let address = cluster.nodes[3].address();
+    let tests = thread::spawn(move || pass_public_tests(address));
+    let mut next = Instant::now();
+    for node in (0..3).cycle().take_while(|_| !tests.is_finished()) {
+        next += Duration::from_secs(10);
+        thread::sleep(next.saturating_duration_since(Instant::now()));
+        println!("killing node {node}");
+        cluster.kill(node);
+        thread::sleep(Duration::from_secs(1));
+        cluster.restart(node);
+    }
+    tests.join().expect("all tests pass");
+}
+
+fn pass_public_tests(address: SocketAddr) {
+    let packages = node_packages(&["@durable-streams/server-conformance-tests@0.3.6"]);
+    let directory = Directory::new();
+    let folder = directory.path();
+    // Node looks for packages beside the source.
+    std::os::unix::fs::symlink(&packages, folder.join("node_modules")).expect("there is none yet");
+    let suite = include_str!("durable_streams/suite.test.mjs");
+    std::fs::write(folder.join("suite.test.mjs"), suite).unwrap();
+    let output = Command::new("node")
+        .arg(packages.join("vitest/vitest.mjs"))
+        // Some tests wait for the end of a stream that lives for a second; a busy machine may miss it.
+        .args(["run", "suite.test.mjs", "--retry=3", "--testTimeout=30000"])
+        .args(["--reporter=json", "--outputFile=report.json"])
+        .env("DS_URL", format!("http://{address}"))
+        .current_dir(folder)
+        .output()
+        .expect("there is Node");
+    let report = std::fs::read(folder.join("report.json")).unwrap_or_default();
+    let report: Value = serde_json::from_slice(&report).unwrap_or_else(|_| panic!("{output:?}"));
+    let tests = report["testResults"][0]["assertionResults"].as_array().expect("a list");
+    let failed: Vec<String> = tests
+        .iter()
+        .filter(|test| test["status"] == "failed")
+        .map(|test| format!("{}: {}", test["fullName"], test["failureMessages"][0]))
+        .collect();
+    for test in tests.iter().filter(|test| test["failureMessages"][0].is_string()) {
+        println!("repeated: {}: {:.200}", test["fullName"], test["failureMessages"][0].to_string());
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert_eq!(report["numPassedTests"], 338);
+}
+
+/// The messages that each client writes to each of its streams, unless `IT_MESSAGES` says otherwise.
+const MESSAGES: &str = "250";
+
+/// The clients are connected to a node that stays. Leaders of their streams die.
+#[test]
+fn official_clients_do_not_notice_that_leaders_die() {
+    let _alone = alone();
+    let modules = node_packages(&["@durable-streams/client@0.2.7"]);
+    let packages = python_package("durable-streams", "0.1.0");
+    let folder = Directory::new();
+    std::os::unix::fs::symlink(modules, folder.path().join("node_modules")).unwrap();
+    let scripts = [
+        ("client.mjs", include_str!("durable_streams/client.mjs")),
+        ("client.py", include_str!("durable_streams/client.py")),
+    ];
+    let mut cluster = Cluster::start();
+    let run = |(program, (name, script)): (&str, (&str, &str))| {
+        std::fs::write(folder.path().join(name), script).unwrap();
+        Command::new(program)
+            .args([name, &format!("http://{}/v1/stream/{name}", cluster.nodes[0].address())])
+            .arg(std::env::var("IT_MESSAGES").as_deref().unwrap_or(MESSAGES))
+            .env("PYTHONPATH", &packages)
+            .current_dir(folder.path())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("there are Node and Python")
+    };
+    let mut clients: Vec<_> = ["node", "python3"].into_iter().zip(scripts).map(run).collect();
+    let are_running = |_: &usize| clients.iter_mut().any(|it| it.try_wait().unwrap().is_none());
+    for node in [1, 2].into_iter().cycle().take_while(are_running) {
+        thread::sleep(Duration::from_millis(1500));
+        cluster.kill(node);
+        thread::sleep(Duration::from_millis(500));
+        cluster.restart(node);
+    }
+    for client in clients {
+        let output = client.wait_with_output().expect("it ends");
+        assert!(output.status.success() && output.stdout == b"done\n", "{output:?}");
+    }
+}
+
+#[test]
+fn both_views_show_the_same_messages() {
+    let server = Server::shared();
+    let api = server.api();
+    let (stream, session) = ("/v1/stream/chats/ada", "/v1/sessions/chats%2Fada");
+    let made = api.call(&Request::new("PUT", stream).header("content-type", "application/json"));
+    assert_eq!(made.status, 201);
+    let body = json!([{"type": "token", "text": "Hi"}, 42, {"type": "run.ended"}]);
+    assert_eq!(api.call(&Request::post(stream).json(&body)).status, 204);
+    let event = json!({"type": "note", "payload": {"a": 1}, "producer_id": "p", "producer_seq": 1});
+    api.call(&Request::post(&format!("{session}/append")).json(&event)).expect(201);
+
+    let page = api.get(&format!("{session}/events")).expect(200);
+    let event = |place: usize| &page["events"][place];
+    assert_eq!((&event(0)["type"], &event(0)["payload"]), (&json!("token"), &body[0]));
+    assert_eq!(event(1)["payload"], json!({"value": 42}));
+    assert_eq!(event(1)["encoding"], "value");
+    assert_eq!(event(2)["payload"], body[2]);
+    let all = json!([body[0], 42, body[2], {"a": 1}]);
+    for path in [stream, "/streams/chats%2Fada"] {
+        let read: Value = serde_json::from_str(&api.get(path).text()).expect("a list");
+        assert_eq!(read, all);
+    }
+    assert_eq!(api.get(session).expect(200)["content_type"], "application/json");
+}
+
+#[test]
+fn text_is_read_as_it_was_written() {
+    let server = Server::shared();
+    let api = server.api();
+    let stream = "/v1/stream/text-with-blanks";
+    let text = |body: &str| Request::post(stream).header("content-type", "text/plain").body(body);
+    let made = Request::new("PUT", stream).header("content-type", "text/plain");
+    assert_eq!(api.call(&made.body("if so:\n")).status, 201);
+    assert_eq!(api.call(&text("  go\r\nevent: control")).status, 204);
+    assert_eq!(api.call(&Request::post(stream).header("stream-closed", "true")).status, 204);
+    assert_eq!(api.get(stream).text(), "if so:\n  go\r\nevent: control");
+    // Clients leave out one blank behind the colon.
+    let events = api.get(&format!("{stream}?offset=-1&live=sse")).text();
+    let data = "event: data\ndata:if so:\ndata:   go\ndata:event: control\n\nevent: control\n";
+    assert!(events.starts_with(data), "{events}");
+    assert!(events.contains("\"streamClosed\":true"), "{events}");
+}

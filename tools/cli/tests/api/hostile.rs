@@ -1,0 +1,6 @@
+//! Input that no client should send.
+
+mod http;
+mod json;
+mod load;
+mod ws;

@@ -1,0 +1,10 @@
+//! The native API's requests over plain HTTP.
+
+mod append;
+mod conventions;
+mod events;
+mod list;
+mod numbers;
+mod patch;
+mod sessions;
+mod together;

@@ -1,0 +1,6 @@
+//! A session's life: forks, expiry, deletion, and ids that are used again.
+
+mod ending;
+mod expiry;
+mod forks;
+mod lives;

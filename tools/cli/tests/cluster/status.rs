@@ -1,0 +1,294 @@
+//! The operator's view while nodes crash: the table, its exit status, and the page in a browser.
+
+mod alerts;
+mod promtool;
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rcgen::{CertificateParams, KeyPair};
+use serde_json::{Value, json};
+
+use crate::harness::browser::Browser;
+use crate::harness::cluster::Cluster;
+use crate::harness::directory::Directory;
+use crate::harness::disk::SmallDisk;
+use crate::harness::operator::{left, run};
+use crate::harness::server::{Server, free_port, serve, starcite};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+fn overview(server: &Server) -> Value {
+    let (_, text) = run(server, &["status", "--json"]);
+    serde_json::from_str(&text).expect("it prints JSON")
+}
+
+/// The reported problems, except for the disk usage of this machine.
+fn problems(overview: &Value) -> Vec<&str> {
+    let all = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
+    all.iter().filter_map(Value::as_str).filter(|text| !text.contains("of its disk left")).collect()
+}
+
+#[test]
+fn the_table_is_right_while_nodes_die() {
+    let mut cluster = Cluster::start();
+    until("all is well", || {
+        let seen = overview(&cluster.nodes[0]);
+        seen["leaders"].as_array().map(Vec::len) == Some(16) && problems(&seen).is_empty()
+    });
+    let (_, text) = run(&cluster.nodes[0], &["status"]);
+    assert!(text.contains(": 3 nodes, 16 groups"), "{text}");
+    let nodes = overview(&cluster.nodes[0])["nodes"].clone();
+    for node in nodes.as_array().expect("a list") {
+        // Each node has sent its own figures to this one.
+        assert!(Some(0) < node["report"]["memory_bytes"].as_u64(), "{node}");
+        assert!(Some(0) < node["report"]["disk_bytes"].as_u64(), "{node}");
+    }
+    cluster.kill(2);
+    until("a death is seen and got over", || {
+        let seen = overview(&cluster.nodes[0]);
+        seen["verdict"] == "degraded" && problems(&seen) == ["c gives no sign of life"]
+    });
+    let (status, text) = run(&cluster.nodes[0], &["status"]);
+    assert!(status == 1 && text.contains("c gives no sign of life"), "{text}");
+    cluster.kill(1);
+    until("a lost quorum is seen", || overview(&cluster.nodes[0])["verdict"] == "unavailable");
+    assert!(run(&cluster.nodes[0], &["status"]).1.contains("have no leader"));
+}
+
+/// Enters a token in the page.
+fn log_in(token: &str) -> String {
+    format!(
+        "document.getElementById('token').value = '{token}'; document.querySelector('#login button').click()"
+    )
+}
+
+/// Whether an element of the page contains a text.
+fn says(element: &str, words: &str) -> String {
+    format!("document.getElementById('{element}').textContent.includes('{words}')")
+}
+
+#[test]
+fn page_and_table_are_right_while_a_disk_fills_and_nodes_die() {
+    let mut cluster = Cluster::stopped(3);
+    let directory = Directory::new();
+    let disk = SmallDisk::new(directory.path(), "mount", 512 * 1024 * 1024);
+    match &disk {
+        Ok(disk) => cluster.nodes[2].set_data(disk.mount().join("data")),
+        Err(reason) => println!("skipped: this machine forbids a file system in a file: {reason}"),
+    }
+    let mut cluster = cluster.started();
+    let mut browser = Browser::open(&format!("{}/", left(&cluster.nodes[0], "ops-address")));
+    browser.await_true("document.getElementById('main').hidden");
+    browser.value(&log_in(&left(&cluster.nodes[0], "ops-token")));
+    let state = |row: usize, state: &str| {
+        let cell = format!("document.querySelector('#nodes tr:nth-child({row}) td:nth-child(2)')");
+        format!("{cell} !== null && {cell}.textContent === '{state}'")
+    };
+    (1..=3).for_each(|row| browser.await_true(&state(row, "ready")));
+    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser.picture("1-well");
+
+    if let Ok(disk) = &disk {
+        disk.fill(4 * 1024 * 1024);
+        // With a full disk it reports that as soon as it needs space.
+        let full =
+            format!("{} || {}", says("problems", "c has "), says("problems", "c finds no room"));
+        browser.await_true(&full);
+        browser.await_true(&says("verdict", "degraded"));
+        browser.picture("2-disk-full");
+        let (status, text) = run(&cluster.nodes[0], &["status"]);
+        let is_named = ["c has ", "c finds no room"].iter().any(|w| text.contains(w));
+        assert!(status == 1 && is_named, "{text}");
+        disk.relieve();
+        browser.await_true(&format!("!({full})"));
+    }
+
+    cluster.kill(2);
+    browser.await_true(&state(3, "suspect"));
+    browser.await_true(&says("problems", "c gives no sign of life"));
+    // Other nodes take over its groups soon.
+    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser.await_true(&says("verdict", "degraded"));
+    browser.picture("3-node-dead");
+
+    cluster.kill(1);
+    browser.await_true(&says("verdict", "unavailable"));
+    browser.await_true(&says("problems", "have no leader: their sessions take no appends"));
+    browser.await_true("document.querySelectorAll('#groups li.error').length > 0");
+    browser.await_true(&state(1, "starting (raft_sync)"));
+    browser.picture("4-quorum-lost");
+    assert!(run(&cluster.nodes[0], &["status"]).1.contains("unavailable: 3 nodes, 16 groups"));
+
+    cluster.restart(1);
+    browser.await_true(&says("verdict", "degraded"));
+    cluster.kill(0);
+    browser.await_true(&says("trouble", "No answer"));
+    browser.await_true(&says("verdict", "a does not answer"));
+    assert_eq!(browser.value("document.getElementById('verdict').className"), "unavailable");
+    browser.picture("5-no-answer");
+}
+
+#[test]
+fn operators_see_the_archive_with_its_backlog_and_conflicts() {
+    let directory = Directory::new();
+    let archive = directory.path().join("archive");
+    let settings = [
+        ("STARCITE_ARCHIVE_ADAPTER", "local"),
+        ("STARCITE_ARCHIVE_DIR", archive.to_str().expect("a path in UTF-8")),
+        ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"),
+    ];
+    let said = |server: &Server, text: &str| {
+        let event = json!({"type": "note", "payload": {"text": text}});
+        server.api().append("twice", &event).expect(201);
+    };
+    let pending = |server: &Server| overview(server)["archives"][0]["pending_events"].clone();
+    {
+        let first = Server::start_with(&settings);
+        first.api().post("/v1/sessions", &json!({"id": "twice"})).expect(201);
+        said(&first, "one");
+        until("it is archived", || archive.join("events").exists() && pending(&first) == 0);
+        let (_, text) = run(&first, &["status"]);
+        assert!(
+            text.contains("archive: local, ") && text.contains("all events are archived"),
+            "{text}"
+        );
+    }
+    // Another server, with other events under the same name.
+    let server = Server::start_with(&settings);
+    server.api().post("/v1/sessions", &json!({"id": "twice"})).expect(201);
+    said(&server, "another");
+    let refused =
+        "starcite does not archive a session of which the archive holds other events: twice";
+    until("the session is refused", || problems(&overview(&server)) == [refused]);
+    let status: Value =
+        serde_json::from_str(&run(&server, &["ops", "status"]).1).expect("it prints JSON");
+    assert_eq!(status["archive"]["refused"], json!(["twice"]), "{status}");
+
+    let mut browser = Browser::open(&format!("{}/", left(&server, "ops-address")));
+    browser.await_true("document.getElementById('main').hidden");
+    browser.value(&log_in(&left(&server, "ops-token")));
+    let away = directory.path().join("away");
+    fs::rename(&archive, &away).expect("it can be moved");
+    fs::write(&archive, "no directory").expect("a file can be written");
+    let session = server.api().session("waits");
+    server.api().append_numbered(&session, "p", 1, 3);
+    browser.await_true(&says("problems", "cannot use its archive, 4 events wait: "));
+    browser.await_true(&says("archives", "4 events of 2 sessions are yet to be copied"));
+    browser.picture("6-archive-away");
+    let (status, text) = run(&server, &["status"]);
+    assert!(status == 1 && text.contains("cannot use its archive"), "{text}");
+
+    fs::remove_file(&archive).expect("it was there");
+    fs::rename(&away, &archive).expect("it can be moved");
+    until("all but the refused event is copied", || {
+        pending(&server) == 1 && problems(&overview(&server)) == [refused]
+    });
+}
+
+#[test]
+fn a_certificate_that_expires_soon_is_reported() {
+    let directory = Directory::new();
+    let [certificate, key] = ["own.pem", "own.key"].map(|name| directory.path().join(name));
+    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("it is a name");
+    params.not_after = (SystemTime::now() + Duration::from_hours(5 * 24 + 1)).into();
+    let own = KeyPair::generate().expect("there are random numbers");
+    let signed = params.self_signed(&own).expect("the key is its own");
+    fs::write(&certificate, signed.pem()).expect("it can be written");
+    fs::write(&key, own.serialize_pem()).expect("it can be written");
+    let data = directory.path().join("data");
+    let mut server = Server::stopped(Arc::new(directory), data);
+    let text = |path: &Path| path.to_str().expect("a path in UTF-8").to_owned();
+    let (shown, key) = (text(&certificate), text(&key));
+    let files = [("STARCITE_TLS_CERT", shown.as_str()), ("STARCITE_TLS_KEY", &key)];
+    server.set_environment(&files);
+    server.spawn();
+    let words = format!("shows clients a certificate that expires in 5 days: {shown}");
+    until("an operator is notified", || {
+        run(&server, &["ops", "wait-ready"]).0 == 0
+            && problems(&overview(&server)) == [format!("starcite {words}")]
+    });
+    assert!(server.log().contains(&words), "{}", server.log());
+    let mut check = serve(server.data(), 4321);
+    let output = check.arg("--check").envs(files).output().expect("the binary runs");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(text.contains(&format!("warning: the server {words}")), "{text}");
+}
+
+#[test]
+fn a_server_to_try_things_out_says_where_it_is_and_is_found() {
+    let directory = Directory::new();
+    let port = free_port().to_string();
+    let here = || {
+        let mut command = starcite();
+        command.current_dir(directory.path()).env("PORT", &port);
+        command
+    };
+    let mut dev = here()
+        .arg("dev")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("it can be started");
+    let mut lines = BufReader::new(dev.stdout.take().expect("it is piped")).lines();
+    let page = lines.find_map(|line| {
+        let line = line.expect("the pipe can be read");
+        line.trim().strip_prefix(&format!("http://127.0.0.1:{port}/#")).map(str::to_owned)
+    });
+    let output = here().arg("status").output().expect("it can be started");
+    let token = page.expect("the page of the server");
+    let mut browser = Browser::open(&format!("http://127.0.0.1:{port}/#{token}"));
+    browser.await_true("document.getElementById('verdict').textContent !== ''");
+    assert_eq!(browser.value("location.hash"), "", "the token leaves the address");
+    dev.kill().and_then(|()| dev.wait()).expect("it runs");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(text.contains(": 1 node, 256 groups"), "{text}");
+}
+
+#[test]
+fn the_page_shows_users_text_as_text() {
+    let server = Server::start();
+    let api = Api::new(server.address());
+    let session = api.session("page");
+    let text = "<img src=x onerror=document.title='broken'>";
+    let event = json!({
+        "type": "note", "payload": {"text": text}, "actor": "a", "producer_id": "p", "producer_seq": 1,
+    });
+    api.append(&session, &event).expect(201);
+    let mut browser = Browser::open(&format!("{}/", left(&server, "ops-address")));
+
+    browser.await_true("document.getElementById('main').hidden");
+    browser.value(&log_in("wrong"));
+    browser.await_true("document.getElementById('trouble').textContent.includes('token')");
+    browser.value(&log_in(&left(&server, "ops-token")));
+    browser.await_true("document.getElementById('verdict').textContent !== ''");
+    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser
+        .await_true("document.getElementById('figures').textContent.includes('appends a second')");
+
+    browser.value(&format!(
+        "document.getElementById('session').value = '{session}'; document.querySelector('#follow button').click()"
+    ));
+    browser.await_true("document.getElementById('events').textContent.includes('<img src=x')");
+    assert_eq!(browser.value("document.querySelectorAll('img').length"), 0);
+    assert_eq!(browser.value("document.title"), "Starcite");
+    api.append(&session, &json!({
+        "type": "note", "payload": {"text": "later"}, "actor": "a", "producer_id": "p", "producer_seq": 2,
+    })).expect(201);
+    browser.await_true("document.getElementById('events').textContent.includes('later')");
+    // A long session is tailed from near its end.
+    let long = api.session("long");
+    api.append_numbered(&long, "p", 1, 60);
+    browser.value(&format!(
+        "document.getElementById('session').value = '{long}'; document.querySelector('#follow button').click()"
+    ));
+    browser.await_true("document.getElementById('events').textContent.includes('60 ')");
+    let first = browser.value("document.getElementById('events').textContent").to_string();
+    assert!(first.starts_with("\"10 earlier events11 "), "{first}");
+    // On a phone only the tables are wider than the screen.
+    browser.await_true("document.documentElement.scrollWidth <= window.innerWidth");
+}

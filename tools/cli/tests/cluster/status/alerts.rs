@@ -1,0 +1,202 @@
+//! The shipped alert rules, on the series of real nodes with real faults.
+
+use std::fs;
+
+use model::health::Cause;
+use serde_json::{Value, json};
+
+use super::promtool::{self, MINUTES, Scrapes, firing, samples};
+use super::{overview, problems};
+use crate::harness::cluster::Cluster;
+use crate::harness::directory::Directory;
+use crate::harness::disk::SmallDisk;
+use crate::harness::http::Request;
+use crate::harness::operator::run;
+use crate::harness::server::Server;
+use crate::harness::wait::until;
+
+/// Alerts and series that depend on the machine that runs the tests.
+const OF_MACHINE: &str = "StarciteShortOfCpu|StarciteDisk(Low|Filling)";
+const CAUSES_OF_MACHINE: [Cause; 3] = [Cause::ShortOfCpu, Cause::DiskLow, Cause::DiskFilling];
+const MEBIBYTE: u64 = 1024 * 1024;
+
+fn has(page: &str, cause: Cause) -> bool {
+    let series = format!("starcite_problem{{cause=\"{}\"}}", cause.name());
+    let value = samples(page).find(|(name, _)| *name == series);
+    value.expect("each cause has a series").1 != "0"
+}
+
+/// The first scrape of a node for which a condition holds.
+fn scrape(server: &Server, what: &str, holds: impl Fn(&str) -> bool) -> String {
+    let mut page = String::new();
+    until(what, || {
+        page = server.ops_api().get("/metrics").text();
+        holds(&page)
+    });
+    page
+}
+
+fn scrape_with(server: &Server, cause: Cause) -> String {
+    scrape(server, cause.name(), |page| has(page, cause))
+}
+
+fn scrape_healthy(server: &Server) -> String {
+    scrape(server, "the node has no problem", |page| {
+        let mut not_ready =
+            samples(page).filter(|it| it.0.starts_with("starcite_groups_not_ready"));
+        Cause::ALL.iter().all(|cause| CAUSES_OF_MACHINE.contains(cause) || !has(page, *cause))
+            && not_ready.all(|(_, value)| value == "0")
+    })
+}
+
+/// No alert fires before the fault, and these do during it.
+fn fault(nodes: &[Scrapes<'_>], alerts: &[&str]) -> Value {
+    let before = firing(MINUTES - 1, &format!("!~'{OF_MACHINE}'"), &[]);
+    let during = firing(2 * MINUTES - 1, &format!("=~'{}'", alerts.join("|")), alerts);
+    promtool::case(nodes, &[before, during])
+}
+
+#[test]
+fn each_cause_of_a_problem_fires_an_alert() {
+    let case = |cause: &Cause| {
+        let page = |value: u8| format!("starcite_problem{{cause=\"{}\"}} {value}", cause.name());
+        let one = json!({
+            "expr": "count(ALERTS{alertstate='firing'})",
+            "eval_time": format!("{}m", 2 * MINUTES - 1),
+            "exp_samples": [{"labels": "{}", "value": 1}],
+        });
+        promtool::case(&[(&page(0), Some(&page(1)))], &[firing(MINUTES - 1, "!=''", &[]), one])
+    };
+    promtool::check(&Cause::ALL.iter().map(case).collect::<Vec<Value>>());
+}
+
+#[test]
+fn dead_nodes_fire_alerts() {
+    services::needs("promtool");
+    let mut cluster = Cluster::start();
+    let [a, c] = [0, 2].map(|node| scrape_healthy(&cluster.nodes[node]));
+    cluster.kill(2);
+    let one_down = scrape_with(&cluster.nodes[0], Cause::NodeDown);
+    cluster.kill(1);
+    let two_down = scrape_with(&cluster.nodes[0], Cause::NoLeader);
+    promtool::check(&[
+        fault(&[(&a, Some(&one_down))], &["StarciteNodeDown"]),
+        fault(&[(&c, None)], &["StarciteUnreachable"]),
+        fault(&[(&a, Some(&two_down))], &["StarciteNoLeader"]),
+    ]);
+}
+
+#[test]
+fn a_failed_archive_fires_an_alert() {
+    services::needs("promtool");
+    let directory = Directory::new();
+    let archive = directory.path().join("archive");
+    let server = Server::start_with(&[
+        ("STARCITE_ARCHIVE_ADAPTER", "local"),
+        ("STARCITE_ARCHIVE_DIR", archive.to_str().expect("a path in UTF-8")),
+        ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"),
+    ]);
+    scrape(&server, "the archive is open", |page| page.contains("\nstarcite_archive_up 1"));
+    let before = scrape_healthy(&server);
+    fs::rename(&archive, directory.path().join("away")).expect("it can be moved");
+    fs::write(&archive, "no directory").expect("a file can be written");
+    server.api().append_numbered(&server.api().session("waits"), "p", 1, 3);
+    let during = scrape_with(&server, Cause::ArchiveDown);
+    promtool::check(&[fault(&[(&before, Some(&during))], &["StarciteArchiveDown"])]);
+}
+
+#[test]
+fn nodes_notice_that_their_archives_differ() {
+    let (directory, mut cluster) = (Directory::new(), Cluster::stopped(3));
+    cluster.nodes[2].add_environment(&[
+        ("STARCITE_ARCHIVE_ADAPTER", "local"),
+        ("STARCITE_ARCHIVE_DIR", directory.path().to_str().expect("a path in UTF-8")),
+    ]);
+    let cluster = cluster.started();
+    scrape_with(&cluster.nodes[2], Cause::ArchivesDiffer);
+}
+
+/// Creates sessions until the server refuses one, or a condition holds; returns their ids.
+fn fill(server: &Server, is_enough: impl Fn() -> bool) -> Vec<String> {
+    let (api, mut ids) = (server.api(), Vec::new());
+    while !is_enough() {
+        let created = api.post("/v1/sessions", &json!({"metadata": {"user": "u".repeat(30_000)}}));
+        if created.status != 201 {
+            created.refused(429, "session_store_backpressure");
+            break;
+        }
+        ids.push(created.expect(201)["id"].as_str().expect("an id").to_owned());
+    }
+    ids
+}
+
+fn small_store() -> Server {
+    Server::start_with(&[("STARCITE_SESSION_STORE_MAX_SIZE", "1MB"), ("STARCITE_SHARDS", "1")])
+}
+
+#[test]
+fn a_node_that_refuses_sessions_is_degraded_until_it_has_room() {
+    let server = small_store();
+    let ids = fill(&server, || false);
+    scrape_with(&server, Cause::SessionStoreFull);
+    let (status, text) = run(&server, &["status"]);
+    assert!(status == 1 && text.contains("degraded: 1 node"), "{text}");
+    assert!(text.contains("delete sessions, raise STARCITE_SESSION_STORE_MAX_SIZE"), "{text}");
+    // That is all that a node of 0.2.0 reads of it.
+    let notices = overview(&server)["nodes"][0]["report"]["notices"].to_string();
+    assert!(notices.contains("no memory for new sessions"), "{notices}");
+    until("the log warns", || server.log().contains("new ones are refused"));
+    for id in &ids[..ids.len() / 2] {
+        server.api().call(&Request::new("DELETE", &format!("/v1/sessions/{id}"))).expect(200);
+    }
+    until("it has room", || problems(&overview(&server)).iter().all(|it| !it.contains("sessions")));
+}
+
+#[test]
+fn a_store_that_fills_with_sessions_fires_alerts() {
+    services::needs("promtool");
+    let server = small_store();
+    let before = scrape_healthy(&server);
+    // Some 85 % of the store.
+    let count = std::cell::Cell::new(0);
+    fill(&server, || count.replace(count.get() + 1) == 29);
+    let filling = scrape_with(&server, Cause::SessionStoreFilling);
+    let text = run(&server, &["status"]).1;
+    assert!(text.contains("warning on starcite: it uses 8"), "{text}");
+    fill(&server, || false);
+    let full = scrape_with(&server, Cause::SessionStoreFull);
+    promtool::check(&[
+        fault(&[(&before, Some(&filling))], &["StarciteSessionStoreFilling"]),
+        fault(&[(&before, Some(&full))], &["StarciteSessionStoreFull"]),
+    ]);
+}
+
+#[test]
+fn a_disk_that_fills_fires_alerts() {
+    services::needs("promtool");
+    let directory = Directory::new();
+    let disk = match SmallDisk::new(directory.path(), "mount", 256 * MEBIBYTE) {
+        Ok(disk) => disk,
+        Err(reason) => return services::skipped(&format!("no file system in a file: {reason}")),
+    };
+    let mut server = Server::unstarted();
+    server.set_environment(&[("STARCITE_SHARDS", "1")]);
+    server.set_data(disk.mount().join("data"));
+    server.run();
+    let before = scrape_healthy(&server);
+    assert!(!has(&before, Cause::DiskFilling));
+    let mut pages = Vec::new();
+    for (left, cause) in [(36, Cause::DiskFilling), (12, Cause::DiskLow)] {
+        // The server may be preparing a segment of its log, so the ballast is adjusted each time.
+        pages.push(scrape(&server, cause.name(), |page| {
+            has(page, cause) || {
+                disk.fill(left * MEBIBYTE);
+                false
+            }
+        }));
+    }
+    promtool::check(&[
+        fault(&[(&before, Some(&pages[0]))], &["StarciteDiskFilling"]),
+        fault(&[(&before, Some(&pages[1]))], &["StarciteDiskLow"]),
+    ]);
+}

@@ -1,0 +1,56 @@
+//! The clients' own tests, linters and type checkers, as their developers run them.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use services::{node_project, python_requirements};
+
+use crate::harness::directory::Directory;
+use crate::harness::sources::sources;
+
+/// A copy of a client's sources: what its tools write stays out of them.
+fn copied(client: &str) -> (Directory, PathBuf) {
+    let (folder, sources) = (Directory::new(), sources(client));
+    let place = folder.path().join(client);
+    let status = Command::new("cp").arg("-r").arg(sources).arg(&place).status();
+    assert!(status.expect("there is cp").success());
+    (folder, place)
+}
+
+/// Runs a command in a client's folder, with the server that it is to test.
+fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]).current_dir(folder).env("STARCITE", env!("CARGO_BIN_EXE_starcite"));
+    if let Some(packages) = packages {
+        command.env("PYTHONPATH", packages);
+    }
+    let output = command.output().expect("there are Node and Python");
+    let said = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{words:?}\n{said}\n{errors}");
+}
+
+#[test]
+fn the_client_for_javascript_passes_its_tests() {
+    let modules = node_project(&sources("typescript"));
+    let (_directory, folder) = copied("typescript");
+    // A developer's own modules may be there already.
+    let _ = std::fs::remove_dir_all(folder.join("node_modules"));
+    std::os::unix::fs::symlink(modules, folder.join("node_modules")).expect("there is none");
+    check(&folder, &["npm", "test"], None);
+}
+
+#[test]
+fn the_client_for_python_passes_its_tests() {
+    let packages = python_requirements(&sources("python").join("requirements-dev.txt"));
+    let (_directory, folder) = copied("python");
+    for words in [
+        &["ruff", "check", "."][..],
+        &["ruff", "format", "--check", "."],
+        &["mypy", "."],
+        &["pytest", "-q"],
+    ] {
+        let words: Vec<&str> = ["python3", "-m"].iter().chain(words).copied().collect();
+        check(&folder, &words, Some(&packages));
+    }
+}

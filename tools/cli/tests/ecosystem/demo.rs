@@ -1,0 +1,88 @@
+//! `starcite demo`: a chat in a browser, with nothing but the server.
+
+use serde_json::json;
+
+use crate::harness::browser::Browser;
+use crate::harness::demo::Demo;
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+/// What the page shows of the last message.
+const LAST: &str = "[...document.querySelectorAll('#messages li')].at(-1)?.textContent ?? ''";
+
+fn write(page: &mut Browser, text: &str) {
+    // The script may still load.
+    page.await_true("typeof document.querySelector('#write')?.onsubmit === 'function'");
+    page.await_true("document.querySelector('#stop').hidden");
+    page.value(&format!("document.querySelector('#text').value = {}", json!(text)));
+    page.value("document.querySelector('#write button').click()");
+}
+
+#[test]
+fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
+    let demo = Demo::start("demo");
+    let port = demo.port;
+    let url = format!("http://127.0.0.1:{port}/demo/");
+    let api = Api::new(([127, 0, 0, 1], port).into());
+    let mut page = Browser::open(&url);
+    write(&mut page, "Hello");
+    page.await_true(&format!("({LAST}).startsWith('You wrote \u{201c}Hello\u{201d}. I')"));
+    page.picture("demo");
+    // The answer goes on after a reload, and in a second page.
+    let address = page.value("location.href");
+    page.reload();
+    let mut second = Browser::open(address.as_str().expect("a text"));
+    for page in [&mut page, &mut second] {
+        page.await_true(&format!("({LAST}).trim().endsWith('survives its servers.')"));
+        assert_eq!(page.value("document.querySelectorAll('#messages li').length"), 2);
+    }
+    drop(second);
+
+    write(&mut page, "More");
+    page.await_true(&format!("({LAST}).includes('More\u{201d}. I am')"));
+    page.value("document.querySelector('#stop').click()");
+    page.await_true(&format!("({LAST}).endsWith('(stopped)')"));
+
+    // An edited message begins another chat with what was said before.
+    page.value("[...document.querySelectorAll('.user button')].at(-1).click()");
+    write(&mut page, "Other");
+    page.await_true(&format!("({LAST}).includes('Other\u{201d}. I am')"));
+    assert_eq!(page.value("document.querySelectorAll('#messages li').length"), 4);
+    page.await_true("document.querySelectorAll('#chats li').length === 2");
+    assert_eq!(page.value("document.querySelector('#chats a').textContent"), "Other");
+    page.picture("demo-edited");
+
+    page.value("document.querySelector('#chats button').click()");
+    page.await_true("document.querySelectorAll('#chats li').length === 1");
+    page.await_true("document.querySelectorAll('#messages li').length === 0");
+    until("one chat is left", || {
+        let left = api.get("/v1/sessions").expect(200);
+        left["sessions"].as_array().map(Vec::len) == Some(1)
+    });
+}
+
+#[test]
+fn only_the_server_and_a_fork_end_a_run_on_the_page() {
+    const IS_OVER: &str = "document.querySelector('#stop').hidden";
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    let chat = api.session("runs");
+    let runs = format!("/v1/sessions/{chat}/runs");
+    let run = api.post(&runs, &json!({"ttl_seconds": 600})).expect(201)["run"].clone();
+    for event in [
+        json!({"type": "token", "payload": {"text": "a"}, "run": run}),
+        json!({"type": "run.ended", "payload": {"run": run, "status": "failed"}}),
+        json!({"type": "run.started", "payload": {}, "run": run}),
+        json!({"type": "token", "payload": {"text": "b"}, "run": run}),
+    ] {
+        api.append(&chat, &event).expect(201);
+    }
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/#{chat}", demo.port));
+    page.await_true(&format!("({LAST}) === 'ab'"));
+    assert_eq!(page.value(IS_OVER), false);
+
+    let fork = api.post("/v1/sessions", &json!({"fork": {"session": chat, "seq": 2}})).expect(201);
+    page.value(&format!("location.hash = {}", fork["id"]));
+    page.await_true(&format!("({LAST}) === 'a'"));
+    assert_eq!(page.value(IS_OVER), true);
+}

@@ -1,0 +1,161 @@
+//! What the Helm chart renders, and what it refuses.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::release::{CHART, Release, helm};
+use super::{documents, list, number, output, python, source, text};
+
+const VALUES: &str = include_str!("values.yaml");
+
+/// Values that switch on each optional part of the templates.
+const OPTIONAL: [&str; 14] = [
+    "spread.hosts=preferred,spread.zones=required",
+    "image.tag=next,image.pullSecrets={registry}",
+    "storage.className=fast",
+    "service.type=LoadBalancer,service.port=80,service.annotations.a=b",
+    "serviceAccount.name=archiver,serviceAccount.annotations.role=archive",
+    "extraVolumes[0].name=tls,extraVolumes[0].secret.secretName=tls",
+    "extraVolumeMounts[0].name=tls,extraVolumeMounts[0].mountPath=/tls",
+    "podAnnotations.a=b",
+    "podLabels.team=chat",
+    "nodeSelector.disk=ssd",
+    "tolerations[0].operator=Exists",
+    "priorityClassName=high",
+    "cores=4",
+    "settings.MIGRATE_ON_BOOT=false",
+];
+
+/// Checks the objects against the schemas of the oldest and the newest Kubernetes.
+fn check_schemas(releases: &[Release]) {
+    for version in ["1.28", "1.37"] {
+        let mut validate = python();
+        validate.args(["-m", "kubernetes_validate", "--strict", "-k", version]);
+        let report = output(validate.args(releases.iter().map(Release::file))).unwrap();
+        let objects: usize = releases.iter().map(|release| release.objects.len()).sum();
+        assert_eq!(report.matches(" passed for ").count(), objects, "{report}");
+    }
+}
+
+/// Checks each rule of the Pod Security Standard "Restricted", which includes "Baseline".
+fn check_restricted(release: &Release) {
+    let (pod, container) = (release.pod(), release.container());
+    let (outer, inner) = (&pod["securityContext"], &container["securityContext"]);
+    let effective = |name: &str| if inner[name].is_null() { &outer[name] } else { &inner[name] };
+    let is_unset = |name: &str| outer[name].is_null() && inner[name].is_null();
+    let has_any = |values: &Value, name: &str| list(values).iter().any(|it| !it[name].is_null());
+    let volume_types = "name configMap csi downwardAPI emptyDir ephemeral persistentVolumeClaim \
+                        projected secret";
+    let is_allowed = |volume: &Value| {
+        let mut fields = volume.as_object().unwrap().keys();
+        fields.all(|field| volume_types.split(' ').any(|allowed| allowed == field))
+    };
+    let hooks = ["startupProbe", "livenessProbe", "readinessProbe"].map(|name| &container[name]);
+    let hooks = [&hooks[..], &["postStart", "preStop"].map(|it| &container["lifecycle"][it])];
+    let is_local = |hook: &&Value| hook["httpGet"]["host"].is_null() && hook["tcpSocket"].is_null();
+    let annotations = release.set()["template"]["metadata"]["annotations"].to_string();
+    let rules = [
+        ("no other containers", pod["initContainers"].is_null()),
+        ("host process", is_unset("windowsOptions")),
+        ("host namespaces", ["hostNetwork", "hostPID", "hostIPC"].iter().all(|it| pod[it] != true)),
+        ("privileged containers", inner["privileged"] != true),
+        ("capabilities", inner["capabilities"] == json!({"drop": ["ALL"]})),
+        ("volume types, host paths", list(&pod["volumes"]).iter().all(is_allowed)),
+        ("host ports", !has_any(&container["ports"], "hostPort")),
+        ("hosts of probes and hooks", hooks.concat().iter().all(is_local)),
+        ("AppArmor", is_unset("appArmorProfile") && !annotations.contains("apparmor")),
+        ("SELinux", is_unset("seLinuxOptions")),
+        ("mount type of /proc", is_unset("procMount")),
+        ("seccomp", effective("seccompProfile")["type"] == "RuntimeDefault"),
+        ("sysctls", is_unset("sysctls")),
+        ("privilege escalation", inner["allowPrivilegeEscalation"] == false),
+        ("running as non-root", *effective("runAsNonRoot") == true),
+        ("non-root user", number(effective("runAsUser")) != 0),
+    ];
+    for (rule, holds) in rules {
+        assert!(holds, "the pod breaks the rule: {rule}");
+    }
+}
+
+#[test]
+fn the_objects_are_valid_and_restricted() {
+    let manual = fs::read_to_string(source("docs/operating/kubernetes.md")).unwrap();
+    let blocks = manual.split("```yaml\n").skip(1);
+    let examples: Vec<&str> = blocks.map(|block| block.split_once("```").unwrap().0).collect();
+    assert!(!examples.is_empty(), "the manual has values");
+    let mut cases = vec![(VALUES, &[][..]), (VALUES, &["replicas=1"]), (VALUES, &OPTIONAL)];
+    cases.extend(examples.iter().map(|example| (*example, &[][..])));
+    let render = |(values, overrides)| Release::render(values, overrides).unwrap();
+    let releases: Vec<Release> = cases.into_iter().map(render).collect();
+    check_schemas(&releases);
+    releases.iter().for_each(check_restricted);
+
+    let values = source("tools/cli/tests/ecosystem/deployment/values.yaml");
+    output(helm().args(["lint", "--strict", "--values"]).arg(values).arg(source(CHART))).unwrap();
+    let chart = documents(&source(CHART).join("Chart.yaml")).remove(0);
+    for field in ["version", "appVersion"] {
+        assert_eq!(chart[field], env!("CARGO_PKG_VERSION"), "{field} of Chart.yaml");
+    }
+}
+
+#[test]
+fn three_pods_are_spread_and_evicted_one_at_a_time() {
+    let release = Release::render(VALUES, &[]).unwrap();
+    let budget = &release.find("PodDisruptionBudget", "starcite").unwrap()["spec"];
+    assert_eq!(budget["maxUnavailable"], 1);
+    let pod = release.pod();
+    let hosts = &pod["affinity"]["podAntiAffinity"];
+    let hosts = &hosts["requiredDuringSchedulingIgnoredDuringExecution"][0];
+    assert_eq!(hosts["topologyKey"], "kubernetes.io/hostname");
+    let zones = &pod["topologySpreadConstraints"][0];
+    assert_eq!(zones["topologyKey"], "topology.kubernetes.io/zone");
+    for selector in [&budget["selector"], &hosts["labelSelector"], &zones["labelSelector"]] {
+        assert!(release.is_selected_by(&selector["matchLabels"]), "{selector}");
+    }
+    let alone = Release::render(VALUES, &["replicas=1"]).unwrap();
+    assert!(alone.find("PodDisruptionBudget", "starcite").is_none());
+}
+
+#[test]
+fn values_reach_the_pods() {
+    let values = "{image: {repository: r}, existingSecret: mine, settings: \
+                  {STARCITE_AUTH_MODE: jwt, STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS: 3600000}}";
+    let release = Release::render(values, &OPTIONAL).unwrap();
+    let account = release.find("ServiceAccount", text(&release.pod()["serviceAccountName"]));
+    assert_eq!(account.unwrap()["metadata"]["annotations"], json!({"role": "archive"}));
+    assert_eq!(release.container()["envFrom"], json!([{"secretRef": {"name": "mine"}}]));
+    assert!(release.objects.iter().all(|object| object["kind"] != "Secret"));
+    for (name, value) in
+        [("STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS", "3600000"), ("MIGRATE_ON_BOOT", "false")]
+    {
+        let variable = json!({"name": name, "value": value});
+        assert!(list(&release.container()["env"]).contains(&variable), "{variable}");
+    }
+    assert!(2 * 3600 < number(&release.pod()["terminationGracePeriodSeconds"]));
+
+    let template =
+        |overrides| Release::render(VALUES, overrides).unwrap().set()["template"].clone();
+    assert_ne!(template(&[]), template(&["secrets.DATABASE_URL=x"]), "a new secret restarts pods");
+}
+
+#[test]
+fn bad_values_are_refused_by_name() {
+    for (value, message) in [
+        ("replicas=2", "replicas"),
+        ("replica=1", "replica"),
+        ("cores=0", "cores"),
+        ("image.repository=", "set image.repository"),
+        ("settings.STARCITE_AUTH_MODE=open", "STARCITE_AUTH_MODE"),
+        ("settings=null", "set settings.STARCITE_AUTH_MODE"),
+        ("settings.PORT=80", "remove PORT"),
+        ("secrets=null", "three nodes need SECRET_KEY_BASE"),
+        ("secrets.SECRET_KEY_BASE=short", "SECRET_KEY_BASE"),
+        ("existingSecret=mine", "not both"),
+        ("resources.limits.memory=null", "memory"),
+        ("storage.size=large", "size"),
+    ] {
+        let Err(refusal) = Release::render(VALUES, &[value]) else { panic!("{value} passes") };
+        assert!(refusal.contains(message), "{value}: {refusal}");
+    }
+}

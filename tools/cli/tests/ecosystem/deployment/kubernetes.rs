@@ -1,0 +1,337 @@
+//! A stand-in for Kubernetes that runs the pods of a release as real processes.
+//!
+//! Each new pod has its own network namespace and a new address. DNS and the Service follow the
+//! pods with a delay. Environment, user, probes and hook come from the rendered objects.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::rc::Rc;
+use std::sync::{Arc, RwLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rustix::process::Signal;
+use serde_json::Value;
+use services::Namespace;
+
+use super::image::{Container, Image, Options, User};
+use super::release::Release;
+use super::{ip, list, number, text};
+use crate::harness::TIMEOUT;
+use crate::harness::directory::Directory;
+use crate::harness::http::{Connection, Request};
+
+/// How long DNS and the Service take to notice a change.
+const DELAY: Duration = Duration::from_secs(1);
+
+/// The addresses to which the Service sends new connections.
+pub(super) type Endpoints = Arc<RwLock<Vec<SocketAddr>>>;
+
+pub(super) struct Kubernetes {
+    pods: BTreeMap<u64, Pod>,
+    volumes: BTreeMap<u64, Directory>,
+    release: Rc<Release>,
+    image: Image,
+    /// Holds the hosts file, which stands in for DNS.
+    directory: Directory,
+    endpoints: Endpoints,
+    /// The published view, and then those that wait for their time.
+    views: VecDeque<(Instant, View)>,
+    pods_created: u8,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct View {
+    hosts: String,
+    endpoints: Vec<SocketAddr>,
+}
+
+struct Pod {
+    container: Container,
+    network: Namespace,
+    release: Rc<Release>,
+    options: Options,
+    address: Ipv4Addr,
+    probes: BTreeMap<&'static str, Probe>,
+    has_started: bool,
+    ready_since: Option<Instant>,
+    is_deleted: bool,
+}
+
+struct Probe {
+    due: Instant,
+    failures: u64,
+}
+
+impl Kubernetes {
+    /// Installs a release, but creates no pod yet. The pods join this thread's network.
+    pub(super) fn install(release: Release) -> Kubernetes {
+        // A bridge without an address of its own changes it when a pod leaves.
+        ip("link add name pods address 02:00:00:00:00:01 up type bridge");
+        ip("address add 192.0.2.1/24 dev pods");
+        let directory = Directory::new();
+        fs::write(directory.path().join("hosts"), "").expect("a file can be written");
+        Kubernetes {
+            pods: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            release: Rc::new(release),
+            image: Image::build(),
+            directory,
+            endpoints: Endpoints::default(),
+            views: [(Instant::now(), View::default())].into(),
+            pods_created: 0,
+        }
+    }
+
+    pub(super) fn endpoints(&self) -> Endpoints {
+        Arc::clone(&self.endpoints)
+    }
+
+    /// Changes the release. Running pods keep the previous one.
+    pub(super) fn upgrade(&mut self, release: Release) {
+        for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
+            assert_eq!(release.set()[field], self.release.set()[field], "{field} is immutable");
+        }
+        let partition = &release.set()["updateStrategy"]["rollingUpdate"]["partition"];
+        assert_eq!(*partition, 0, "every new pod gets the new release");
+        self.release = Rc::new(release);
+    }
+
+    /// Creates the missing pods, as the controller of the StatefulSet does.
+    pub(super) fn create_pods(&mut self) {
+        for ordinal in 0..number(&self.release.set()["replicas"]) {
+            if !self.pods.contains_key(&ordinal) {
+                self.create(ordinal);
+            }
+            if self.release.set()["podManagementPolicy"] != "Parallel" {
+                self.await_available();
+            }
+        }
+    }
+
+    /// Replaces each pod, the last one first.
+    pub(super) fn roll(&mut self) {
+        for ordinal in (0..number(&self.release.set()["replicas"])).rev() {
+            self.delete(ordinal);
+            self.create_pods();
+            self.await_available();
+        }
+    }
+
+    /// Waits until all pods have been ready for `minReadySeconds`, and the Service has them.
+    pub(super) fn await_available(&mut self) {
+        let minimum = Duration::from_secs(number(&self.release.set()["minReadySeconds"]));
+        assert!(DELAY < minimum, "an update must wait for the Service");
+        self.run_until("the pods are available", |cluster| {
+            let is_available = |pod: &Pod| pod.ready_since.is_some_and(|at| minimum < at.elapsed());
+            cluster.pods.values().all(is_available) && cluster.views.len() == 1
+        });
+    }
+
+    /// Deletes a pod as the kubelet does: the hook, then SIGTERM.
+    pub(super) fn delete(&mut self, ordinal: u64) {
+        let pod = self.pod(ordinal);
+        pod.is_deleted = true;
+        let (release, options) = (Rc::clone(&pod.release), pod.options.clone());
+        self.step();
+        let hook = list(&release.container()["lifecycle"]["preStop"]["exec"]["command"]);
+        let mut hook = self.image.spawn(&options, &hook.iter().map(text).collect::<Vec<_>>());
+        self.run_until("the hook ends", |_| hook.status().is_some());
+        assert!(hook.wait().success());
+        // On a busy machine, this thread may be late with a view that was due during the hook.
+        self.step();
+        self.pod(ordinal).container.signal(Signal::TERM);
+        self.run_until("the pod ends", |cluster| cluster.pod(ordinal).container.status().is_some());
+        assert!(self.pod(ordinal).container.wait().success());
+        self.pods.remove(&ordinal);
+    }
+
+    pub(super) fn delete_volume(&mut self, ordinal: u64) {
+        assert!(!self.pods.contains_key(&ordinal), "no pod uses the volume");
+        self.volumes.remove(&ordinal);
+    }
+
+    /// Runs a command as `kubectl exec` does.
+    pub(super) fn exec(&self, ordinal: u64, words: &[&str]) -> Result<String, String> {
+        let Pod { network, options, .. } = &self.pods[&ordinal];
+        let image = &self.image;
+        network.inside(|| image.run(options, words)).expect("the pod has a network")
+    }
+
+    /// Runs probes, DNS and the Service until a condition holds.
+    pub(super) fn run_until(&mut self, what: &str, mut holds: impl FnMut(&mut Kubernetes) -> bool) {
+        let start = Instant::now();
+        loop {
+            self.step();
+            if holds(self) {
+                return;
+            }
+            assert!(start.elapsed() < 3 * TIMEOUT, "{what}: not in time");
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    fn pod(&mut self, ordinal: u64) -> &mut Pod {
+        self.pods.get_mut(&ordinal).expect("the pod exists")
+    }
+
+    fn create(&mut self, ordinal: u64) {
+        self.pods_created += 1;
+        let address = Ipv4Addr::new(192, 0, 2, 1 + self.pods_created);
+        let (release, device) = (Rc::clone(&self.release), format!("pod{}", self.pods_created));
+        let security = &release.pod()["securityContext"];
+        let user =
+            User { id: number(&security["runAsUser"]), group: number(&security["runAsGroup"]) };
+        assert_eq!(security["fsGroup"], user.group);
+        assert_eq!(release.container()["volumeMounts"][0]["mountPath"], "/data");
+        let volume = self.volumes.entry(ordinal).or_insert_with(|| empty_volume(user.group));
+        let memory = text(&release.container()["resources"]["limits"]["memory"]);
+        let gibibytes: u64 = memory.trim_end_matches("Gi").parse().expect("a limit in Gi");
+        let options = Options {
+            environment: environment(&release, ordinal, address),
+            volume: Some(volume.path().to_owned()),
+            hosts: Some(self.directory.path().join("hosts")),
+            memory_bytes: Some(gibibytes << 30),
+            user: Some(user),
+        };
+        let arguments: Vec<&str> = list(&release.container()["args"]).iter().map(text).collect();
+        let (image, host) = (&self.image, rustix::thread::gettid().as_raw_nonzero());
+        let network = Namespace::new().expect("the machine allows network namespaces");
+        let container = network.inside(|| {
+            ip("link set lo up");
+            ip(&format!("link add name eth0 type veth peer name {device} netns {host}"));
+            ip(&format!("address add {address}/24 dev eth0"));
+            ip("link set eth0 up");
+            image.start(&options, &arguments)
+        });
+        ip(&format!("link set {device} master pods up"));
+        let pod = Pod {
+            container: container.expect("the namespace can be entered"),
+            network,
+            release,
+            options,
+            address,
+            probes: BTreeMap::new(),
+            has_started: false,
+            ready_since: None,
+            is_deleted: false,
+        };
+        self.pods.insert(ordinal, pod);
+    }
+
+    fn step(&mut self) {
+        self.pods.values_mut().filter(|pod| !pod.is_deleted).for_each(Pod::supervise);
+        let view = self.view();
+        if self.views.back().is_some_and(|(_, last)| *last != view) {
+            self.views.push_back((Instant::now() + DELAY, view));
+        }
+        while self.views.get(1).is_some_and(|(due, _)| *due <= Instant::now()) {
+            self.views.pop_front();
+            let (_, view) = &self.views[0];
+            // The pods have mounted the file, so it must be written in place.
+            fs::write(self.directory.path().join("hosts"), &view.hosts).expect("it is writable");
+            self.endpoints.write().expect("no client panics").clone_from(&view.endpoints);
+        }
+    }
+
+    /// What DNS and the Service would have without a delay.
+    fn view(&self) -> View {
+        let service = |name: &str| {
+            let service = &self.release.find("Service", name).expect("the Service exists")["spec"];
+            assert!(self.release.is_selected_by(&service["selector"]), "{name}");
+            service
+        };
+        let domain = text(&self.release.set()["serviceName"]);
+        let (peers, clients) = (service(domain), service("starcite"));
+        assert_eq!(peers["clusterIP"], "None", "only a headless Service names pods");
+        let mut view = View::default();
+        for (ordinal, pod) in &self.pods {
+            let is_ready = pod.ready_since.is_some() && !pod.is_deleted;
+            if is_ready || peers["publishNotReadyAddresses"] == true {
+                view.hosts += &format!("{} starcite-{ordinal}.{domain}.chat.svc\n", pod.address);
+            }
+            if is_ready || clients["publishNotReadyAddresses"] == true {
+                view.endpoints.push(pod.port(&clients["ports"][0]["targetPort"]));
+            }
+        }
+        view
+    }
+}
+
+impl Pod {
+    /// Runs the probes that are due. No test gives the kubelet a reason to restart a container.
+    fn supervise(&mut self) {
+        assert_eq!(self.container.status(), None, "the container has ended");
+        if !self.has_started {
+            let verdict = self.probe("startupProbe");
+            assert_ne!(verdict, Some(false), "the startup probe fails");
+            self.has_started = verdict.is_some();
+            return;
+        }
+        assert_ne!(self.probe("livenessProbe"), Some(false), "the liveness probe fails");
+        if let Some(is_ready) = self.probe("readinessProbe") {
+            self.ready_since = is_ready.then(|| self.ready_since.unwrap_or_else(Instant::now));
+        }
+    }
+
+    /// Runs a probe. Returns `None` if it is not due, or has failed less often than its threshold.
+    fn probe(&mut self, name: &'static str) -> Option<bool> {
+        let settings = &self.release.container()[name];
+        let seconds = |field: &str| Duration::from_secs(number(&settings[field]));
+        let address = self.port(&settings["httpGet"]["port"]);
+        let probe = self.probes.entry(name).or_insert(Probe { due: Instant::now(), failures: 0 });
+        if Instant::now() < probe.due {
+            return None;
+        }
+        probe.due = Instant::now() + seconds("periodSeconds");
+        let response = Connection::open(address).and_then(|mut connection| {
+            connection.set_timeout(seconds("timeoutSeconds"));
+            connection.call(&Request::get(text(&settings["httpGet"]["path"])))
+        });
+        let passes = response.is_ok_and(|response| response.status == 200);
+        probe.failures = if passes { 0 } else { probe.failures + 1 };
+        (passes || number(&settings["failureThreshold"]) <= probe.failures).then_some(passes)
+    }
+
+    /// The address of a named port.
+    fn port(&self, name: &Value) -> SocketAddr {
+        let port = list(&self.release.container()["ports"]).iter().find(|it| it["name"] == *name);
+        let port = number(&port.expect("the container has the port")["containerPort"]);
+        SocketAddr::from((self.address, u16::try_from(port).expect("a port has 16 bits")))
+    }
+}
+
+/// A new file system as the kubelet mounts it: root owns it, and `fsGroup` may write.
+fn empty_volume(group: u64) -> Directory {
+    let volume = Directory::for_server();
+    let group = u32::try_from(group).expect("a group has 32 bits");
+    fs::create_dir(volume.path().join("lost+found")).expect("a folder can be created");
+    chown(volume.path(), Some(0), Some(group)).expect("root can change an owner");
+    fs::set_permissions(volume.path(), fs::Permissions::from_mode(0o2775)).expect("and a mode");
+    volume
+}
+
+fn environment(release: &Release, ordinal: u64, address: Ipv4Addr) -> Vec<(String, String)> {
+    assert_eq!(release.pod()["enableServiceLinks"], false, "Services add no variables");
+    let mut variables = Vec::new();
+    for reference in list(&release.container()["envFrom"]) {
+        let secret = release.find("Secret", text(&reference["secretRef"]["name"]));
+        for (name, value) in secret.expect("the Secret exists")["data"].as_object().expect("keys") {
+            let value = BASE64_STANDARD.decode(text(value)).expect("a Secret is in Base64");
+            variables.push((name.clone(), String::from_utf8(value).expect("it is text")));
+        }
+    }
+    for variable in list(&release.container()["env"]) {
+        let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
+            None => text(&variable["value"]).to_owned(),
+            Some("metadata.name") => format!("starcite-{ordinal}"),
+            Some("status.podIP") => address.to_string(),
+            Some(other) => panic!("these pods have no field {other}"),
+        };
+        variables.push((text(&variable["name"]).to_owned(), value));
+    }
+    variables
+}

@@ -1,0 +1,357 @@
+//! The examples of the manual's pages for application developers, run as they stand there, with the
+//! providers' own packages and a small server in place of their models.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+use services::{node_packages, python_package};
+
+use crate::harness::browser::Browser;
+use crate::harness::directory::Directory;
+use crate::harness::http::Request;
+use crate::harness::server::{Server, free_port};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+/// The words of a model's answer.
+const WORDS: u32 = 40;
+
+/// The files of a page. Its name stands in backticks before each, at the end of a line.
+fn examples(page: &str) -> Vec<(&str, &str)> {
+    let parts: Vec<&str> = page.split("`:\n\n```").collect();
+    parts
+        .windows(2)
+        .map(|pair| {
+            let name = pair[0].rsplit('`').next().expect("a name");
+            let (_language, code) = pair[1].split_once('\n').expect("a block");
+            (name, code.split_once("\n```").expect("the block ends").0)
+        })
+        .collect()
+}
+
+/// A program that is killed in the end, with those that it has started.
+struct Program(Child);
+
+impl Program {
+    fn start(command: &mut Command) -> Program {
+        Program(command.process_group(0).spawn().expect("it starts"))
+    }
+
+    fn has_succeeded(&mut self) -> bool {
+        self.0.wait().expect("it can be waited for").success()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let group = i32::try_from(self.0.id()).ok().and_then(Pid::from_raw);
+        let _ = kill_process_group(group.expect("a pid"), Signal::KILL);
+        let _ = self.0.wait();
+    }
+}
+
+/// A reader of the manual, with a folder for the examples of a page.
+struct Reader {
+    folder: Directory,
+    packages: PathBuf,
+    /// In place of a provider's.
+    model: SocketAddr,
+    _model: Program,
+}
+
+impl Reader {
+    /// Writes the examples of a page to files, with other ports.
+    fn new(page: &str, ports: &[(&str, u16)]) -> Reader {
+        let packages = node_packages(&[
+            "openai@7.74.1",
+            "@anthropic-ai/sdk@1.23.0",
+            "ai@7.1.5",
+            "@ai-sdk/openai@4.0.133",
+            "@ai-sdk/react@4.0.192",
+            "react@19.3.1",
+            "react-dom@19.3.1",
+            "zod@4.6.7",
+            "assistant-stream@0.3.58",
+            "@modelcontextprotocol/sdk@1.32.3",
+            "tsx@4.23.16",
+        ]);
+        let folder = Directory::new();
+        // Node looks for packages here, and then in the folder above.
+        symlink(&packages, folder.path().join("node_modules")).expect("there is none yet");
+        let app = folder.path().join("app");
+        let client = app.join("node_modules/starcite");
+        fs::create_dir_all(&client).expect("a folder can be made");
+        for file in fs::read_dir(source("../clients/typescript")).expect("the client is there") {
+            let file = file.expect("it can be read").path();
+            if file.extension().is_some_and(|kind| kind == "js" || kind == "json") {
+                fs::copy(&file, client.join(file.file_name().unwrap())).expect("it can be copied");
+            }
+        }
+        for name in ["provider.mjs", "app.mjs", "visit.mjs"] {
+            fs::copy(source("tests/ecosystem/manual").join(name), app.join(name))
+                .expect("it is there");
+        }
+        fs::write(app.join("package.json"), r#"{"type": "module"}"#).expect("it can be written");
+        let page = source("../../docs").join(page);
+        let page = fs::read_to_string(page).expect("there is such a page");
+        for (name, text) in examples(&page) {
+            fs::write(app.join(name), with_ports(text, ports)).expect("it can be written");
+        }
+        let mut model = Command::new("node");
+        model.arg("provider.mjs").env("WORDS", WORDS.to_string()).current_dir(&app);
+        let (_model, model) = serve(&mut model);
+        Reader { folder, packages, model, _model }
+    }
+
+    fn app(&self) -> PathBuf {
+        self.folder.path().join("app")
+    }
+
+    /// Runs a file. Node 22 takes TypeScript by itself.
+    fn command(&self, file: &str) -> Command {
+        let mut command = Command::new(if file.ends_with(".py") { "python3" } else { "node" });
+        if file.ends_with(".py") {
+            let python = [("openai", "3.74.1"), ("anthropic", "2.23.0"), ("httpx", "0.28.1")];
+            let mut paths = vec![source("../clients/python")];
+            paths.extend(python.map(|(name, version)| python_package(name, version)));
+            command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));
+        } else {
+            command.arg("--import").arg(self.packages.join("tsx/dist/loader.mjs"));
+        }
+        let model = format!("http://{}", self.model);
+        command.env("OPENAI_BASE_URL", format!("{model}/v1")).env("OPENAI_API_KEY", "key");
+        command.env("ANTHROPIC_BASE_URL", model).env("ANTHROPIC_API_KEY", "key");
+        command.arg(file).current_dir(self.app());
+        command
+    }
+
+    fn start(&self, file: &str) -> Program {
+        Program::start(&mut self.command(file))
+    }
+
+    fn run(&self, file: &str) {
+        assert!(self.start(file).has_succeeded(), "{file}");
+    }
+
+    /// Slows the model down to a word a second, or lets it go on at its usual pace. At that pace an
+    /// answer takes three seconds, and may end before a test on a busy machine has interrupted it.
+    fn set_pace(&self, pace: &str) {
+        Api::new(self.model).get(&format!("/pace/{pace}")).expect(200);
+    }
+
+    /// What the model was asked, and how many answers no client has read to their end.
+    fn asked(&self) -> Value {
+        Api::new(self.model).get("/").expect(200)
+    }
+}
+
+/// Exchanges ports. A new one may have the digits of another.
+fn with_ports(text: &str, ports: &[(&str, u16)]) -> String {
+    let Some(((from, to), others)) = ports.split_first() else { return text.to_owned() };
+    let parts: Vec<String> = text.split(from).map(|part| with_ports(part, others)).collect();
+    parts.join(&to.to_string())
+}
+
+/// A folder of the source, read as it is now.
+fn source(folder: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)
+}
+
+/// Starts a server that prints its port.
+fn serve(command: &mut Command) -> (Program, SocketAddr) {
+    let mut program = Program::start(command.stdout(Stdio::piped()));
+    let mut port = String::new();
+    let output = program.0.stdout.take().expect("it is piped");
+    BufReader::new(output).read_line(&mut port).expect("it names its port");
+    (program, SocketAddr::from(([127, 0, 0, 1], port.trim().parse().expect("a port"))))
+}
+
+/// What a whole answer says.
+fn counted(words: u32) -> String {
+    (1..=words).map(|word| format!("{word} ")).collect()
+}
+
+#[test]
+fn each_provider_answers_into_a_session() {
+    let mut server = Server::start_with(&[]);
+    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
+    let events = "/v1/sessions/ses_sky/events?join=text&last=100&types=message,token,run.ended";
+    // What has followed the last question: the answer, and the end of its run.
+    let answer = |server: &Server| -> Vec<Value> {
+        let page = server.api().get(events).expect(200);
+        let events = page["events"].as_array().expect("a list");
+        let question = events.iter().rposition(|event| event["type"] == "message");
+        events[question.map_or(0, |place| place + 1)..].to_vec()
+    };
+    let programs =
+        ["responses.ts", "responses.py", "completions.ts", "claude.ts", "ai-sdk.ts", "claude.py"];
+    let mut stopped = 0;
+    for (n, file) in programs.into_iter().enumerate() {
+        reader.set_pace("slow");
+        let mut program = reader.start(file);
+        until("it writes", || {
+            let current = server.api().get("/v1/sessions/ses_sky/runs/current");
+            current.status == 200 && !answer(&server).is_empty()
+        });
+        // The first two lose the server. Readers stop the others.
+        let is_stopped = 1 < n;
+        if is_stopped {
+            server.api().post("/v1/sessions/ses_sky/runs/current/stop", &json!({})).expect(200);
+            stopped += 1;
+            until("the model's call is aborted", || reader.asked()["aborted"] == stopped);
+        } else {
+            server.kill();
+            server.run();
+        }
+        reader.set_pace("usual");
+        assert!(program.has_succeeded(), "{file}");
+        let mut parts = answer(&server);
+        let end = parts.pop().expect("the run has ended");
+        let text: String =
+            parts.iter().filter_map(|part| part["payload"]["text"].as_str()).collect();
+        let status = &end["payload"]["status"];
+        if is_stopped {
+            assert!(
+                counted(WORDS).starts_with(&text) && status == "stopped",
+                "{file}: {text}: {end}"
+            );
+        } else {
+            assert!(text == counted(WORDS) && status == "done", "{file}: {text}: {end}");
+        }
+    }
+    // The last one knows what was said before.
+    let asked = reader.asked();
+    let messages = asked["requests"].as_array().and_then(|all| all.last()?["messages"].as_array());
+    let messages = messages.expect("there are messages");
+    let questions = messages.iter().filter(|message| message["role"] == "user");
+    assert_eq!(questions.count(), programs.len());
+    assert_eq!(messages[1], json!({"role": "assistant", "content": counted(WORDS)}));
+    reader.run("adapters.ts");
+}
+
+#[test]
+fn a_chat_of_the_ai_sdk_resumes() {
+    let server = Server::start_with(&[]);
+    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
+    let bundled = Command::new("node")
+        .arg(reader.packages.join("esbuild/bin/esbuild"))
+        .args(["page.tsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
+        .current_dir(reader.app())
+        .output()
+        .expect("there is Node");
+    assert!(bundled.status.success(), "{bundled:?}");
+    let script = fs::read_to_string(reader.app().join("page.js")).expect("it was written");
+    let html =
+        format!("<!doctype html><meta charset=utf-8><body><script type=module>{script}</script>");
+    fs::write(reader.app().join("page.html"), html).expect("it can be written");
+    let (_app, address) = serve(&mut reader.command("app.mjs"));
+
+    let mut page = Browser::open(&format!("http://{address}/"));
+    let text = |n: u32| format!("(document.querySelectorAll('p')[{n}]?.textContent ?? '')");
+    let press = |page: &mut Browser, name: &str| {
+        let button = format!(
+            "[...document.querySelectorAll('button')].find(one => one.textContent === '{name}')"
+        );
+        page.await_true(&format!("!!{button}"));
+        page.value(&format!("{button}.click()"));
+    };
+    reader.set_pace("slow");
+    press(&mut page, "Ask");
+    page.await_true(&format!("2 < {}.length", text(1)));
+    page.reload();
+    page.await_true(&format!("2 < {}.length", text(1)));
+    reader.set_pace("usual");
+    page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
+    // Also when no client writes any more.
+    until("the run has ended", || server.api().get("/v1/sessions/chat/runs/current").status == 204);
+    page.reload();
+    page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
+
+    reader.set_pace("slow");
+    press(&mut page, "Ask");
+    page.await_true(&format!("2 < {}.length", text(3)));
+    press(&mut page, "Stop");
+    until("the model's call is aborted", || reader.asked()["aborted"] == 1);
+    page.reload();
+    page.await_true(&format!("2 < {}.length", text(3)));
+    let shown = page.value(&text(3));
+    assert!(counted(WORDS - 1).starts_with(shown.as_str().expect("a text")), "{shown}");
+}
+
+/// The first worker is killed while it waits for a person. The second one goes on.
+fn survives(program: &str) {
+    let server = Server::start_with(&[]);
+    let reader = Reader::new("guides/agents.md", &[("4000", server.address().port())]);
+    let api = server.api();
+    let steps = || -> Vec<Value> {
+        let page = api.get("/v1/sessions/ses_trip/events?types=step&view=payload").expect(200);
+        let steps = page["events"].as_array().into_iter().flatten();
+        steps.flat_map(|step| step["items"].as_array().cloned().unwrap_or_default()).collect()
+    };
+    reader.run("ask.ts");
+    let first = reader.start(program);
+    until("it wants to book", || steps().last().is_some_and(|item| item["call_id"] == "call_7"));
+    drop(first);
+    let message = json!({"type": "message", "payload": {"text": "Or in Bergen"}});
+    api.append("ses_trip", &message).expect(201);
+    let _second = reader.start(program);
+    reader.run("approve.ts");
+    let said = "Booked a hotel in Oslo as call_7. (2 messages)";
+    until("it has booked", || {
+        steps().last().is_some_and(|item| item["content"][0]["text"] == said)
+    });
+    let kinds: Vec<Value> = steps().iter().map(|item| item["type"].clone()).collect();
+    let (call, output) = ("function_call", "function_call_output");
+    // Messages of people have no type.
+    assert_eq!(json!(kinds), json!([null, call, output, call, output, null, "message"]));
+    assert_eq!(reader.asked()["requests"].as_array().map(Vec::len), Some(3));
+}
+
+#[test]
+fn an_agent_survives_its_process() {
+    survives("agent.ts");
+}
+
+#[test]
+fn an_agent_in_python_survives_its_process() {
+    survives("agent.py");
+}
+
+#[test]
+fn users_reach_their_own_chats() {
+    let [port, keys, backend] = [free_port(), free_port(), free_port()];
+    let reader =
+        Reader::new("guides/users.md", &[("4000", port), ("8000", keys), ("3000", backend)]);
+    let binary = Path::new(env!("CARGO_BIN_EXE_starcite")).parent().expect("a folder");
+    let path = std::env::var("PATH").expect("there is one");
+    let mut shell = Command::new("sh");
+    shell.args(["-e", "server.sh"]).current_dir(reader.app());
+    shell.stdout(Stdio::null()).stderr(Stdio::null());
+    shell.env("PATH", format!("{}:{path}", binary.display())).env("PORT", port.to_string());
+    let _server = Program::start(&mut shell);
+    let api = Api::new(([127, 0, 0, 1], port).into());
+    until("the server is ready", || {
+        api.try_call(&Request::get("/health/ready")).is_ok_and(|answer| answer.status == 200)
+    });
+
+    let token = fs::read_to_string(reader.app().join("backend.env")).expect("it was written");
+    let token = token.trim().trim_start_matches("STARCITE_TOKEN=");
+    let foreign = Request::post("/v1/sessions").json(&json!({"id": "ses_foreign"}));
+    api.call(&foreign.header("authorization", &format!("Bearer {token}"))).expect(201);
+    for program in ["backend.ts", "backend.py"] {
+        let mut command = reader.command(program);
+        let _backend = Program::start(command.env("STARCITE_TOKEN", token).stderr(Stdio::null()));
+        until("the backend is there", || TcpStream::connect(("127.0.0.1", backend)).is_ok());
+        let mut visit = reader.command("visit.mjs");
+        visit.arg(format!("http://127.0.0.1:{backend}")).arg("ses_foreign");
+        let visit = visit.output().expect("there is Node");
+        assert_eq!(visit.stdout, b"user:u1 forbidden_session\n", "{visit:?}");
+    }
+}

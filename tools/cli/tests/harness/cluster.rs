@@ -1,0 +1,194 @@
+//! Real processes that form a cluster from their configuration.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::harness::TIMEOUT;
+use crate::harness::directory::Directory;
+use crate::harness::http::Request;
+use crate::harness::server::{Server, free_port};
+use crate::harness::session::{Api, numbered, unique};
+use crate::harness::wait::until;
+
+pub(crate) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+
+pub(crate) const SECRET: &str = "what only these nodes know";
+
+/// A cluster on this machine, some of whose nodes may be down.
+pub(crate) struct Cluster {
+    /// The nodes' peer ports.
+    pub(crate) ports: Vec<u16>,
+    pub(crate) nodes: Vec<Server>,
+    /// Which nodes should be running.
+    pub(crate) up: Vec<bool>,
+}
+
+impl Cluster {
+    /// Starts all nodes and waits until all are ready.
+    pub(crate) fn start() -> Cluster {
+        Cluster::stopped(3).started()
+    }
+
+    pub(crate) fn started(mut self) -> Cluster {
+        self.nodes.iter_mut().for_each(Server::spawn);
+        self.up.fill(true);
+        self.await_ready();
+        self
+    }
+
+    /// A stopped cluster of `count` nodes, the first three of which hold data.
+    pub(crate) fn stopped(count: usize) -> Cluster {
+        let names = &NAMES[..count];
+        let ports: Vec<u16> = names.iter().map(|_| free_port()).collect();
+        let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
+        let list: Vec<String> = names.iter().zip(&ports).map(entry).collect();
+        let node = |name: &&str| {
+            let directory = Arc::new(Directory::for_server());
+            let data = directory.path().join("data");
+            let mut server = Server::stopped(directory, data);
+            server.set_environment(&[
+                ("NODE_NAME", name),
+                ("CLUSTER_NODES", &list.join(",")),
+                ("SECRET_KEY_BASE", SECRET),
+                ("STARCITE_WRITE_NODE_IDS", "a,b,c"),
+                ("STARCITE_NUM_GROUPS", "16"),
+            ]);
+            server
+        };
+        Cluster { nodes: names.iter().map(node).collect(), up: vec![false; count], ports }
+    }
+
+    /// Adds a stopped node. It knows all others, but is not in their configuration. Returns its
+    /// index, its name, and its entry for operators.
+    pub(crate) fn new_node(&mut self) -> (usize, &'static str, String) {
+        let place = self.nodes.len();
+        let name = NAMES[place];
+        self.ports.push(free_port());
+        let names = &NAMES[..=place];
+        let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
+        let list: Vec<String> = names.iter().zip(&self.ports).map(entry).collect();
+        let directory = Arc::new(Directory::for_server());
+        let data = directory.path().join("data");
+        let mut server = Server::stopped(directory, data);
+        server.set_environment(&[
+            ("NODE_NAME", name),
+            ("CLUSTER_NODES", &list.join(",")),
+            ("SECRET_KEY_BASE", SECRET),
+            ("STARCITE_NUM_GROUPS", "16"),
+        ]);
+        self.nodes.push(server);
+        self.up.push(false);
+        (place, name, list[place].clone())
+    }
+
+    pub(crate) fn await_ready(&self) {
+        for node in self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node) {
+            until("a node is ready", || {
+                let answer = Api::new(node.address()).try_call(&Request::get("/health/ready"));
+                answer.is_ok_and(|answer| answer.status == 200)
+            });
+        }
+    }
+
+    /// A metric of a node, summed over its shards.
+    pub(crate) fn sum(&self, node: usize, name: &str) -> u64 {
+        let metrics = Api::new(self.nodes[node].address()).get("/metrics").text();
+        let series = metrics.lines().filter(|line| line.starts_with(&format!("{name}{{")));
+        series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+    }
+
+    pub(crate) fn kill(&mut self, node: usize) {
+        self.nodes[node].kill();
+        self.up[node] = false;
+    }
+
+    /// Stops a node and waits until it has ended.
+    pub(crate) fn stop(&mut self, node: usize) {
+        assert_eq!(self.nodes[node].terminate().code(), Some(0), "it stops in order");
+        self.up[node] = false;
+    }
+
+    /// Starts a node without waiting.
+    pub(crate) fn spawn(&mut self, node: usize) {
+        self.nodes[node].spawn();
+        self.up[node] = true;
+    }
+
+    pub(crate) fn restart(&mut self, node: usize) {
+        self.nodes[node].spawn();
+        self.up[node] = true;
+        self.await_ready();
+    }
+
+    /// Sends a request to the running nodes in turn until one carries it out; returns which.
+    fn anywhere(&self, request: &Request) -> (usize, Value) {
+        let start = Instant::now();
+        loop {
+            for (place, node) in self.nodes.iter().enumerate().filter(|(n, _)| self.up[*n]) {
+                match Api::new(node.address()).try_call(request) {
+                    Ok(answer) if answer.status < 400 => {
+                        return (place, answer.expect(answer.status));
+                    }
+                    // There is no leader, or the outcome is unknown: it is retried.
+                    Ok(answer) => assert_eq!(answer.status, 503, "{answer:?}"),
+                    Err(_) => {}
+                }
+            }
+            assert!(start.elapsed() < TIMEOUT, "no node carries out {request:?}");
+            thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Creates enough sessions for each node to lead some.
+    pub(crate) fn sessions(&self, count: usize) -> Vec<String> {
+        let make = |_| {
+            let id = unique("cluster");
+            self.anywhere(&Request::post("/v1/sessions").json(&json!({"id": id})));
+            id
+        };
+        (0..count).map(make).collect()
+    }
+
+    /// Appends one event to each session; returns the node that accepted the last one.
+    pub(crate) fn append(&self, sessions: &[String], n: u64) -> usize {
+        let mut last = 0;
+        for session in sessions {
+            let target = format!("/v1/sessions/{session}/append");
+            let (node, reply) = self.anywhere(&Request::post(&target).json(&numbered("writer", n)));
+            assert_eq!(reply["seq"], n, "{reply}");
+            last = node;
+        }
+        last
+    }
+
+    /// Checks that every running node has every event once and in order.
+    pub(crate) fn check(&self, sessions: &[String], events: u64) {
+        for node in self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node) {
+            for session in sessions {
+                let target = format!("/v1/sessions/{session}/events?cursor=0&limit=1000");
+                let mut found = Value::Null;
+                until("a node can be read", || {
+                    let answer = Api::new(node.address()).try_call(&Request::get(&target));
+                    let Some(answer) = answer.ok().filter(|a| a.status == 200) else {
+                        return false;
+                    };
+                    found = answer.expect(200)["events"].clone();
+                    true
+                });
+                let seen: Vec<(u64, u64)> = found
+                    .as_array()
+                    .expect("a page of events")
+                    .iter()
+                    .map(|e| {
+                        (e["seq"].as_u64().unwrap_or(0), e["payload"]["n"].as_u64().unwrap_or(0))
+                    })
+                    .collect();
+                let expected: Vec<(u64, u64)> = (1..=events).map(|n| (n, n)).collect();
+                assert_eq!(seen, expected, "{session} at {}", node.address());
+            }
+        }
+    }
+}

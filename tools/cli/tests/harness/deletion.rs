@@ -1,0 +1,40 @@
+//! Deletes sessions, and searches files for what is left of them.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::harness::http::Request;
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+/// Passes that erase deleted sessions follow each other at once.
+pub(crate) const AT_ONCE: (&str, &str) = ("STARCITE_ERASE_WITHIN", "1s");
+
+impl Api {
+    pub(crate) fn delete(&self, session: &str) -> Value {
+        self.call(&Request::new("DELETE", &format!("/v1/sessions/{session}"))).expect(200)
+    }
+
+    pub(crate) fn receipt(&self, session: &str) -> Value {
+        self.get(&format!("/v1/deletions/{session}")).expect(200)
+    }
+
+    pub(crate) fn await_erased(&self, session: &str) -> Value {
+        until("nothing is left", || self.receipt(session).get("erased_at").is_some());
+        self.receipt(session)
+    }
+}
+
+/// Whether a text is in any file below a directory.
+pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
+    fs::read_dir(directory).unwrap().map(Result::unwrap).any(|entry| {
+        if entry.path().is_dir() {
+            return has_text(&entry.path(), text);
+        }
+        // A file may be replaced meanwhile.
+        let bytes = fs::read(entry.path()).unwrap_or_default();
+        memchr::memmem::find(&bytes, text.as_bytes()).is_some()
+    })
+}

@@ -1,0 +1,91 @@
+//! What an operator does with a server: commands, the operator's API, and metrics.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::harness::http::{Request, Response};
+use crate::harness::server::{Server, starcite};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+/// Runs a command with a server's data directory; returns its status and output.
+pub(crate) fn run(server: &Server, words: &[&str]) -> (i32, String) {
+    let mut command = starcite();
+    command.args(words).env("STARCITE_DATA_DIR", server.data());
+    let output = command.output().expect("the binary can be started");
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8(text).expect("it prints text");
+    (output.status.code().expect("it ends by itself"), text.trim_end().to_owned())
+}
+
+#[track_caller]
+pub(crate) fn says(server: &Server, words: &[&str], expected: &str) {
+    assert_eq!(run(server, words), (0, expected.to_owned()), "{words:?}");
+}
+
+pub(crate) fn json_of(answer: &Response) -> Value {
+    serde_json::from_str(&answer.text()).expect("it answers in JSON")
+}
+
+pub(crate) fn ready(server: &Server) -> Value {
+    json_of(&Api::new(server.address()).get("/health/ready"))
+}
+
+/// Repeats a command until it succeeds: groups may be without a leader for a moment.
+#[track_caller]
+pub(crate) fn insists(server: &Server, words: &[&str], expected: &str) {
+    let mut said = (0, String::new());
+    until("it is taken", || {
+        said = run(server, words);
+        said.0 == 0 || !["raft_", "no answer"].iter().any(|why| said.1.contains(why))
+    });
+    assert_eq!(said, (0, expected.to_owned()), "{words:?}");
+}
+
+#[track_caller]
+pub(crate) fn refuses(server: &Server, words: &[&str], code: &str) {
+    let (status, text) = run(server, words);
+    assert!(status == 1 && text.contains(code), "{words:?}: {status} {text}");
+}
+
+/// The response of a node's operator API.
+pub(crate) fn ask(server: &Server, target: &str) -> Value {
+    let token = std::fs::read_to_string(server.data().join("ops-token")).expect("there is one");
+    let request = Request::get(target).header("x-starcite-ops-token", token.trim());
+    Api::new(server.address()).call(&request).expect(200)
+}
+
+/// A file that a server has written to its data directory for operators.
+pub(crate) fn left(server: &Server, name: &str) -> String {
+    let text = fs::read_to_string(server.data().join(name)).expect("the server left it");
+    text.trim().to_owned()
+}
+
+/// A metric, summed over its series.
+pub(crate) fn metric(api: &Api, name: &str) -> f64 {
+    let text = api.get("/metrics").text();
+    let series = text.lines().filter(|line| line.starts_with(name));
+    series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+}
+
+/// The export of a stopped server, sorted, so that it does not depend on the layout on disk.
+#[track_caller]
+pub(crate) fn export(directory: &Path) -> Vec<String> {
+    let output =
+        starcite().arg("export").arg(directory).output().expect("the binary can be started");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(0), "{errors}");
+    let text = String::from_utf8(output.stdout).expect("JSON is UTF-8");
+    let mut sessions: Vec<String> = Vec::new();
+    for line in text.lines() {
+        match sessions.last_mut().filter(|_| line.starts_with("{\"seq\":")) {
+            Some(session) => *session = format!("{session}\n{line}"),
+            None => sessions.push(line.to_owned()),
+        }
+    }
+    let last = sessions.len() - 1;
+    sessions[1..last].sort();
+    sessions
+}

@@ -1,0 +1,12 @@
+//! The program itself: its commands, settings, log, health checks, start and stop.
+
+mod command_input;
+mod commands;
+mod config;
+mod logging;
+mod migration;
+mod ops;
+mod ready;
+mod released_names;
+mod run_command;
+mod shutdown;

@@ -1,0 +1,16 @@
+//! Stored data: disks, memory, crashes, archives, backups, and the directories of releases.
+
+mod archive_faults;
+mod archive_lives;
+mod archiving;
+mod backup;
+mod disk;
+mod drill;
+mod erasure;
+mod evicting;
+mod io_paths;
+mod memory;
+mod release;
+mod restoring;
+mod s3_credentials;
+mod transfer;

@@ -1,0 +1,308 @@
+//! Archives that fail temporarily, are unavailable at the start, are emptied, or are no longer
+//! configured. Appends continue, each change is logged once, and in the end every event is
+//! archived.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::harness::archive::{CRAMPED, borrowed, evicted, fill, local, s3};
+use crate::harness::directory::Directory;
+use crate::harness::operator::metric;
+use crate::harness::server::{Server, starcite};
+use crate::harness::wait::until;
+
+/// How a relay treats connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Way {
+    /// Forwards everything.
+    Open,
+    /// Answers each request as an overloaded store does.
+    Busy,
+    /// Closes each connection during its first response.
+    Cut,
+    /// Accepts requests and never answers.
+    Mute,
+}
+
+/// A proxy between a server and its archive.
+struct Relay {
+    port: u16,
+    state: Arc<AtomicU64>,
+}
+
+const WAYS: [Way; 4] = [Way::Open, Way::Busy, Way::Cut, Way::Mute];
+
+impl Relay {
+    fn new(target: u16, way: Way) -> Relay {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+        let port = listener.local_addr().expect("it is bound").port();
+        let state = Arc::new(AtomicU64::new(way as u64));
+        let shared = Arc::clone(&state);
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let state = Arc::clone(&shared);
+                // Errors of broken connections are expected.
+                thread::spawn(move || drop(carry(client, target, &state)));
+            }
+        });
+        Relay { port, state }
+    }
+
+    /// Closes all connections and treats new ones in another way.
+    fn set(&self, way: Way) {
+        let before = self.state.load(Ordering::Relaxed);
+        let next = (before / WAYS.len() as u64 + 1) * WAYS.len() as u64;
+        self.state.store(next + way as u64, Ordering::Relaxed);
+    }
+}
+
+fn carry(client: TcpStream, target: u16, state: &Arc<AtomicU64>) -> io::Result<()> {
+    let began = state.load(Ordering::Relaxed);
+    let way = WAYS[usize::try_from(began).expect("it is small") % WAYS.len()];
+    let is_over = |state: &AtomicU64| state.load(Ordering::Relaxed) != began;
+    client.set_read_timeout(Some(Duration::from_millis(50)))?;
+    match way {
+        Way::Mute => {
+            while !is_over(state) {
+                let taken = (&client).read(&mut [0; 4096]);
+                if matches!(taken, Ok(0)) {
+                    // The client timed out. The next read would return at once too.
+                    return Ok(());
+                }
+            }
+            Ok(())
+        }
+        Way::Busy => {
+            // Reads the whole request first, so that the client gets the response and not a
+            // connection reset.
+            let mut taken = 0;
+            while let Ok(bytes @ 1..) = (&client).read(&mut [0; 65_536]) {
+                taken += bytes;
+            }
+            let body =
+                "<Error><Code>SlowDown</Code><Message>Please reduce your rate.</Message></Error>";
+            let head =
+                "HTTP/1.1 503 Slow Down\r\ncontent-type: application/xml\r\nconnection: close";
+            let answer = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            if 0 < taken { (&client).write_all(answer.as_bytes()) } else { Ok(()) }
+        }
+        Way::Open | Way::Cut => {
+            let server = TcpStream::connect((Ipv4Addr::LOCALHOST, target))?;
+            server.set_read_timeout(Some(Duration::from_millis(50)))?;
+            let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+            let shared = Arc::clone(state);
+            let there = thread::spawn(move || {
+                let _ended =
+                    copy(&mut from, &mut to, u64::MAX, || shared.load(Ordering::Relaxed) != began);
+                let _closed = to.shutdown(Shutdown::Both);
+            });
+            let most = if way == Way::Cut { 40 } else { u64::MAX };
+            let ended = copy(&mut &server, &mut &client, most, || is_over(state));
+            let _closed = (client.shutdown(Shutdown::Both), server.shutdown(Shutdown::Both));
+            there.join().expect("it does not panic");
+            ended
+        }
+    }
+}
+
+/// Copies until one side closes, the limit of bytes is reached, or the relay stops.
+fn copy(
+    from: &mut impl Read,
+    to: &mut impl Write,
+    most: u64,
+    is_over: impl Fn() -> bool,
+) -> io::Result<()> {
+    let (mut left, mut buffer) = (most, [0; 65_536]);
+    while 0 < left && !is_over() {
+        match from.read(&mut buffer) {
+            Ok(0) => return Ok(()),
+            Ok(bytes) => {
+                let passing = usize::try_from(left).unwrap_or(usize::MAX).min(bytes);
+                to.write_all(&buffer[..passing])?;
+                left -= passing as u64;
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn port_of(url: &str) -> u16 {
+    let digits = url.rsplit_once("127.0.0.1:").expect("it is local").1;
+    let digits: String = digits.chars().take_while(char::is_ascii_digit).collect();
+    digits.parse().expect("a port")
+}
+
+/// The archived events of a session.
+fn archived(environment: &[(&str, &str)], id: &str) -> Vec<Value> {
+    let mut command = starcite();
+    command.args(["archive", "cat", id]).envs(environment.iter().copied());
+    let output = command.output().expect("it can be run");
+    let text = String::from_utf8(output.stdout).expect("events are text");
+    text.lines().map(|line| serde_json::from_str(line).expect("an event is JSON")).collect()
+}
+
+/// Appends while an archive fails in several ways, and checks its final content. `direct` is the
+/// archive's environment without the relay.
+fn falters(relay: &Relay, through: &[(&str, &str)], direct: &[(&str, &str)], ways: &[Way]) {
+    let often = [("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100")];
+    let server = Server::start_with(&[through, &often].concat());
+    let api = server.api();
+    let id = api.session("faltering");
+    api.append_numbered(&id, "p", 1, 300);
+    until("the first are archived", || archived(direct, &id).len() == 300);
+    let logged = |what: &str| server.log().matches(what).count();
+    let (mut last, mut others) = (300, 0);
+    for (outages, way) in (1..).zip(ways) {
+        relay.set(*way);
+        let began = Instant::now();
+        api.append_numbered(&id, "p", last + 1, last + 200);
+        assert!(began.elapsed() < Duration::from_secs(20), "no append waits for the archive");
+        last += 200;
+        if *way == Way::Mute {
+            // An outage is logged only after a request's timeout. A shorter one must have no
+            // effect.
+            thread::sleep(Duration::from_secs(2));
+        } else {
+            until("it is noticed", || metric(&api, "starcite_archive_up") == 0.0);
+            let marks = [(); 2].map(|()| {
+                thread::sleep(Duration::from_secs(1));
+                let event = json!({"type": "t", "payload": {}, "actor": "agent:a"});
+                api.append(&id, &event).expect(201)["committed_cursor"].clone()
+            });
+            assert_eq!(marks[0], marks[1], "what was not written is not acknowledged");
+            others += 2;
+            assert_eq!(logged("archive is unavailable"), outages, "logged once: {}", server.log());
+        }
+        relay.set(Way::Open);
+        until("it is used again", || metric(&api, "starcite_archive_up") == 1.0);
+    }
+    let events = api.events(&id);
+    until("the archive has all", || archived(direct, &id).len() as u64 == last + others);
+    assert!(archived(direct, &id) == events, "each once, in order, to the letter");
+    until("nothing is pending", || metric(&api, "starcite_archive_pending_rows") == 0.0);
+}
+
+#[test]
+fn a_bucket_that_falters_has_every_event_in_the_end() {
+    let bucket = services::Seaweed::shared().bucket("faltering");
+    let relay = Relay::new(port_of(&bucket.endpoint), Way::Open);
+    let there =
+        services::Bucket { endpoint: format!("http://127.0.0.1:{}", relay.port), ..bucket.clone() };
+    falters(&relay, &s3(&there), &s3(&bucket), &[Way::Busy, Way::Cut, Way::Mute]);
+}
+
+#[test]
+fn a_database_that_falters_has_every_event_in_the_end() {
+    let url = services::Postgres::shared().database("faltering");
+    let port = port_of(&url);
+    let relay = Relay::new(port, Way::Open);
+    let there = url.replace(&port.to_string(), &relay.port.to_string());
+    let environment = |url| [("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", url)];
+    falters(&relay, &environment(&there), &environment(&url), &[Way::Cut, Way::Mute]);
+}
+
+#[test]
+fn an_archive_that_does_not_answer_holds_up_no_start() {
+    let plain = {
+        let began = Instant::now();
+        drop(Server::start());
+        began.elapsed()
+    };
+    for way in [Way::Mute, Way::Busy] {
+        let relay = Relay::new(0, way);
+        let bucket = services::Bucket {
+            name: "silent".to_owned(),
+            endpoint: format!("http://127.0.0.1:{}", relay.port),
+            access_key_id: "key".to_owned(),
+            secret_access_key: "secret".to_owned(),
+        };
+        let url = format!("postgres://me:secret@127.0.0.1:{}/none", relay.port);
+        let database = [("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", url.as_str())];
+        for environment in [&s3(&bucket)[..], &database] {
+            let began = Instant::now();
+            let server = Server::start_with(environment);
+            let took = began.elapsed();
+            assert!(
+                took < plain + Duration::from_secs(5),
+                "{way:?}: {took:?} instead of {plain:?}"
+            );
+            let id = server.api().session("prompt");
+            server.api().append_numbered(&id, "p", 1, 10);
+            assert_eq!(server.api().events(&id).len(), 10);
+        }
+    }
+}
+
+#[test]
+fn an_emptied_archive_gets_all_that_is_on_the_nodes() {
+    let directory = Directory::new();
+    let environment = local(&directory);
+    let environment = borrowed(&environment);
+    let often = [("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100")];
+    let server = Server::start_with(&[&environment[..], &often].concat());
+    let api = server.api();
+    let id = api.session("emptied");
+    api.append_numbered(&id, "p", 1, 600);
+    until("all is archived", || archived(&environment, &id).len() == 600);
+    std::fs::remove_dir_all(directory.path().join("archive")).expect("it was there");
+    // Without appends the server must notice too that the archive was replaced.
+    until("all is there again", || archived(&environment, &id).len() == 600);
+    assert!(archived(&environment, &id) == api.events(&id));
+    assert!(server.log().contains("the archive was emptied or replaced"));
+}
+
+#[test]
+fn without_its_archive_a_node_serves_all_that_it_has() {
+    let directory = Directory::new();
+    let (mut server, id, events) = evicted(&borrowed(&local(&directory)));
+    server.kill();
+    server.set_environment(&CRAMPED);
+    server.run();
+    let api = server.api();
+    let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));
+    cold.refused(503, "archive_read_unavailable");
+    let warm = api.get(&format!("/v1/sessions/{id}/events?cursor=1190&limit=10")).expect(200);
+    assert_eq!(warm["events"].as_array().expect("a page")[..], events[1_190..]);
+    // Retries are recognized, and appends continue.
+    fill(&api, &id, 1_200, 1_201);
+    assert_eq!(api.row(&id)["last_seq"], json!(1_201));
+}
+
+#[test]
+fn wrong_credentials_are_logged_once_and_lose_no_event() {
+    let bucket = services::Seaweed::shared().bucket("credentials");
+    let url = services::Postgres::shared().database("credentials");
+    let (user, place) = url.rsplit_once('@').expect("it names a user");
+    let wrong_url = format!("{}:wrong-one@{place}", user.rsplit_once(':').expect("a password").0);
+    let wrong = services::Bucket { secret_access_key: "wrong-one".to_owned(), ..bucket.clone() };
+    let database = |url| [("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", url)];
+    refuses(&s3(&wrong), &s3(&bucket));
+    refuses(&database(&wrong_url), &database(&url));
+}
+
+/// Archives with settings that the archive refuses, and then with the right ones.
+fn refuses(wrong: &[(&str, &str)], right: &[(&str, &str)]) {
+    let often = [("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100")];
+    let mut server = Server::start_with(&[wrong, &often].concat());
+    let id = server.api().session("credentials");
+    server.api().append_numbered(&id, "p", 1, 300);
+    until("it is noticed", || server.log().contains("archive is unavailable"));
+    thread::sleep(Duration::from_secs(3));
+    let log = server.log();
+    assert_eq!(log.matches("archive is unavailable").count(), 1, "logged once: {log}");
+    assert!(!log.contains("wrong-one"), "no secret is logged: {log}");
+    assert_eq!(metric(&server.api(), "starcite_archive_up"), 0.0);
+    server.kill();
+    server.set_environment(&[right, &often].concat());
+    server.run();
+    until("all is archived", || archived(right, &id).len() == 300);
+    assert!(archived(right, &id) == server.api().events(&id));
+}

@@ -1,0 +1,141 @@
+//! The archive when sessions end and their ids are used again.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::archive::{borrowed, evicted, fill, local};
+use crate::harness::deletion::AT_ONCE;
+use crate::harness::directory::Directory;
+use crate::harness::operator::{export, metric, run};
+use crate::harness::server::{Server, starcite};
+use crate::harness::wait::until;
+
+const OFTEN: (&str, &str) = ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "50");
+
+fn start(archive: &Directory, settings: &[(&str, &str)]) -> Server {
+    Server::start_with(&[&borrowed(&local(archive)), settings].concat())
+}
+
+fn say(server: &Server, id: &str, text: &str) {
+    server.api().append(id, &json!({"type": "message", "payload": {"text": text}})).expect(201);
+}
+
+fn create(server: &Server, body: &Value) {
+    server.api().post("/v1/sessions", body).expect(201);
+}
+
+/// Runs `starcite archive`, and returns its output.
+fn browse(archive: &Directory, words: &[&str]) -> String {
+    let output = starcite().arg("archive").args(words).envs(local(archive)).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn sessions_in(archive: &Directory) -> usize {
+    fs::read_dir(archive.path().join("archive/sessions/v1")).map_or(0, Iterator::count)
+}
+
+/// Whether an event in the archive has a text. Files that are still being written do not count.
+fn is_archived(archive: &Directory, text: &str) -> bool {
+    let folders = fs::read_dir(archive.path().join("archive/events/v1"));
+    folders.into_iter().flatten().flatten().any(|folder| {
+        fs::read_to_string(folder.path().join("1.ndjson")).is_ok_and(|lines| lines.contains(text))
+    })
+}
+
+fn erase(server: &Server, id: &str) {
+    server.api().delete(id);
+    server.api().await_erased(id);
+}
+
+fn await_conflicts(server: &Server, count: f64) {
+    until("the status follows", || {
+        (metric(&server.api(), "starcite_archive_conflicts") - count).abs() < 0.5
+    });
+}
+
+#[test]
+fn a_restored_backup_shows_no_events_of_a_later_session() {
+    let archive = Directory::new();
+    let (mut server, id, _) = evicted(&[&borrowed(&local(&archive))[..], &[AT_ONCE]].concat());
+    let backup = server.directory().join("backup");
+    let (status, said) = run(&server, &["backup", backup.to_str().unwrap()]);
+    assert_eq!(status, 0, "{said}");
+    erase(&server, &id);
+    create(&server, &json!({"id": id}));
+    say(&server, &id, "of the later chat");
+    fill(&server.api(), &id, 1, 3);
+    until("it is archived", || is_archived(&archive, "of the later chat"));
+    server.kill();
+    server.set_data(backup);
+    server.run();
+    let page = server.api().get(&format!("/v1/sessions/{id}/events?cursor=0&limit=1"));
+    page.refused(503, "archive_read_unavailable");
+    await_conflicts(&server, 1.0);
+    erase(&server, &id);
+    await_conflicts(&server, 0.0);
+    assert!(is_archived(&archive, "of the later chat"), "a deletion takes only its own life");
+}
+
+#[test]
+fn a_deleted_session_is_archived_again_after_an_import() {
+    let archive = Directory::new();
+    let mut server = start(&archive, &[OFTEN, AT_ONCE]);
+    create(&server, &json!({"id": "chat"}));
+    say(&server, "chat", "twice archived");
+    assert!(server.terminate().success());
+    let lines = export(server.data());
+    server.run();
+    let file = server.directory().join("history.ndjson");
+    fs::write(&file, lines.join("\n") + "\n").unwrap();
+    until("it is archived", || is_archived(&archive, "twice archived"));
+    erase(&server, "chat");
+    assert!(!is_archived(&archive, "twice archived"));
+    let (status, said) = run(&server, &["import", "--deleted", file.to_str().unwrap()]);
+    assert_eq!(status, 0, "{said}");
+    until("it is archived again", || is_archived(&archive, "twice archived"));
+}
+
+#[test]
+fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
+    let archive = Directory::new();
+    let ids = ["deleted", "expired"];
+    let other = start(&archive, &[OFTEN]);
+    ids.iter().for_each(|id| create(&other, &json!({"id": id})));
+    until("another cluster has the ids in the archive", || sessions_in(&archive) == 2);
+    let server = start(&archive, &[OFTEN]);
+    for id in ids {
+        create(&server, &json!({"id": id}));
+        say(&server, id, "never archived");
+    }
+    await_conflicts(&server, 2.0);
+    assert_ne!(run(&server, &["status"]).0, 0);
+    server.api().delete("deleted");
+    await_conflicts(&server, 1.0);
+    server.api().patch("/v1/sessions/expired", &json!({"ttl_seconds": 1})).expect(200);
+    await_conflicts(&server, 0.0);
+    until("nothing waits", || {
+        let pending = ["starcite_archive_pending_rows", "starcite_archive_pending_sessions"];
+        pending.iter().all(|name| metric(&server.api(), name) < 0.5)
+    });
+    until("the cluster is healthy", || run(&server, &["status"]).0 == 0);
+}
+
+#[test]
+fn commands_show_half_a_surrogate_pair() {
+    let archive = Directory::new();
+    let half = r#"{"text":"a\ud83d"}"#;
+    let session = format!(r#"{{"id":"s","metadata":{half},"created_at":"2026-01-01T00:00:00Z"}}"#);
+    let event =
+        format!(r#"{{"seq":1,"type":"t","payload":{half},"inserted_at":"2026-01-01T00:00:00Z"}}"#);
+    for (name, text) in [("sessions/v1/cw.json", &session), ("events/v1/cw/1.ndjson", &event)] {
+        let path = archive.path().join("archive").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    assert_eq!(browse(&archive, &["cat", "s"]).trim_end(), event);
+    assert!(browse(&archive, &["ls"]).contains(half));
+    let verified: Value = serde_json::from_str(&browse(&archive, &["verify"])).unwrap();
+    assert_eq!(verified, json!({"sessions": 1, "events": 1, "faults": 0}));
+}

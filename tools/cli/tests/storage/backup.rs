@@ -1,0 +1,171 @@
+//! Copies of a running node's directory.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+
+use crate::harness::TIMEOUT;
+use crate::harness::cluster::Cluster;
+use crate::harness::directory::Directory;
+use crate::harness::http::Request;
+use crate::harness::operator::{export, run};
+use crate::harness::server::{Server, starcite};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+const WRITERS: usize = 4;
+
+fn event(n: u64) -> Value {
+    let payload = json!({"n": n, "filling": "x".repeat(2_000)});
+    json!({"type": "content", "payload": payload, "producer_id": "p", "producer_seq": n})
+}
+
+/// Appends to a session until it is stopped; counts acknowledged events.
+fn write(api: &Api, session: &str, acknowledged: &AtomicU64, stop: &AtomicBool) {
+    while !stop.load(Ordering::Relaxed) {
+        let next = acknowledged.load(Ordering::Relaxed) + 1;
+        let answer = api.append(session, &event(next));
+        // There is little memory, so appends are refused until events are flushed.
+        if answer.status != 429 {
+            answer.expect(201);
+            acknowledged.store(next, Ordering::Relaxed);
+        }
+    }
+}
+
+#[test]
+fn a_copy_made_under_load_is_complete() {
+    // Little memory, so that checkpoints are written and files removed all the time.
+    let mut server = Server::start_with(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2MB")]);
+    let names: Vec<String> = (0..WRITERS).map(|n| format!("w{n}")).collect();
+    for name in &names {
+        server.api().post("/v1/sessions", &json!({"id": name})).expect(201);
+    }
+    let (stop, counts) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; WRITERS]);
+    let place = |n: usize| server.directory().join(format!("copy-{n}"));
+    let mut copies: Vec<(PathBuf, Vec<u64>)> = Vec::new();
+    thread::scope(|scope| {
+        for (name, count) in names.iter().zip(&counts) {
+            let (api, stop) = (server.api(), &stop);
+            scope.spawn(move || write(&api, name, count, stop));
+        }
+        let began = Instant::now();
+        while counts.iter().any(|count| count.load(Ordering::Relaxed) < 500) {
+            assert!(began.elapsed() < TIMEOUT, "appends are slow");
+            thread::sleep(Duration::from_millis(10));
+        }
+        for n in 0..4 {
+            let before = counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
+            let mut command = starcite();
+            command.arg("backup").arg(place(n)).arg("--data-dir").arg(server.data());
+            let output = command.output().expect("the binary can be started");
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(0), "{errors}");
+            copies.push((place(n), before));
+        }
+        thread::sleep(Duration::from_millis(300));
+        stop.store(true, Ordering::Relaxed);
+    });
+    server.kill();
+    let all = export(server.data());
+    for (copy, before) in copies {
+        let held = export(&copy);
+        let directory = Arc::new(Directory::new());
+        let mut restored = Server::stopped(directory, copy);
+        restored.run();
+        for (name, before) in names.iter().zip(before) {
+            let of = |lines: &[String]| {
+                let is_it = |line: &&String| line.contains(&format!("\"id\":\"{name}\""));
+                let found = lines.iter().find(is_it).expect("the session is there");
+                found.lines().skip(1).map(str::to_owned).collect::<Vec<String>>()
+            };
+            let (held, all) = (of(&held), of(&all));
+            let count = held.len() as u64;
+            assert!(before <= count, "{before} were acknowledged before, {count} are there");
+            assert_eq!(held, all[..held.len()], "it is as it was");
+            let again = restored.api().append(name, &event(count)).expect(201);
+            assert_eq!((&again["seq"], &again["deduped"]), (&json!(count), &json!(true)));
+            let next = restored.api().append(name, &event(count + 1)).expect(201);
+            assert_eq!(next["seq"], count + 1);
+            assert!(!restored.data().join("backup").exists(), "it is the original now");
+        }
+    }
+}
+
+#[test]
+fn a_copy_replaces_nothing() {
+    let server = Server::shared();
+    let mut command = starcite();
+    command.arg("backup").arg(server.directory()).arg("--data-dir").arg(server.data());
+    let output = command.output().expect("the binary can be started");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is not empty"));
+}
+
+/// Copies a directory as `cp -r` does.
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-r").args([from, to]).status();
+    assert!(copied.expect("cp can be started").success());
+}
+
+/// While c is down, a and b acknowledge events. Then a returns with an old copy, b is down, and c
+/// is back.
+#[test]
+fn an_old_copy_in_a_nodes_place_loses_nothing() {
+    let mut cluster = Cluster::start();
+    let sessions = cluster.sessions(4);
+    let data = cluster.nodes[0].data().to_owned();
+    let old = data.with_file_name("old");
+    let mut n = 0;
+    for is_marked in [true, false] {
+        n += 1;
+        cluster.append(&sessions, n);
+        if is_marked {
+            let mut command = starcite();
+            let output = command.arg("backup").arg(&old).arg("--data-dir").arg(&data).output();
+            assert!(output.expect("the binary can be started").status.success());
+            cluster.kill(2);
+        } else {
+            // The other two continue without it.
+            cluster.stop(0);
+            copy(&data, &old);
+            cluster.restart(0);
+            cluster.kill(2);
+        }
+        n += 1;
+        cluster.append(&sessions, n);
+        cluster.kill(0);
+        cluster.kill(1);
+        fs::remove_dir_all(&data).expect("its data can be removed");
+        fs::rename(&old, &data).expect("the copy can be moved");
+        cluster.spawn(0);
+        cluster.spawn(2);
+        // Much longer than an election.
+        let began = Instant::now();
+        let copy = if is_marked { "a started on a backup" } else { "a started on a copy" };
+        until("an operator sees why no node leads", || {
+            run(&cluster.nodes[2], &["status"]).1.contains(copy)
+        });
+        while began.elapsed() < Duration::from_secs(2) {
+            let api = Api::new(cluster.nodes[2].address());
+            let ready = api.try_call(&Request::get("/health/ready"));
+            assert!(
+                !ready.is_ok_and(|answer| answer.status == 200),
+                "one of three nodes has no quorum"
+            );
+            thread::sleep(Duration::from_millis(50));
+        }
+        cluster.restart(1);
+        cluster.check(&sessions, n);
+    }
+    let log = cluster.nodes[0].log();
+    assert!(log.contains("joins its cluster as a new member") && log.contains("starcite import"));
+    until("the copy is taken for the original", || {
+        cluster.nodes[0].log().contains("the copied data directory is up to date")
+    });
+}

@@ -1,0 +1,196 @@
+//! Erasure and its receipts.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::harness::cluster::Cluster;
+use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::disk::flip;
+use crate::harness::http::Request;
+use crate::harness::operator::run;
+use crate::harness::server::Server;
+use crate::harness::session::{Api, loose};
+use crate::harness::wait::until;
+
+const SECRET: &str = "the words of a user";
+
+fn chunks(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.data().join("shard-0000")).unwrap();
+    let is_chunk =
+        |path: &PathBuf| path.extension().is_none() && path.to_string_lossy().contains("/chunk-");
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).filter(is_chunk).collect();
+    paths.sort_unstable();
+    paths
+}
+
+/// The offset of a chunk's directory, as its trailer has it.
+fn directory_of(chunk: &Path) -> usize {
+    let (file, mut offset) = (File::open(chunk).unwrap(), [0; 8]);
+    file.read_exact_at(&mut offset, file.metadata().unwrap().len() - 32).unwrap();
+    usize::try_from(u64::from_le_bytes(offset)).unwrap()
+}
+
+#[test]
+fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
+    let small = [("STARCITE_EVENT_STORE_MAX_SIZE", "1MB"), ("STARCITE_SHARDS", "1"), AT_ONCE];
+    let server = Server::start_with(&small);
+    let api = server.api();
+    let (first, second) = (api.session("first"), api.session("second"));
+    // A chunk to which no session refers is removed as a whole.
+    let stays = api.session("stays");
+    until("the sessions are in a chunk", || {
+        for (id, text) in [(&first, SECRET), (&second, "what another user said"), (&stays, "x")] {
+            let events = vec![loose(&text.repeat(50)); 50];
+            assert!([201, 429].contains(&api.append(id, &json!({"events": events})).status));
+        }
+        2 <= chunks(&server).len()
+    });
+    let chunk = chunks(&server).remove(0);
+    flip(&chunk, directory_of(&chunk) + 12);
+    api.delete(&first);
+    api.await_erased(&first);
+    assert!(!has_text(server.data(), SECRET));
+
+    // Now no checksum says whose block this is.
+    let place = memchr::memmem::find(&fs::read(&chunk).unwrap(), b"another user").unwrap();
+    flip(&chunk, place);
+    api.delete(&second);
+    let name = chunk.file_name().unwrap().to_str().unwrap();
+    until("status names the chunk", || {
+        let (status, text) = run(&server, &["status"]);
+        status == 1 && text.contains(name)
+    });
+    assert!(api.get(&format!("/v1/deletions/{second}")).expect(200).get("erased_at").is_none());
+    flip(&chunk, place);
+    api.await_erased(&second);
+    assert!(!has_text(server.data(), "another user"));
+    until("status names no chunk", || !run(&server, &["status"]).1.contains(name));
+}
+
+/// Creates a fork that shares events, or one that copies them. Returns its id.
+fn fork(api: &Api, session: &str, mut body: Value) -> String {
+    body["fork"] = json!({"session": session});
+    let id = api.post("/v1/sessions", &body).expect(201)["id"].as_str().unwrap().to_owned();
+    api.append(&id, &loose("its own")).expect(201);
+    id
+}
+
+fn kept_by(api: &Api, session: &str) -> BTreeSet<String> {
+    let receipt = api.await_erased(session);
+    let names = receipt["kept_by"].as_array().into_iter().flatten();
+    names.map(|name| name.as_str().unwrap().to_owned()).collect()
+}
+
+fn delete_with_forks(api: &Api, target: &str) {
+    api.call(&Request::new("DELETE", &format!("/v1/sessions/{target}forks=all"))).expect(200);
+}
+
+#[test]
+fn a_receipt_names_all_forks_that_keep_the_text_and_one_request_deletes_them() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[AT_ONCE]));
+    let cluster = cluster.started();
+    let api = cluster.nodes[0].api();
+    let chat = api.session("chat");
+    api.append(&chat, &loose(SECRET)).expect(201);
+    let between = fork(&api, &chat, json!({}));
+    let copy = fork(&api, &chat, json!({"id": "copy"}));
+    let below = [fork(&api, &between, json!({})), fork(&api, &between, json!({"id": "beside"}))];
+    let expired = [fork(&api, &chat, json!({})), fork(&api, &copy, json!({"id": "brief"}))];
+    let mut all = BTreeSet::from([fork(&api, &expired[1], json!({})), copy]);
+    all.extend(below.iter().chain(&expired).cloned());
+    for id in &expired {
+        api.patch(&format!("/v1/sessions/{id}"), &json!({"ttl_seconds": 1})).expect(200);
+        until("it expires", || api.get(&format!("/v1/sessions/{id}")).status == 404);
+    }
+    api.delete(&between);
+    assert_eq!(kept_by(&api, &between), BTreeSet::from(below));
+    let created_at = api.row(&chat)["created_at"].as_str().unwrap().to_owned();
+    api.delete(&chat);
+    for node in &cluster.nodes {
+        assert_eq!(kept_by(&node.api(), &chat), all);
+    }
+
+    // The next session with the id has a fork of its own.
+    api.post("/v1/sessions", &json!({"id": chat})).expect(201);
+    api.append(&chat, &loose("another chat")).expect(201);
+    let other = fork(&api, &chat, json!({}));
+    delete_with_forks(&api, &format!("{chat}?created_at={created_at}&"));
+    assert_eq!(kept_by(&api, &chat), BTreeSet::new());
+    all.iter().for_each(|id| drop(api.await_erased(id)));
+    assert!(cluster.nodes.iter().all(|node| !has_text(node.data(), SECRET)));
+    assert_eq!((api.events(&chat).len(), api.events(&other).len()), (1, 2));
+}
+
+#[test]
+fn forks_of_streams_are_named_and_deleted_too() {
+    let server = Server::start_with(&[AT_ONCE]);
+    let api = server.api();
+    let put = |path: &str| {
+        Request::new("PUT", &format!("/v1/stream/{path}")).header("content-type", "text/plain")
+    };
+    assert_eq!(api.call(&put("first").body(SECRET)).status, 201);
+    for (path, source) in [("second", "first"), ("third", "second"), ("fourth", "third")] {
+        let fork = put(path).header("stream-forked-from", &format!("/v1/stream/{source}"));
+        assert_eq!(api.call(&fork).status, 201);
+    }
+    api.delete("second");
+    api.delete("first");
+    assert_eq!(kept_by(&api, "first"), BTreeSet::from(["third", "fourth"].map(String::from)));
+
+    // The forks belong to the first session with this id.
+    api.post("/v1/sessions", &json!({"id": "first"})).expect(201);
+    let created_at = api.await_erased("first")["created_at"].as_str().unwrap().to_owned();
+    delete_with_forks(&api, "first?");
+    assert_eq!((kept_by(&api, "first"), api.events("fourth").len()), (BTreeSet::new(), 1));
+    delete_with_forks(&api, &format!("first?created_at={created_at}&"));
+    ["third", "fourth"].into_iter().for_each(|id| drop(api.await_erased(id)));
+    assert!(!has_text(server.data(), SECRET));
+}
+
+#[test]
+fn a_copy_is_found_after_all_forks_between_were_deleted() {
+    let server = Server::start_with(&[AT_ONCE]);
+    let api = server.api();
+    api.post("/v1/sessions", &json!({"id": "first"})).expect(201);
+    api.append("first", &json!({"type": "message", "payload": {"text": SECRET}})).expect(201);
+    let mut chain = vec!["first".to_owned()];
+    for id in [Some("copied"), None, Some("last")] {
+        let body = json!({"id": id, "fork": {"session": chain.last()}});
+        let fork = api.post("/v1/sessions", &body).expect(201);
+        chain.push(fork["id"].as_str().unwrap().to_owned());
+    }
+    chain[..3].iter().for_each(|id| drop(api.delete(id)));
+    for id in &chain[..3] {
+        assert_eq!(kept_by(&api, id), BTreeSet::from(["last".to_owned()]), "{id}");
+    }
+    let listed = api.get("/v1/sessions?archived=all").expect(200);
+    assert_eq!(listed["sessions"].as_array().unwrap().len(), 1, "{listed}");
+    delete_with_forks(&api, "first?");
+    api.await_erased("last");
+    assert!(!has_text(server.data(), SECRET));
+    // A page of one row has a cursor if there is a second one, also one that no client sees.
+    api.post("/v1/sessions", &json!({"id": "other"})).expect(201);
+    let listed = api.get("/v1/sessions?archived=all&limit=1").expect(200);
+    assert!(listed["next_cursor"].is_null(), "no bridge stays: {listed}");
+}
+
+#[test]
+fn a_fork_of_a_deleted_fork_is_named_and_not_deleted_unasked() {
+    let server = Server::start_with(&[AT_ONCE]);
+    let api = server.api();
+    let chat = api.session("chat");
+    api.append(&chat, &loose(SECRET)).expect(201);
+    let (between, direct) =
+        (fork(&api, &chat, json!({})), fork(&api, &chat, json!({"id": "copy"})));
+    let (orphan, below) = (fork(&api, &between, json!({})), fork(&api, &direct, json!({})));
+    api.delete(&between);
+    api.call(&Request::new("DELETE", &format!("/v1/sessions/{chat}?forks=true"))).expect(200);
+    [direct, below].iter().for_each(|id| drop(api.await_erased(id)));
+    assert_eq!(api.events(&orphan).len(), 3);
+    assert_eq!(kept_by(&api, &chat), BTreeSet::from([orphan]));
+}

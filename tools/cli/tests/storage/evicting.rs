@@ -1,0 +1,295 @@
+//! Archived events are evicted from a node's disk. Clients notice nothing while the archive is
+//! readable.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::harness::archive::{CRAMPED, borrowed, evicted, fill, local, replay, s3};
+use crate::harness::authority::Authority;
+use crate::harness::directory::Directory;
+use crate::harness::http::Request;
+use crate::harness::operator::metric;
+use crate::harness::server::{Server, starcite};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+#[test]
+fn b09_b10_a_session_replays_from_a_directory_through_a_crash() {
+    let directory = Directory::new();
+    let (mut server, id, mut events) = evicted(&borrowed(&local(&directory)));
+    replay(&server, &id, &events);
+    until("it was read from the archive", || {
+        0.0 < metric(&server.api(), "starcite_archive_reads_total")
+    });
+    server.kill();
+    server.run();
+    replay(&server, &id, &events);
+    // The data that identifies retries stays on the node.
+    let api = server.api();
+    fill(&api, &id, 1_200, 1_201);
+    events = api.events(&id);
+    assert_eq!(events.len(), 1_201);
+    // A live tail that stalls for a while gets events that were evicted meanwhile.
+    let mut behind = api.tail(&id, "cursor=1201");
+    let evicted = || metric(&api, "starcite_archive_evicted_bytes_total");
+    let before = evicted();
+    fill(&api, &id, 1_202, 2_400);
+    until("what was there leaves, and some of the new", || before + 3_500_000.0 < evicted());
+    assert!(behind.events(1_199) == api.events(&id)[1_201..]);
+}
+
+#[test]
+fn a_session_replays_from_a_database_that_was_away() {
+    let mut postgres = services::Postgres::start();
+    let url = postgres.database("evicting");
+    let (server, id, events) =
+        evicted(&[("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", &url)]);
+    replay(&server, &id, &events);
+    postgres.kill();
+    without_archive(&server, &id, &events);
+    postgres.run();
+    let api = server.api();
+    // Each page may hit a broken connection while the archive counts as unavailable.
+    until("it can be read again", || {
+        let page = |cursor| format!("/v1/sessions/{id}/events?cursor={cursor}&limit=100");
+        (0..events.len()).step_by(100).all(|cursor| api.get(&page(cursor)).status == 200)
+    });
+    assert!(api.events(&id)[..events.len()] == events);
+}
+
+#[test]
+fn a_bucket_behind_tls_is_read_if_its_authority_is_trusted() {
+    let [ours, other] = ["ours", "another"].map(Authority::new);
+    let [certificate, key, trusted] = ours.issue("127.0.0.1");
+    let store = services::Seaweed::start_with_tls(&certificate, &key);
+    let bucket = store.bucket("secure");
+    let trusts = ("SSL_CERT_FILE", trusted.to_str().unwrap());
+    let (mut server, id, events) = evicted(&[&s3(&bucket)[..], &[trusts]].concat());
+    replay(&server, &id, &events);
+    server.kill();
+    server.replace_environment("SSL_CERT_FILE", other.issue("127.0.0.1")[2].to_str().unwrap());
+    server.run();
+    without_archive(&server, &id, &events);
+}
+
+#[test]
+fn a_session_replays_from_a_bucket_that_was_away() {
+    let mut store = services::Seaweed::start();
+    let bucket = store.bucket("evicting");
+    let (mut server, id, events) = evicted(&s3(&bucket));
+    replay(&server, &id, &events);
+    store.kill();
+    without_archive(&server, &id, &events);
+    store.run();
+    // Invalid keys have the same effect as an unavailable archive.
+    server.kill();
+    let right = server.replace_environment("STARCITE_S3_SECRET_ACCESS_KEY", "wrong");
+    server.run();
+    without_archive(&server, &id, &events);
+    server.kill();
+    server.replace_environment("STARCITE_S3_SECRET_ACCESS_KEY", &right);
+    server.run();
+    let api = server.api();
+    // Each page may hit a broken connection while the archive counts as unavailable.
+    until("it can be read again", || {
+        let page = |cursor| format!("/v1/sessions/{id}/events?cursor={cursor}&limit=100");
+        (0..events.len()).step_by(100).all(|cursor| api.get(&page(cursor)).status == 200)
+    });
+    assert!(api.events(&id)[..events.len()] == events);
+}
+
+/// Reads of events that only the archive has are refused, with its id. Everything else works, and
+/// nothing more is evicted.
+fn without_archive(server: &Server, id: &str, events: &[Value]) {
+    let api = server.api();
+    let evicted = metric(&api, "starcite_archive_evicted_bytes_total");
+    // A cursor far ahead: the first events may still be in the read cache.
+    let began = Instant::now();
+    let cold = format!("/v1/sessions/{id}/events?cursor=300&limit=1000");
+    until("it is noticed", || api.get(&cold).status == 503);
+    api.get(&cold).refused(503, "archive_read_unavailable");
+    // Lists need no archive.
+    let listed = api.get("/v1/sessions").expect(200);
+    let is_it = |session: &Value| session["id"] == id && session["last_seq"] == events.len();
+    assert!(listed["sessions"].as_array().unwrap().iter().any(is_it), "{listed}");
+    let last = events.len() - 10;
+    let page = api.get(&format!("/v1/sessions/{id}/events?cursor={last}&limit=10")).expect(200);
+    assert_eq!(page["events"].as_array().unwrap()[..], events[last..]);
+    let other = api.session("meanwhile");
+    fill(&api, &other, 1, 600);
+    assert_eq!(api.events(&other).len(), 600);
+    while began.elapsed() < Duration::from_secs(4) {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), evicted, "nothing leaves");
+}
+
+#[test]
+fn another_archive_than_the_one_with_the_events_is_said() {
+    let directory = Directory::new();
+    let (mut server, id, events) = evicted(&borrowed(&local(&directory)));
+    server.kill();
+    let other = directory.path().join("other");
+    server.replace_environment("STARCITE_ARCHIVE_DIR", other.to_str().unwrap());
+    // Events that left for the new archive would be missing once the first one is back.
+    server.replace_environment("STARCITE_DISK_MAX_SIZE", "10GB");
+    server.run();
+    let api = server.api();
+    let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));
+    cold.refused(503, "archive_read_unavailable");
+    until("it is logged", || server.log().contains("are in an archive that is not configured"));
+    // The new archive gets the events that are still on the node.
+    fill(&api, &id, 1_201, 1_210);
+    until("it starts again", || other.join("events").exists());
+    // With the first archive all events are readable again.
+    server.kill();
+    let first = directory.path().join("archive");
+    server.replace_environment("STARCITE_ARCHIVE_DIR", first.to_str().unwrap());
+    server.run();
+    assert!(server.api().events(&id)[..events.len()] == events);
+}
+
+#[test]
+fn nothing_leaves_for_the_archive_of_another_cluster() {
+    let directory = Directory::new();
+    let environment = local(&directory);
+    let environment = [&borrowed(&environment)[..], &CRAMPED].concat();
+    let theirs = Server::start_with(&environment);
+    let id = "ses_demo";
+    theirs.api().post("/v1/sessions", &json!({"id": id})).expect(201);
+    fill(&theirs.api(), id, 1, 600);
+    until("theirs leave", || 0.0 < metric(&theirs.api(), "starcite_archive_evicted_bytes_total"));
+    let ours = Server::start_with(&environment);
+    let api = ours.api();
+    api.post("/v1/sessions", &json!({"id": id})).expect(201);
+    fill(&api, id, 1, 700);
+    let events = api.events(id);
+    until("the conflict is reported", || 0.0 < metric(&api, "starcite_archive_conflicts"));
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), 0.0);
+    assert!(api.events(id) == events);
+    assert_eq!(theirs.api().events(id).len(), 600);
+}
+
+#[test]
+fn a_new_cluster_gets_its_sessions_back_from_an_archive() {
+    let directory = Directory::new();
+    let environment = local(&directory);
+    let (mut server, id, events) = evicted(&borrowed(&environment));
+    let api = server.api();
+    api.patch(&format!("/v1/sessions/{id}"), &json!({"title": "Kept"})).expect(200);
+    let row = api.row(&id);
+    let is_there = |name: &str| {
+        directory
+            .path()
+            .join("archive")
+            .join(name)
+            .read_dir()
+            .is_ok_and(|mut it| it.next().is_some())
+    };
+    until("the title is archived", || is_there("session-states/v1"));
+    until("all is archived", || metric(&api, "starcite_archive_pending_rows") == 0.0);
+    server.kill();
+    let exported = starcite().arg("export").arg(server.data()).output().unwrap();
+    assert!(String::from_utf8_lossy(&exported.stderr).contains("are only in archive"));
+
+    let new = Server::start();
+    let restore = |words: &[&str]| {
+        let mut command = starcite();
+        command.args(["archive", "restore"]).args(words).args(["--data-dir"]).arg(new.data());
+        let done = command.envs(borrowed(&environment)).output().expect("it can be run");
+        let said = String::from_utf8_lossy(&done.stdout).into_owned();
+        (done.status.code(), said + &String::from_utf8_lossy(&done.stderr))
+    };
+    let (status, said) = restore(&["nothing-of-this-name"]);
+    assert!(status != Some(0) && said.contains("no session"), "{said}");
+    let (status, said) = restore(&["--all"]);
+    assert!(status == Some(0) && said.contains("imported=1 already_there=0"), "{said}");
+    let (status, said) = restore(&[&id]);
+    assert!(status == Some(0) && said.contains("imported=0 already_there=1"), "{said}");
+    let api = new.api();
+    assert!(api.events(&id) == events);
+    assert_eq!(api.row(&id), row);
+    fill(&api, &id, 1_200, 1_201);
+    assert_eq!(api.events(&id).len(), 1_201, "a retry is recognized");
+}
+
+#[test]
+fn a_damaged_session_keeps_no_other_from_being_restored() {
+    let directory = Directory::new();
+    let environment = local(&directory);
+    let server = Server::start_with(&[&borrowed(&environment)[..], &CRAMPED].concat());
+    let api = server.api();
+    // The archive names sessions in Base64.
+    let objects = [("a", "YQ"), ("b", "Yg")].map(|(id, name)| {
+        api.post("/v1/sessions", &json!({"id": id})).expect(201);
+        fill(&api, id, 1, 3);
+        let folder = directory.path().join("archive/events/v1").join(name);
+        let object = || Some(folder.read_dir().ok()?.next()?.ok()?.path());
+        let text = || object().and_then(|object| std::fs::read_to_string(object).ok());
+        until("all is archived", || text().is_some_and(|text| text.lines().count() == 3));
+        object().expect("it is there")
+    });
+    std::fs::write(&objects[0], "{").expect("it can be damaged");
+    let new = Server::start();
+    let mut command = starcite();
+    command.args(["archive", "restore", "--all", "--data-dir"]).arg(new.data());
+    let done = command.envs(borrowed(&environment)).output().expect("it can be run");
+    let said = String::from_utf8_lossy(&done.stderr);
+    assert_eq!(done.status.code(), Some(70), "{said}");
+    assert!(
+        said.contains("session a: ") && said.contains("1 sessions were not restored"),
+        "{said}"
+    );
+    assert_eq!(new.api().events("b"), api.events("b"));
+}
+
+/// All messages of a context.
+fn messages(api: &Api, target: &str) -> Vec<Value> {
+    let (mut all, mut cursor) = (Vec::new(), 0);
+    loop {
+        let page = api.get(&format!("{target}/messages?cursor={cursor}&limit=500")).expect(200);
+        let some = page["messages"].as_array().expect("a page is a list");
+        let Some(last) = some.last() else { return all };
+        cursor = last["seq"].as_u64().expect("a message has a seq");
+        all.extend(some.iter().cloned());
+    }
+}
+
+#[test]
+fn a_context_larger_than_its_disk_is_whole_after_a_crash() {
+    let directory = Directory::new();
+    let mut server = Server::start_with(&[&borrowed(&local(&directory))[..], &CRAMPED].concat());
+    let (api, target) = (server.api(), "/v1/contexts/long");
+    let policy = json!({"strategy": "last_n", "config": {"limit": 400}});
+    let settings = json!({"token_budget": 10_000, "policy": policy});
+    api.call(&Request::new("PUT", target).json(&settings)).expect(200);
+    let text = "x".repeat(4_000);
+    for n in 1..=1_200 {
+        let part = json!({"type": "text", "text": format!("{n} {text}")});
+        let message = json!({"role": "user", "parts": [part], "token_count": 10});
+        api.post(&format!("{target}/messages"), &json!({"message": message})).expect(201);
+    }
+    let log = messages(&api, target);
+    assert!(log.iter().map(|it| it["seq"].as_u64()).eq((1..=1_200).map(Some)));
+    until("messages leave the disk", || {
+        2_000_000.0 < metric(&api, "starcite_archive_evicted_bytes_total")
+    });
+    let window = api.get(&format!("{target}/context")).expect(200);
+    let shown = window["messages"].as_array().expect("a window is a list").len();
+    assert!(400 <= shown && log.ends_with(&window["messages"].as_array().unwrap()[..]), "{shown}");
+    server.kill();
+    server.run();
+    let api = server.api();
+    assert_eq!(api.get(&format!("{target}/context")).expect(200), window);
+    // Events evicted last may be on the disk again, because no checkpoint recorded their eviction.
+    until("some of it is read from the archive", || {
+        assert!(messages(&api, target) == log, "the log is whole");
+        0.0 < metric(&api, "starcite_archive_reads_total")
+    });
+    let part = json!({"type": "text", "text": "on"});
+    let message = json!({"message": {"role": "user", "parts": [part]}});
+    let next = api.post(&format!("{target}/messages"), &message).expect(201);
+    assert_eq!((&next["seq"], &next["version"]), (&json!(1_201), &json!(1_201)));
+}

@@ -1,0 +1,146 @@
+//! The server where io_uring, locked memory or direct IO is refused.
+
+use std::process::Command;
+use std::{env, fs};
+
+use serde_json::json;
+
+use crate::harness::confined::{self, Confinement};
+use crate::harness::demo::Demo;
+use crate::harness::operator::run;
+use crate::harness::server::{Server, serve, starcite};
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+/// The exit status if the machine lacks something.
+const MACHINE: i32 = 69;
+
+/// The tests of this file that adapt to a confinement.
+const ADAPTING: [&str; 2] = ["storage::io_paths::the_server_says_", "storage::io_paths::the_demo_"];
+
+/// Runs other tests of this program in a confined process.
+fn pass_confined(confinement: &str, tests: &[&str]) {
+    let mut command = Command::new(env::current_exe().expect("a process knows its binary"));
+    command.args(ADAPTING).args(tests).args(["--test-threads", "2"]);
+    let output = command.env(confined::VARIABLE, confinement).output().expect("it runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    for name in ADAPTING.iter().chain(tests) {
+        assert!(text.contains(&format!("test {name}")), "no test is named {name}:\n{text}");
+    }
+}
+
+#[test]
+fn black_box_tests_pass_where_io_uring_is_not_permitted() {
+    pass_confined(
+        "eperm",
+        &[
+            "storage::drill::killed_at_random",
+            "api::rest::sessions::",
+            "api::runs::",
+            "api::tail::b07",
+        ],
+    );
+}
+
+#[test]
+fn black_box_tests_pass_where_io_uring_does_not_exist() {
+    pass_confined(
+        "enosys",
+        &["storage::drill::killed_at_random", "cluster::nodes::what_was_acknowledged"],
+    );
+}
+
+#[test]
+fn black_box_tests_pass_where_direct_io_is_refused() {
+    pass_confined(
+        "buffered",
+        &["storage::drill::killed_at_random", "storage::memory::b20", "storage::disk::a_torn_tail"],
+    );
+}
+
+#[test]
+fn a_server_starts_with_little_locked_memory() {
+    pass_confined("memlock", &[]);
+}
+
+fn output(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().expect("the binary runs");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+}
+
+#[test]
+fn the_server_says_which_io_it_uses_and_why() {
+    let confinement = confined::current();
+    let (setting, reason, words) = match confinement {
+        None => ("plain", "setting", "STARCITE_IO is plain"),
+        Some(Confinement::Eperm | Confinement::Buffered) => {
+            ("auto", "refused", "refuses io_uring: Operation not permitted")
+        }
+        Some(Confinement::Enosys) => ("auto", "refused", "io_uring: Function not implemented"),
+        Some(Confinement::Memlock) => ("auto", "locked_memory", "processes share 64 KiB"),
+    };
+    let writes = if confinement == Some(Confinement::Buffered) { "buffered" } else { "direct" };
+    let mut server = Server::start_with(&[("STARCITE_IO", setting)]);
+    let api = server.api();
+    api.append_numbered(&api.session("plain"), "p", 1, 3);
+    let metrics = api.get("/metrics").text();
+    let labels = format!(r#"path="plain",reason="{reason}",writes="{writes}""#);
+    assert!(metrics.contains(&format!("starcite_io_info{{{labels}}} 1")), "{metrics}");
+    if !confined::changes_user() {
+        assert!(!has_ring(&server), "the plain path opens no ring");
+    }
+    let status = run(&server, &["status"]).1;
+    server.terminate();
+    let check = || {
+        let mut command = serve(server.data(), server.address().port());
+        command.arg("--check");
+        command
+    };
+    let (code, checked) = output(check().env("STARCITE_IO", setting));
+    assert_eq!(code, Some(0), "{checked}");
+    for text in [server.log(), status, checked] {
+        assert!(text.contains(words) && text.contains(&format!("{writes} writes")), "{text}");
+    }
+    let mut doctor = starcite();
+    doctor.args(["doctor", "--data-dir"]).arg(server.data()).env("STARCITE_IO", setting);
+    let found = output(&mut doctor).1;
+    assert!(found.contains(words) && found.contains("each written and synced"), "{found}");
+    if confinement.is_some() {
+        let (code, checked) = output(check().env("STARCITE_IO", "uring"));
+        assert!(code == Some(MACHINE) && checked.contains(words), "{checked}");
+        server.set_environment(&[("STARCITE_IO", "uring")]);
+        assert_eq!(server.run_to_end().code(), Some(MACHINE));
+        assert!(server.log().contains("STARCITE_IO is uring, but"), "{}", server.log());
+    }
+}
+
+fn has_ring(server: &Server) -> bool {
+    let files = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("the server runs");
+    let mut names = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+    names.any(|name| name.to_string_lossy().contains("io_uring"))
+}
+
+#[test]
+fn the_demo_answers_a_message() {
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    assert_eq!(api.get("/demo/").status, 200);
+    api.post("/v1/sessions", &json!({"id": "chat", "metadata": {"app": "chat"}})).expect(201);
+    api.append("chat", &json!({"type": "message", "payload": {"text": "Hello"}})).expect(201);
+    until("a token is stored", || api.events("chat").iter().any(|it| it["type"] == "token"));
+}
+
+#[test]
+fn a_data_directory_moves_between_the_paths() {
+    let mut server = Server::start();
+    let id = server.api().session("moved");
+    for (round, setting) in (0..).zip(["plain", "auto", "plain"]) {
+        server.api().append_numbered(&id, "p", 10 * round + 1, 10 * round + 10);
+        server.kill();
+        server.set_environment(&[("STARCITE_IO", setting)]);
+        server.run();
+        assert_eq!(server.api().events(&id).len() as u64, 10 * round + 10);
+    }
+}

@@ -1,0 +1,100 @@
+//! How much memory a server uses, and which requests it refuses to limit that.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::operator::metric;
+use crate::harness::server::{Server, alone};
+use crate::harness::session::loose;
+
+/// A session whose metadata has three million characters.
+fn large(n: usize) -> Value {
+    json!({"id": format!("large-{n}"), "metadata": {"text": "x".repeat(3_000_000)}})
+}
+
+#[test]
+fn sessions_have_a_budget_of_their_own() {
+    let mut server = Server::start_with(&[("STARCITE_SESSION_STORE_MAX_SIZE", "32MB")]);
+    let api = server.api();
+    let made = (0..20).take_while(|n| api.post("/v1/sessions", &large(*n)).status == 201).count();
+    assert!((5..=10).contains(&made), "{made} sessions of 3 MB fit 32 MB on two shards");
+    let refused = api.post("/v1/sessions", &large(made));
+    let body = refused.refused(429, "session_store_backpressure");
+    let message = body["message"].as_str().expect("a refusal says why");
+    assert!(message.contains("STARCITE_SESSION_STORE_MAX_SIZE"), "{message}");
+    api.append("large-0", &loose("appends go on")).expect(201);
+
+    server.terminate();
+    server.set_environment(&[("STARCITE_SESSION_STORE_MAX_SIZE", "2MB")]);
+    server.run();
+    let api = server.api();
+    api.append("large-0", &loose("and after a start with less")).expect(201);
+    api.post("/v1/sessions", &json!({"id": "small"})).refused(429, "session_store_backpressure");
+    let log = server.log();
+    assert!(log.contains("STARCITE_SESSION_STORE_MAX_SIZE allows"), "the log warns:\n{log}");
+}
+
+#[test]
+fn b20_a_store_takes_many_times_its_budget_and_keeps_within_it() {
+    const EVENTS: u64 = 1_000;
+    let server = Server::start_with(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2MB")]);
+    let api = server.api();
+    let id = api.session("long");
+    let limit = metric(&api, "starcite_memory_layout_event_store_limit_bytes");
+    for n in 1..=EVENTS {
+        let event = json!({"type": "t", "payload": {"n": n, "fill": "x".repeat(10_000)}});
+        assert_eq!(api.append(&id, &event).expect(201)["seq"], n);
+        if n.is_multiple_of(50) {
+            let held = metric(&api, "starcite_memory_layout_event_store_bytes");
+            assert!(held <= limit, "{held} bytes after {n} events, {limit} at most");
+        }
+    }
+    let events = api.events(&id);
+    assert!(events.iter().map(|event| event["payload"]["n"].as_u64()).eq((1..=EVENTS).map(Some)));
+}
+
+/// The peak memory of the server's process, as reported by the kernel.
+fn peak_bytes(server: &Server) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    kilobytes.expect("a number of kilobytes") * 1024
+}
+
+#[test]
+fn a_start_after_a_kill_stays_within_a_lower_budget() {
+    const EVENTS: u64 = 240;
+    const MIB: u64 = 1024 * 1024;
+    let _alone = alone();
+    let mut server = Server::start_with(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2GB")]);
+    let fresh = peak_bytes(&server);
+    let api = server.api();
+    let ids = [api.session("a"), api.session("b"), api.session("c"), api.session("d")];
+    let event = |n: u64| {
+        let fill = format!("{n:08}").repeat(125_000);
+        json!({"type": "t", "payload": {"fill": fill}, "producer_id": "p", "producer_seq": n / 4 + 1})
+    };
+    for (n, id) in (0..EVENTS).zip(ids.iter().cycle()) {
+        api.append(id, &event(n)).expect(201);
+    }
+    let full = server.resident_bytes();
+    assert!(fresh + 200 * MIB < full, "240 MB of events are in memory, not {full} bytes");
+
+    server.kill();
+    server.set_environment(&[("STARCITE_EVENT_STORE_MAX_SIZE", "32MB")]);
+    server.run();
+    let peak = peak_bytes(&server);
+    println!("{} MiB before, {} MiB at most after", full / MIB, peak / MIB);
+    // A segment for each of two cores while the log is checked. After that the budget, data being
+    // flushed, and freed memory that the allocator keeps for a second.
+    assert!(peak < fresh + 256 * MIB, "{peak} bytes at once, {fresh} for an empty server");
+    let api = server.api();
+    for (place, id) in (0..).zip(&ids) {
+        let events = api.events(id);
+        assert_eq!(events.len() as u64, EVENTS / 4, "{id}");
+        for (n, found) in (0..).zip(&events) {
+            assert_eq!(found["payload"], event(4 * n + place)["payload"], "event {n} of {id}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A data directory of each release, with that version's responses (written by
+//! `release/write`). The current server must give the same responses, recognize retries, and accept
+//! new events.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use crate::harness::directory::Directory;
+use crate::harness::operator::says;
+use crate::harness::server::Server;
+use crate::harness::session::Api;
+
+const SESSIONS: usize = 6;
+
+/// Unpacks the directory of a version; returns a stopped server on it.
+fn unpacked(version: &str) -> Server {
+    let directory = Arc::new(Directory::new());
+    let archive = format!("{}/tests/storage/release/{version}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xzf", &archive, "-C"]).arg(directory.path());
+    assert!(tar.status().expect("there is a tar").success(), "{archive} can be unpacked");
+    let data = directory.path().join("data");
+    let mut server = Server::stopped(directory, data);
+    server.set_environment(&[("STARCITE_NUM_GROUPS", "8")]);
+    server
+}
+
+/// A response of the older server.
+fn answer(directory: &Path, name: &str) -> Value {
+    let text = fs::read(directory.join("answers").join(name)).expect("the answer was packed");
+    serde_json::from_slice(&text).expect("an answer is JSON")
+}
+
+/// The sessions of a list that every release has written.
+fn numbered(list: &Value) -> Vec<Value> {
+    let sessions = list["sessions"].as_array().expect("a list").iter();
+    let is_numbered =
+        |session: &&Value| session["id"].as_str().is_some_and(|id| id.starts_with("old-"));
+    sessions.filter(is_numbered).cloned().collect()
+}
+
+/// Repeats the reads of contexts, runs, forks, deleted sessions and streams; returns their number.
+fn check_features(server: &Server) -> usize {
+    let answers = fs::read_to_string(server.directory().join("answers/features"));
+    let answers = answers.unwrap_or_default();
+    for line in answers.lines() {
+        let cells: Vec<&str> = line.split('\t').collect();
+        let [body, status, target] = cells[..] else { panic!("three cells: {line}") };
+        let response = server.api().get(target);
+        assert_eq!(response.status.to_string(), status, "{target}: {response:?}");
+        let json = |text: &str| serde_json::from_str::<Value>(text).expect("a response is JSON");
+        assert_eq!(json(&response.text()), json(body), "{target}");
+    }
+    answers.lines().count()
+}
+
+/// Compares everything with the responses of the older server, followed by the events `more`.
+fn check(server: &Server, more: &[Value]) {
+    let api = server.api();
+    for (list, query) in [("all", "archived=all&limit=1000"), ("shown", "limit=1000")] {
+        let sessions = numbered(&api.get(&format!("/v1/sessions?{query}")).expect(200));
+        let mut before = numbered(&answer(server.directory(), list));
+        assert_eq!(sessions.len(), before.len(), "{list}");
+        for (session, before) in sessions.iter().zip(&mut before) {
+            assert_eq!(session["last_seq"], 65 + more.len(), "{session}");
+            assert!(session["last_event_at"].is_string(), "{session}");
+            before["last_seq"] = session["last_seq"].clone();
+            // The first releases lack this time, and a new event changes it.
+            if !more.is_empty() || before.get("last_event_at").is_none() {
+                before["last_event_at"] = session["last_event_at"].clone();
+            }
+        }
+        assert_eq!(sessions, before, "{list}");
+    }
+    for session in 1..=SESSIONS {
+        let id = format!("old-{session}");
+        let events = api.events(&id);
+        let (old, new) = events.split_at(65);
+        let before = answer(server.directory(), &id);
+        assert_eq!(old, before["events"].as_array().expect("events"), "{id}");
+        let payloads: Vec<&Value> = new.iter().map(|event| &event["payload"]).collect();
+        assert_eq!(payloads, more.iter().collect::<Vec<_>>(), "{id}");
+    }
+}
+
+/// Repeats an append unchanged; it must be recognized.
+fn repeat(api: &Api, id: &str, event: &Value) {
+    let mut body = json!({"type": event["type"], "payload": event["payload"]});
+    for name in ["producer_id", "producer_seq", "idempotency_key"] {
+        if let Some(value) = event.get(name) {
+            body[name] = value.clone();
+        }
+    }
+    let reply = api.append(id, &body).expect(201);
+    assert_eq!((&reply["seq"], &reply["deduped"]), (&event["seq"], &json!(true)), "{id}");
+    body["payload"] = json!({"other": true});
+    assert_eq!(api.append(id, &body).status, 409, "the same number for another event");
+}
+
+/// Opens the directory of a version that has recorded so many reads of later features.
+fn is_complete_and_usable(version: &str, feature_reads: usize) {
+    let mut server = unpacked(version);
+    server.run();
+    assert_eq!(check_features(&server), feature_reads);
+    check(&server, &[]);
+    let api = server.api();
+    for session in 1..=SESSIONS {
+        let id = format!("old-{session}");
+        let events = api.events(&id);
+        repeat(&api, &id, &events[64]);
+        if session == 3 {
+            // Keys are kept longer than a producer's newest event, in the checkpoint too.
+            repeat(&api, &id, &events[0]);
+        }
+        let next = json!({"type": "content", "payload": {"n": 66},
+            "producer_id": format!("writer-{session}"), "producer_seq": 66});
+        assert_eq!(api.append(&id, &next).expect(201)["seq"], 66, "{id}");
+    }
+    drop(api);
+    let more = [json!({"n": 66})];
+    check(&server, &more);
+    server.kill();
+    server.run();
+    check(&server, &more);
+    says(&server, &["ops", "groups", "double"], "groups=16");
+    server.kill();
+    server.run();
+    check(&server, &more);
+    assert_eq!(check_features(&server), feature_reads);
+}
+
+#[test]
+fn a_data_directory_of_the_first_release_is_complete_and_usable() {
+    is_complete_and_usable("0.1.0", 0);
+}
+
+#[test]
+fn a_data_directory_of_the_second_release_is_complete_and_usable() {
+    is_complete_and_usable("0.1.0-second", 6);
+}
+
+#[test]
+fn a_data_directory_of_the_third_release_is_complete_and_usable() {
+    is_complete_and_usable("0.2.0", 32);
+}

@@ -1,0 +1,151 @@
+//! Backups and archives as ways back.
+
+mod both;
+mod runs;
+mod values;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+
+use crate::harness::TIMEOUT;
+use crate::harness::archive::{borrowed, local};
+use crate::harness::directory::Directory;
+use crate::harness::operator::metric;
+use crate::harness::server::{Server, starcite};
+
+const FAST: (&str, &str) = ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100");
+
+/// How a command ended.
+#[derive(Debug)]
+struct Ended {
+    status: Option<i32>,
+    output: String,
+    errors: String,
+}
+
+impl Ended {
+    fn of(command: &mut Command) -> Ended {
+        let done = command.output().expect("it can be run");
+        let text = |bytes| String::from_utf8(bytes).expect("commands print UTF-8");
+        Ended { status: done.status.code(), output: text(done.stdout), errors: text(done.stderr) }
+    }
+
+    #[track_caller]
+    fn says(self, status: i32, text: &str) -> Ended {
+        let said = format!("{}{}", self.errors, self.output.lines().last().unwrap_or_default());
+        assert!(self.status == Some(status) && said.contains(text), "{:?}: {said}", self.status);
+        self
+    }
+}
+
+/// An archive in a directory.
+struct Archive {
+    _directory: Directory,
+    settings: [(&'static str, String); 2],
+}
+
+impl Archive {
+    fn new() -> Archive {
+        let directory = Directory::new();
+        Archive { settings: local(&directory), _directory: directory }
+    }
+
+    fn settings(&self) -> Vec<(&str, &str)> {
+        borrowed(&self.settings)
+    }
+
+    fn server(&self) -> Server {
+        Server::start_with(&[&self.settings()[..], &[FAST]].concat())
+    }
+
+    /// Waits until it has a session's events up to `last`, and the server has nothing left to write.
+    fn await_events(&self, server: &Server, id: &str, last: usize) {
+        await_that("the events are archived", || {
+            let events = Ended::of(starcite().args(["archive", "cat", id]).envs(self.settings()));
+            events.output.lines().count() == last
+                && metric(&server.api(), "starcite_archive_pending_rows") == 0.0
+        });
+    }
+
+    /// Waits until its list of sessions shows a text.
+    fn await_row(&self, text: &str) {
+        await_that("the row is archived", || {
+            Ended::of(starcite().args(["archive", "ls"]).envs(self.settings()))
+                .output
+                .contains(text)
+        });
+    }
+
+    fn restore(&self, to: &Server, flags: &[&str]) -> Ended {
+        let mut command = starcite();
+        command.args(["archive", "restore", "--all", "--data-dir"]).arg(to.data());
+        Ended::of(command.args(flags).envs(self.settings()))
+    }
+}
+
+/// Restarts a server, so that the archive gets nothing more from it.
+fn stop_archiving(server: &mut Server) {
+    server.kill();
+    server.replace_environment("STARCITE_ARCHIVE_ADAPTER", "none");
+    server.unset("STARCITE_ARCHIVE_DIR");
+    server.run();
+}
+
+fn backup(server: &Server, name: &str) -> (PathBuf, Ended) {
+    let path = server.directory().join(name);
+    let ended = Ended::of(starcite().arg("backup").arg(&path).arg("--data-dir").arg(server.data()));
+    (path, ended.says(0, "copied to"))
+}
+
+fn export(directory: &Path, settings: &[(&str, &str)]) -> Ended {
+    Ended::of(starcite().arg("export").arg(directory).envs(settings.iter().copied()))
+}
+
+/// The export of a running server, without an archive.
+fn exported(server: &Server, name: &str) -> String {
+    export(&backup(server, name).0, &[]).says(0, "exported").output
+}
+
+fn import_command(to: &Server, files: &[&str]) -> Command {
+    let mut command = starcite();
+    command.args(["import", "--data-dir"]).arg(to.data());
+    for (number, text) in files.iter().enumerate() {
+        let path = to.directory().join(format!("export-{number}"));
+        fs::write(&path, text).expect("it can be written");
+        command.arg(path);
+    }
+    command
+}
+
+fn import(to: &Server, files: &[&str]) -> Ended {
+    Ended::of(&mut import_command(to, files))
+}
+
+fn create(server: &Server, id: &str) {
+    server.api().post("/v1/sessions", &json!({"id": id})).expect(201);
+}
+
+/// Appends so many events in batches.
+fn append_many(server: &Server, id: &str, count: usize) {
+    for batch in vec![json!({"type": "t", "payload": {}}); count].chunks(500) {
+        server.api().append(id, &json!({"events": batch})).expect(201);
+    }
+}
+
+/// What clients see of a session.
+fn seen(server: &Server, id: &str) -> (Value, Vec<Value>) {
+    (server.api().row(id), server.api().events(id))
+}
+
+#[track_caller]
+fn await_that(what: &str, is_so: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < TIMEOUT, "{what}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}
