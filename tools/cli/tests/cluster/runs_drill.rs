@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::harness::cluster::Cluster;
-use crate::harness::random::Random;
+use crate::harness::random;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
 
@@ -33,7 +33,7 @@ fn worker(node: &Server, session: &str, number: u64, takes_over: bool) -> Child 
 fn workers_that_fight_for_a_session_leave_answers_of_one_each() {
     let seconds = std::env::var("IT_FIGHT_SECONDS").ok().and_then(|text| text.parse().ok());
     let time = Duration::from_secs(seconds.unwrap_or(12));
-    let mut random = Random::announced("fight for runs");
+    let mut dice = random::announced("fight for runs");
     let mut cluster = Cluster::start();
     let session = cluster.sessions(1).remove(0);
     let (begun, mut workers, mut started) = (Instant::now(), Vec::new(), 0);
@@ -43,12 +43,12 @@ fn workers_that_fight_for_a_session_leave_answers_of_one_each() {
             .retain_mut(|worker: &mut Child| worker.try_wait().expect("it can be asked").is_none());
         while workers.len() < 2 {
             started += 1;
-            let node = usize::try_from(random.between(0, 3)).expect("a node");
-            let takes_over = random.between(0, 4) == 0;
+            let node = dice.index(3);
+            let takes_over = dice.below(4) == 0;
             workers.push(worker(&cluster.nodes[node], &session, started, takes_over));
         }
-        thread::sleep(Duration::from_millis(random.between(50, 250)));
-        if random.between(0, 8) == 0 {
+        thread::sleep(Duration::from_millis(dice.between(50, 249)));
+        if dice.below(8) == 0 {
             let mut worker = workers.swap_remove(0);
             worker.kill().expect("it can be killed");
             worker.wait().expect("it is gone");
@@ -56,8 +56,8 @@ fn workers_that_fight_for_a_session_leave_answers_of_one_each() {
         }
         match down.take() {
             Some(node) => cluster.restart(node),
-            None if random.between(0, 12) == 0 => {
-                let node = usize::try_from(random.between(0, 3)).expect("a node");
+            None if dice.below(12) == 0 => {
+                let node = dice.index(3);
                 cluster.kill(node);
                 killed[1] += 1;
                 down = Some(node);

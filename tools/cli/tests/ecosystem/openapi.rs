@@ -7,7 +7,7 @@ use std::process::Command;
 use services::python_package;
 
 use crate::harness::http::Request;
-use crate::harness::random::Random;
+use crate::harness::random;
 use crate::harness::server::Server;
 
 /// The default number of requests for each operation; `OPENAPI_REQUESTS` overrides it.
@@ -25,7 +25,7 @@ fn no_request_that_is_described_gets_an_answer_that_is_not() {
     }
     let place = python_package("schemathesis", "4.32.5");
     let requests = std::env::var("OPENAPI_REQUESTS").unwrap_or_else(|_| REQUESTS.to_owned());
-    let seed = Random::announced("described requests").next() >> 32;
+    let seed = random::announced("described requests").bits() >> 32;
     let checks = "not_a_server_error,status_code_conformance,content_type_conformance,\
                   response_schema_conformance";
     let output = Command::new("python3")

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use histories::dice::Dice;
 use serde_json::value::RawValue;
 
-use crate::harness::TIMEOUT;
 use crate::harness::http::Request;
-use crate::harness::random::Random;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::{Api, unique};
 use crate::harness::ws::{Frame, Tail};
+use crate::harness::{TIMEOUT, random};
 use crate::storage::drill::ledger::{Ledger, Logs, Origin};
 
 const KILLS: u64 = 12;
@@ -71,12 +71,12 @@ impl Drill {
     /// unknown, and it is retried with the same number until there is a response.
     fn write(&self, writer: usize) {
         let _ends = EndsWithMe(self);
-        let mut random = Random::new(writer as u64);
+        let mut dice = random::seeded(writer as u64);
         let api = Api::new(self.address);
         let sessions = [writer % SESSIONS, (writer + 3) % SESSIONS];
         for n in 1.. {
             for session in sessions {
-                let rest = random.between(0, WRITER_PAUSE_MS);
+                let rest = dice.below(WRITER_PAUSE_MS);
                 thread::sleep(Duration::from_millis(rest));
                 while self.pause.load(Ordering::Relaxed) && !self.stop.load(Ordering::Relaxed) {
                     thread::sleep(Duration::from_millis(2));
@@ -193,14 +193,14 @@ fn life(round: u64) -> [(&'static str, &'static str); 3] {
 }
 
 /// Kills and restarts the server; sometimes the restart is killed too.
-fn kill_and_restart(server: &mut Server, random: &mut Random, round: u64) -> u64 {
-    thread::sleep(Duration::from_millis(random.between(20, 700)));
+fn kill_and_restart(server: &mut Server, dice: &mut Dice, round: u64) -> u64 {
+    thread::sleep(Duration::from_millis(dice.between(20, 699)));
     server.kill();
     let mut kills = 1;
     server.set_environment(&life(round));
-    if random.between(0, 4) == 0 {
+    if dice.below(4) == 0 {
         server.spawn();
-        thread::sleep(Duration::from_millis(random.between(0, 300)));
+        thread::sleep(Duration::from_millis(dice.below(300)));
         server.kill();
         kills += 1;
     }
@@ -211,7 +211,7 @@ fn kill_and_restart(server: &mut Server, random: &mut Random, round: u64) -> u64
 #[test]
 fn killed_at_random_the_server_loses_and_repeats_nothing() {
     let _alone = alone();
-    let mut random = Random::announced("kill drill");
+    let mut dice = random::announced("kill drill");
     let mut server = Server::start_with(&life(0));
     let api = server.api();
     let ids: Vec<String> = (0..SESSIONS).map(|_| api.session("drill")).collect();
@@ -229,7 +229,7 @@ fn killed_at_random_the_server_loses_and_repeats_nothing() {
             .collect();
         let mut kills = 0;
         for round in 1..=KILLS {
-            kills += kill_and_restart(&mut server, &mut random, round);
+            kills += kill_and_restart(&mut server, &mut dice, round);
             drill.pause.store(true, Ordering::Relaxed);
             logs.check(&server.api(), &drill.ledger);
             drill.pause.store(false, Ordering::Relaxed);
@@ -264,23 +264,23 @@ fn killed_at_random_the_server_loses_and_repeats_nothing() {
 #[test]
 fn killed_between_the_writes_of_sessions_their_rows_survive() {
     let _alone = alone();
-    let mut random = Random::announced("row drill");
+    let mut dice = random::announced("row drill");
     let mut server = Server::start_with(&[("STARCITE_EVENT_STORE_MAX_SIZE", "1MB")]);
     let mut rows: Vec<serde_json::Value> = Vec::new();
     for _ in 0..5 {
         let api = server.api();
-        for _ in 0..random.between(10, 60) {
+        for _ in 0..dice.between(10, 59) {
             let id = unique("row");
-            let body = serde_json::json!({"id": id, "title": random.text(10),
-                "metadata": {"a": random.text(5), "n": 1.50}});
+            let body = serde_json::json!({"id": id, "title": random::text(&mut dice, 10),
+                "metadata": {"a": random::text(&mut dice, 5), "n": 1.50}});
             api.post("/v1/sessions", &body).expect(201);
             let target = format!("/v1/sessions/{id}");
-            for version in 1..=random.between(1, 4) {
+            for version in 1..=dice.between(1, 3) {
                 let body = serde_json::json!({"metadata": {"b": version},
                     "expected_version": version});
                 api.patch(&target, &body).expect(200);
             }
-            if random.between(0, 2) == 0 {
+            if dice.below(2) == 0 {
                 api.post(&format!("{target}/archive"), &serde_json::json!({})).expect(200);
             }
             rows.push(api.row(&id));

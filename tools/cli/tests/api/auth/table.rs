@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use histories::dice::Dice;
 use serde_json::{Value, json};
 
 use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
 use crate::harness::phoenix::Phoenix;
-use crate::harness::random::Random;
+use crate::harness::random;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::tokens::{start, with};
@@ -43,13 +44,13 @@ struct Caller {
     owner: Option<&'static str>,
 }
 
-fn one_of(random: &mut Random, from: &[&'static str]) -> &'static str {
-    let place = random.between(0, from.len() as u64);
+fn one_of(dice: &mut Dice, from: &[&'static str]) -> &'static str {
+    let place = dice.below(from.len() as u64);
     from[usize::try_from(place).expect("it is below a length")]
 }
 
-fn draw(random: &mut Random) -> Caller {
-    let mut one_of = |from: &[&'static str]| one_of(random, from);
+fn draw(dice: &mut Dice) -> Caller {
+    let mut one_of = |from: &[&'static str]| one_of(dice, from);
     let given = |text: &'static str| Some(text).filter(|text| !text.is_empty());
     let is_own = one_of(&["yes", "no"]) == "yes";
     let kind = one_of(if is_own { &["user", "agent"] } else { &["user", "agent", "service"] });
@@ -168,7 +169,7 @@ fn requests(session: &str, n: u64) -> [(&'static str, Request); 8] {
 
 /// Tries all requests with random tokens.
 fn compare(issuer: &Issuer, api: &Api, draws: u64) {
-    let mut random = Random::announced("who may what");
+    let mut dice = random::announced("who may what");
     let mut made = Made::new();
     for (id, maker) in SESSIONS {
         let [tenant, kind, name] = maker;
@@ -177,7 +178,7 @@ fn compare(issuer: &Issuer, api: &Api, draws: u64) {
         made.insert(id.to_owned(), maker.map(str::to_owned));
     }
     for n in 0..draws {
-        let who = draw(&mut random);
+        let who = draw(&mut dice);
         let token = who.token(issuer, api, n);
         let ask = |request: &Request, expected: Result<(), &'static str>| {
             let answer = api.call(&with(&token, request.clone()));
@@ -186,7 +187,7 @@ fn compare(issuer: &Issuer, api: &Api, draws: u64) {
             assert_eq!(found, expected.map_err(|code| json!(code)), "{who:?}: {request:?}");
             body
         };
-        let session = one_of(&mut random, &["a1", "a2", "a3", "b1", "b2", "missing"]);
+        let session = one_of(&mut dice, &["a1", "a2", "a3", "b1", "b2", "missing"]);
         for (scope, request) in requests(session, n) {
             ask(&request, who.may(&made, session, scope));
         }

@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::TIMEOUT;
 use crate::harness::http::{Connection, Request};
-use crate::harness::random::Random;
 use crate::harness::server::Server;
 use crate::harness::session::{loose, numbered, unique};
+use crate::harness::{TIMEOUT, random};
 
 /// Heads (or whole requests) that must be answered with 400 and a closed connection. `$` stands for
 /// a second request that a lenient parser would accept.
@@ -181,23 +180,23 @@ fn a_request_in_pieces_is_one_request() {
 #[test]
 fn garbage_ends_a_connection_and_nothing_else() {
     let server = Server::shared();
-    let mut random = Random::announced("garbage");
+    let mut dice = random::announced("garbage");
     let valid = Request::post("/v1/sessions").json(&json!({})).bytes();
     for round in 0..300 {
         let mut bytes = match round % 3 {
             0 => {
-                let length = random.between(1, 4_000);
-                random.bytes(usize::try_from(length).expect("small"))
+                let length = dice.between(1, 3_999);
+                random::bytes(&mut dice, length)
             }
             _ => valid.clone(),
         };
         if round % 3 == 1 {
             // A valid request with one changed byte.
-            let place = usize::try_from(random.between(0, bytes.len() as u64)).expect("small");
-            bytes[place] = random.bytes(1)[0];
+            let place = dice.index(bytes.len());
+            bytes[place] = random::bytes(&mut dice, 1)[0];
         }
         if round % 3 == 2 {
-            let place = usize::try_from(random.between(0, bytes.len() as u64)).expect("small");
+            let place = dice.index(bytes.len());
             bytes.truncate(place);
         }
         let mut connection = Connection::open(server.address()).expect("it listens");

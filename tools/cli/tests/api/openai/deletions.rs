@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::http::Request;
-use crate::harness::random::Random;
+use crate::harness::random;
 use crate::harness::server::Server;
 use crate::harness::session::{Api, unique};
 
@@ -42,15 +42,15 @@ fn a_deletion_hides_the_newest_item_with_its_id() {
     let server = Server::shared();
     let api = server.api();
     let (items, session) = conversation(&api);
-    let mut random = Random::announced("deleted items");
+    let mut dice = random::announced("deleted items");
     let (mut expected, mut ever): (Vec<Value>, Vec<Value>) = (Vec::new(), Vec::new());
     for n in 0..300 {
         let mut one_of = |list: &[Value]| {
-            let place = random.between(0, list.len().max(1) as u64);
+            let place = dice.below(list.len().max(1) as u64);
             list.get(usize::try_from(place).expect("it is below a length")).cloned()
         };
         let earlier = one_of(&ever);
-        match (random.between(0, 8), earlier) {
+        match (dice.below(8), earlier) {
             (0..3, Some(item)) => {
                 let newest = expected.iter().rposition(|other| other["id"] == item["id"]);
                 assert_eq!(delete(&api, &items, &item), if newest.is_some() { 200 } else { 404 });
@@ -80,10 +80,10 @@ fn a_deletion_hides_the_newest_item_with_its_id() {
             let fork = api.post("/v1/sessions", &json!({"fork": {"session": id}})).expect(201);
             let forked = items.replace(id, fork["id"].as_str().expect("an id"));
             for items in [&forked, &items] {
-                let mut newest_first = all(&api, items, "desc", random.between(1, 30));
+                let mut newest_first = all(&api, items, "desc", dice.between(1, 29));
                 newest_first.reverse();
                 assert_eq!(newest_first, expected);
-                assert_eq!(all(&api, items, "asc", random.between(1, 30)), expected);
+                assert_eq!(all(&api, items, "asc", dice.between(1, 29)), expected);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::value::RawValue;
 
-use crate::harness::random::Random;
+use crate::harness::random;
 use crate::harness::session::Api;
 
 /// An event before it has a seq: a writer's `n`th of one session.
@@ -25,10 +25,10 @@ impl Origin {
     /// The payload, the same for every attempt; its length varies, and is sometimes large.
     pub(crate) fn payload(self) -> String {
         let Origin { session, writer, n } = self;
-        let mut random = Random::new(n * 1_000_003 + (writer * 1_009 + session) as u64);
-        let longest = if random.between(0, 50) == 0 { 40_000 } else { 800 };
-        let length = random.between(0, longest);
-        let fill = random.text(length);
+        let mut dice = random::seeded(n * 1_000_003 + (writer * 1_009 + session) as u64);
+        let longest = if dice.below(50) == 0 { 40_000 } else { 800 };
+        let length = dice.below(longest);
+        let fill = random::text(&mut dice, length);
         format!(r#"{{"session":{session},"writer":{writer},"n":{n},"fill":"{fill}"}}"#)
     }
 
