@@ -9,8 +9,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::client::{ATTEMPTS, CallResult, Client, Connection, ServerReply};
-use crate::ground::TIMEOUT;
-use crate::node::Node;
+use crate::fleet::client_address;
+use crate::harness::TIMEOUT;
 use crate::switch::{CLIENTS, NODES, address};
 
 /// The number of attempts before the client gets an error.
@@ -97,7 +97,7 @@ fn ask(client: &mut Client, request: &[u8], shared: &Shared) -> ServerReply {
     let mut sent = 0;
     let mut last = ServerReply { status: 502, attempts: 0, body: Vec::new() };
     for attempt in 0..ATTEMPTS_MAX as usize {
-        let node = Node::address((first + attempt) % NODES);
+        let node = client_address((first + attempt) % NODES);
         shared.repeated.fetch_add(u64::from(0 < attempt), Ordering::Relaxed);
         match client.ask(node, request) {
             CallResult::Answer(answer) => {

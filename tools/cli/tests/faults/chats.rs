@@ -8,8 +8,10 @@ use std::thread::{self, JoinHandle};
 use serde_json::{Value, json};
 
 use crate::client::{CallResult, Client};
-use crate::ground::{TIMEOUT, rest, until};
-use crate::node::Node;
+use crate::fleet::client_address;
+use crate::ground::rest;
+use crate::harness::TIMEOUT;
+use crate::harness::wait::until;
 use crate::switch::NODES;
 
 /// The tokens of an answer.
@@ -146,7 +148,7 @@ impl Caller {
         );
         let mut known = None;
         until(&format!("{method} {target}"), || {
-            let address = Node::address(self.node);
+            let address = client_address(self.node);
             self.node = (self.node + 1) % NODES;
             let CallResult::Answer(reply) = self.client.ask(address, request.as_bytes()) else {
                 return false;

@@ -2,8 +2,9 @@
 
 use histories::dice::{Dice, Salt};
 
-use crate::ground::{rest, seed, size, until};
-use crate::node::GROUPS;
+use crate::ground::{rest, seed, size};
+use crate::harness::cluster::GROUPS;
+use crate::harness::wait::until;
 use crate::stage::Stage;
 use crate::switch::NODES;
 

@@ -1,39 +1,88 @@
-//! The cluster under test: three nodes connected by the switch.
+//! The cluster under test: its nodes run in network namespaces, which the switch connects.
 
+use std::fs;
+use std::net::SocketAddr;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::{fs, thread};
+use std::sync::Arc;
 
 use model::cluster::{NameTag, name_tag, replicas};
 use model::ids::GroupId;
 
 use crate::client::{CallResult, Client};
-use crate::ground::{size, until};
-use crate::node::{GROUPS, NAMES, Node};
-use crate::switch::{NODES, Switch};
+use crate::ground::size;
+use crate::harness::cluster::{Cluster, GROUPS};
+use crate::harness::confined::BINARY;
+use crate::harness::directory::Directory;
+use crate::harness::server::Server;
+use crate::harness::wait::until;
+use crate::switch::{NODES, Switch, address};
 
-/// Three nodes, some of which may be down. Its thread is in the clients' network.
+/// The nodes' port for clients.
+const PORT: u16 = 4000;
+/// The nodes' port for peers.
+const PEER_PORT: u16 = 4100;
+/// The names of the nodes.
+pub(crate) const NAMES: [&str; NODES] = ["a", "b", "c"];
+/// The number of shards of each node.
+pub(crate) const SHARDS: u32 = 2;
+/// Small stores make a node write chunks and checkpoints all the time.
+const STORES: [&str; NODES] = ["64MB", "1MB", "2GB"];
+
+/// A cluster on three hosts. Nodes from the fourth on share the hosts of the first three, at the
+/// next ports. The test's thread is in the clients' network.
 #[derive(Debug)]
 pub(crate) struct Fleet {
-    pub(crate) nodes: Vec<Node>,
+    cluster: Cluster,
     pub(crate) switch: Switch,
-    directory: PathBuf,
+}
+
+/// Drills only read the cluster. They start its nodes through the fleet, which knows their hosts.
+impl Deref for Fleet {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }
 
 impl Fleet {
-    /// Creates the nodes without starting them.
-    pub(crate) fn new(switch: Switch, per_zone: Option<usize>) -> Fleet {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("faults-{}-{count}", std::process::id());
+    /// Creates the nodes without starting them. With `per_zone`, each host is a zone of that many
+    /// nodes. `binary` is as in [`Fleet::install`].
+    pub(crate) fn new(switch: Switch, per_zone: Option<usize>, binary: Option<&Path>) -> Fleet {
         // Nodes with separate disks affect each other differently from those that share one.
-        let is_in_memory = 0 < size("DRILL_MEMORY", 0);
-        let place = if is_in_memory { "/dev/shm" } else { env!("CARGO_TARGET_TMPDIR") };
-        let directory = Path::new(place).join(name);
-        let nodes = (0..NODES * per_zone.unwrap_or(1))
-            .map(|place| Node::new(place, per_zone, &directory))
-            .collect();
-        Fleet { nodes, switch, directory }
+        let directory = Arc::new(match size("DRILL_MEMORY", 0) {
+            0 => Directory::new(),
+            _ => Directory::below(Path::new("/dev/shm")),
+        });
+        let places = 0..NODES * per_zone.unwrap_or(1);
+        let names: Vec<String> = places.clone().map(name).collect();
+        let member = |place: usize| {
+            let folder = directory.path().join(&names[place]);
+            fs::create_dir(&folder).expect("a directory can be made");
+            let data = folder.join("data");
+            let mut node = Server::at(client_address(place), Arc::clone(&directory), data);
+            node.binary = binary_or_current(binary);
+            node.unset("STARCITE_BIND");
+            node.add_environment(&[
+                ("STARCITE_CORES", "1"),
+                ("STARCITE_SHARDS", &SHARDS.to_string()),
+                ("STARCITE_EVENT_STORE_MAX_SIZE", STORES[place % NODES]),
+            ]);
+            if per_zone.is_some() {
+                node.add_environment(&[
+                    ("STARCITE_ZONE", NAMES[place % NODES]),
+                    ("STARCITE_WRITE_NODE_IDS", &names.join(",")),
+                ]);
+            }
+            (name(place), listener(place, PEER_PORT), node)
+        };
+        Fleet { cluster: Cluster::of(places.map(member).collect()), switch }
+    }
+
+    /// Sets a node's binary for its next start; `None` for the current one.
+    pub(crate) fn install(&mut self, node: usize, binary: Option<&Path>) {
+        self.cluster.nodes[node].binary = binary_or_current(binary);
     }
 
     /// Starts all nodes and waits until all are ready.
@@ -44,28 +93,22 @@ impl Fleet {
 
     /// Starts a node without waiting.
     pub(crate) fn spawn(&mut self, node: usize) {
-        self.nodes[node].spawn(self.switch.host(node % NODES));
+        let host = self.switch.host(node % NODES);
+        host.inside(|| self.cluster.spawn(node)).expect("a network can be entered");
     }
 
-    /// Waits until every running node is ready.
-    pub(crate) fn await_ready(&mut self) {
-        for node in 0..self.nodes.len() {
-            until("a node is ready", || {
-                !self.nodes[node].is_up() || get(node, "/health/ready").is_some()
-            });
-        }
+    pub(crate) fn kill(&mut self, node: usize) {
+        self.cluster.kill(node);
+    }
+
+    /// Stops a node, which must end with status 0.
+    pub(crate) fn stop(&mut self, node: usize) {
+        self.cluster.stop(node);
     }
 
     /// The number of groups that a node leads.
     pub(crate) fn led(&self, node: usize) -> u64 {
-        let mut metrics = None;
-        until("a node tells its metrics", || {
-            metrics = get(node, "/metrics");
-            metrics.is_some()
-        });
-        let text = String::from_utf8(metrics.expect("it has answered")).expect("metrics are text");
-        let series = text.lines().filter(|line| line.starts_with("starcite_groups_led{"));
-        series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+        self.sum(node, "starcite_groups_led")
     }
 
     /// Waits until every group is led by its default leader.
@@ -76,9 +119,14 @@ impl Fleet {
         until("each leads what it should", || (0..NODES).all(is_orderly));
     }
 
-    /// Runs a command in a node's data directory; returns whether it succeeded, and its output.
+    /// Runs a command on a node's host and data directory; returns whether it succeeded, and its
+    /// output.
     pub(crate) fn run(&self, node: usize, words: &[&str]) -> (bool, String) {
-        self.nodes[node].run(self.switch.host(node % NODES), words)
+        let (mut command, host) = (self.nodes[node].command(), self.switch.host(node % NODES));
+        let output = host.inside(|| command.args(words).output()).expect("a network is entered");
+        let output = output.expect("the binary can be started");
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.success(), String::from_utf8_lossy(&text).trim_end().to_owned())
     }
 
     /// Drains a node, as the runbook does.
@@ -95,26 +143,14 @@ impl Fleet {
     /// Runs a command that must succeed.
     pub(crate) fn says(&self, node: usize, words: &[&str]) -> String {
         let (succeeded, text) = self.run(node, words);
-        assert!(succeeded, "{words:?} at {}: {text}", self.nodes[node].name());
+        assert!(succeeded, "{words:?} at {}: {text}", name(node));
         text
     }
 }
 
-impl Drop for Fleet {
-    fn drop(&mut self) {
-        let panicking = thread::panicking();
-        for node in &mut self.nodes {
-            node.kill();
-            let log = node.log();
-            if panicking {
-                let tail: Vec<&str> = log.lines().rev().take(30).collect();
-                tail.iter().rev().for_each(|line| println!("{}: {line}", node.name()));
-            } else {
-                assert!(!log.contains("panicked at"), "a node panicked:\n{log}");
-            }
-        }
-        let _ = fs::remove_dir_all(&self.directory);
-    }
+/// A node's address for clients.
+pub(crate) fn client_address(node: usize) -> SocketAddr {
+    listener(node, PORT)
 }
 
 /// The default leader of a group.
@@ -126,8 +162,24 @@ pub(crate) fn leader(group: GroupId) -> usize {
 
 /// The body of a successful GET request.
 pub(crate) fn get(node: usize, target: &str) -> Option<Vec<u8>> {
-    match Client::new().get(Node::address(node), target) {
+    match Client::new().get(client_address(node), target) {
         CallResult::Answer(answer) if answer.status == 200 => Some(answer.body),
         CallResult::Answer(_) | CallResult::NotSent | CallResult::Lost => None,
     }
+}
+
+/// The current binary is that of this build, unless `DRILL_BINARY` names another, such as that of a
+/// package.
+fn binary_or_current(binary: Option<&Path>) -> PathBuf {
+    let current = || std::env::var_os("DRILL_BINARY").unwrap_or(BINARY.into()).into();
+    binary.map_or_else(current, Path::to_owned)
+}
+
+fn name(place: usize) -> String {
+    NAMES[place % NODES].repeat(1 + place / NODES)
+}
+
+fn listener(place: usize, first_port: u16) -> SocketAddr {
+    let port = first_port + u16::try_from(place / NODES).expect("nodes are few");
+    SocketAddr::from((address(place % NODES), port))
 }

@@ -6,7 +6,7 @@ use histories::verdict::{Findings, Kind};
 use histories::{checker, tail_checker};
 
 use crate::fleet::get;
-use crate::ground::until;
+use crate::harness::wait::until;
 use crate::record::{Record, SESSIONS, page};
 use crate::switch::NODES;
 

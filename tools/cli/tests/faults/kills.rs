@@ -2,8 +2,8 @@
 
 use histories::dice::{Dice, Salt};
 
+use crate::fleet::NAMES;
 use crate::ground::{rest, seed, size};
-use crate::node::NAMES;
 use crate::stage::Stage;
 use crate::switch::NODES;
 

@@ -15,8 +15,10 @@ use tungstenite::{Error, HandshakeError, Message, WebSocket};
 
 use crate::balancer::balancer;
 use crate::client::{CallResult, Client};
-use crate::ground::{TIMEOUT, rest, size, until};
-use crate::node::Node;
+use crate::fleet::client_address;
+use crate::ground::{rest, size};
+use crate::harness::TIMEOUT;
+use crate::harness::wait::until;
 use crate::record::{Record, SESSIONS, events, page};
 use crate::switch::NODES;
 
@@ -39,7 +41,7 @@ pub(crate) fn create(record: &Record) {
     for (session, id) in record.ids.iter().enumerate() {
         record.history(session).create_asked = Some(record.now());
         let body = format!(r#"{{"id":"{id}"}}"#);
-        let address = Node::address(session % NODES);
+        let address = client_address(session % NODES);
         // An earlier attempt may have created it.
         until("a session is made", || match client.post(address, "/v1/sessions", &body) {
             CallResult::Answer(answer) => matches!(answer.status, 201 | 409),
@@ -146,7 +148,7 @@ impl ClientLoop {
     }
 
     fn address(&self) -> SocketAddr {
-        self.node.map_or_else(balancer, Node::address)
+        self.node.map_or_else(balancer, client_address)
     }
 
     fn rest(&mut self) {
@@ -343,7 +345,7 @@ fn open(
     node: usize,
     cursor: u64,
 ) -> io::Result<WebSocket<TcpStream>> {
-    let address = Node::address(node);
+    let address = client_address(node);
     let stream = TcpStream::connect_timeout(&address, Duration::from_millis(500))?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     stream.set_write_timeout(Some(Duration::from_secs(2)))?;

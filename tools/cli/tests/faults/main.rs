@@ -2,10 +2,10 @@
 //! cuts packets. Clients record all requests and responses. The records are checked after the
 //! faults.
 //!
-//! In reading order: `ground` has the requirements on the machine; `switch` and `throttle`
-//! simulate faults; `node` and `fleet` run the real cluster; `client` and `balancer`
-//! connect to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the
-//! records; `stage` combines all of them. The other modules are tests.
+//! In reading order: `ground` has the requirements on the machine; `switch` and `throttle` simulate
+//! faults; `fleet` puts the cluster of `harness` behind the switch; `client` and `balancer` connect
+//! to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
+//! `stage` combines all of them. The other modules are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
 
@@ -32,8 +32,6 @@ mod load;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
-mod node;
-#[cfg(test)]
 mod record;
 #[cfg(test)]
 mod restarts;
@@ -53,3 +51,22 @@ mod upgrades_then_archive;
 mod upkeep;
 #[cfg(test)]
 mod zones;
+
+/// The part of the black-box tests' harness that runs real nodes.
+#[cfg(test)]
+#[path = "../harness"]
+#[expect(dead_code, reason = "only the black-box tests use all of it")]
+mod harness {
+    pub(crate) mod cluster;
+    pub(crate) mod confined;
+    pub(crate) mod directory;
+    pub(crate) mod http;
+    pub(crate) mod on_three_nodes;
+    pub(crate) mod server;
+    pub(crate) mod session;
+    pub(crate) mod wait;
+    pub(crate) mod ws;
+
+    /// The timeout of a start, a stop or a response. Drills slow their nodes down on purpose.
+    pub(crate) const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(180);
+}

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use histories::time::MILLI;
 
+use crate::fleet::NAMES;
 use crate::ground::{rest, size};
-use crate::node::NAMES;
 use crate::stage::Stage;
 use crate::switch::{Link, NODES};
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::client::{CallResult, ServerReply};
-use crate::ground::until;
+use crate::harness::wait::until;
 
 /// The number of sessions: enough for each node to lead some.
 pub(crate) const SESSIONS: usize = 8;

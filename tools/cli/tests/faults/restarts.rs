@@ -1,8 +1,8 @@
 //! Planned restarts with the runbook's steps, and the interruption in each step.
 
-use crate::fleet::get;
-use crate::ground::{rest, size, until};
-use crate::node::NAMES;
+use crate::fleet::{NAMES, get};
+use crate::ground::{rest, size};
+use crate::harness::wait::until;
 use crate::stage::Stage;
 use crate::switch::NODES;
 
@@ -28,7 +28,7 @@ fn restart(stage: &mut Stage, node: usize) {
         until("it leads nothing", || stage.fleet.led(node) == 0);
     });
     part(stage, "stopped", |stage| {
-        assert_eq!(stage.fleet.nodes[node].stop().code(), Some(0), "it stops in order");
+        stage.fleet.stop(node);
     });
     part(stage, "started", |stage| {
         stage.fleet.spawn(node);

@@ -4,9 +4,10 @@
 use model::ids::Placement;
 
 use crate::figures::{Phase, print_ratio};
-use crate::fleet::leader;
-use crate::ground::{rest, size, skipped, until};
-use crate::node::{GROUPS, SHARDS};
+use crate::fleet::{SHARDS, leader};
+use crate::ground::{rest, size, skipped};
+use crate::harness::cluster::GROUPS;
+use crate::harness::wait::until;
 use crate::record::SESSIONS;
 use crate::stage::Stage;
 use crate::switch::{Link, NODES};
@@ -44,7 +45,7 @@ impl Sickness {
     fn begin(self, stage: &Stage) -> std::io::Result<Option<Throttle>> {
         let node = &stage.fleet.nodes[NODE];
         match self {
-            Sickness::Disk => Throttle::disk(node.pid(), &node.data(), DISK_WRITES).map(Some),
+            Sickness::Disk => Throttle::disk(node.pid(), node.data(), DISK_WRITES).map(Some),
             Sickness::Cpu => Throttle::cpu(node.pid(), CPU_PERCENT).map(Some),
             Sickness::Network => {
                 let link = Link { loss_permille: LOSS_PERMILLE, ..Link::default() };

@@ -70,8 +70,7 @@ impl Stage {
             }
         };
         switch.host(CLIENTS).enter().expect("a network can be entered");
-        let mut fleet = Fleet::new(switch, per_zone);
-        fleet.nodes.iter_mut().for_each(|node| node.install(binary));
+        let mut fleet = Fleet::new(switch, per_zone, binary);
         fleet.start();
         let record = Arc::new(Record::new());
         load::create(&record);
@@ -113,7 +112,7 @@ impl Stage {
     pub(crate) fn kill(&mut self, what: &'static str, nodes: &[usize]) {
         let at = self.record.now();
         for node in nodes {
-            self.fleet.nodes[*node].kill();
+            self.fleet.kill(*node);
         }
         self.hit(what, at);
     }

@@ -4,8 +4,10 @@ use std::path::Path;
 
 use crate::chats::Chats;
 use crate::doubling::double;
-use crate::ground::{rest, until};
-use crate::node::{GROUPS, NAMES};
+use crate::fleet::NAMES;
+use crate::ground::rest;
+use crate::harness::cluster::GROUPS;
+use crate::harness::wait::until;
 use crate::stage::Stage;
 use crate::switch::NODES;
 
@@ -16,8 +18,8 @@ const TOGETHER_MS: u64 = 2_000;
 fn replace(stage: &mut Stage, node: usize, binary: Option<&Path>) {
     stage.fleet.drain(node);
     until("it leads nothing", || stage.fleet.led(node) == 0);
-    assert_eq!(stage.fleet.nodes[node].stop().code(), Some(0), "it stops in order");
-    stage.fleet.nodes[node].install(binary);
+    stage.fleet.stop(node);
+    stage.fleet.install(node, binary);
     stage.fleet.spawn(node);
     stage.fleet.undrain(node);
     stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
@@ -57,13 +59,13 @@ fn an_older_cluster_is_upgraded_node_by_node() {
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
     stage.phase_and_ready(format!("{name} cannot go back"), |stage| {
-        stage.fleet.nodes[0].kill();
+        stage.fleet.kill(0);
         std::fs::remove_dir_all(stage.fleet.nodes[0].data()).expect("its data can be removed");
-        stage.fleet.nodes[0].install(Some(&old));
+        stage.fleet.install(0, Some(&old));
         stage.fleet.spawn(0);
         until("it is refused", || stage.fleet.nodes[1].log().contains("its version is not next"));
-        stage.fleet.nodes[0].kill();
-        stage.fleet.nodes[0].install(None);
+        stage.fleet.kill(0);
+        stage.fleet.install(0, None);
         stage.fleet.spawn(0);
     });
     chats.finish();

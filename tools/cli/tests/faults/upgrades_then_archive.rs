@@ -5,19 +5,19 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::ground::until;
-use crate::node::NAMES;
+use crate::fleet::NAMES;
+use crate::harness::confined::BINARY;
+use crate::harness::wait::until;
 use crate::record::SESSIONS;
 use crate::stage::Stage;
 
 /// A script that starts the current binary with an archive in a shared directory.
 fn with_archive(folder: &Path) -> PathBuf {
-    let binary = env!("CARGO_BIN_EXE_starcite");
     let archive = folder.join("archive");
     let program = folder.join("with-archive");
     let script = format!(
         "#!/bin/sh\nexport STARCITE_ARCHIVE_ADAPTER=local STARCITE_ARCHIVE_DIR='{}'\n\
-         export STARCITE_ARCHIVE_FLUSH_INTERVAL_MS=200\nexec '{binary}' \"$@\"\n",
+         export STARCITE_ARCHIVE_FLUSH_INTERVAL_MS=200\nexec '{BINARY}' \"$@\"\n",
         archive.display()
     );
     fs::write(&program, script).expect("a file can be written");
@@ -28,8 +28,8 @@ fn with_archive(folder: &Path) -> PathBuf {
 /// Restarts a node with another program, as `docs/operating/upgrades.md` describes.
 fn replace(stage: &mut Stage, node: usize, program: Option<&Path>) {
     stage.fleet.drain(node);
-    assert_eq!(stage.fleet.nodes[node].stop().code(), Some(0), "it stops in order");
-    stage.fleet.nodes[node].install(program);
+    stage.fleet.stop(node);
+    stage.fleet.install(node, program);
     stage.fleet.spawn(node);
     stage.fleet.undrain(node);
     stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
@@ -45,7 +45,7 @@ fn an_upgraded_cluster_is_given_an_archive() {
     let Some(old) = services::released_binary() else { return };
     let Some(mut stage) = Stage::of_binary("upgrade, then archive", &old) else { return };
     // Next to the nodes' directories, so that it is deleted with them.
-    let folder = stage.fleet.nodes[0].data().join("../..");
+    let folder = stage.fleet.nodes[0].directory().to_owned();
     let program = with_archive(&folder);
     for (node, name) in NAMES.iter().enumerate() {
         stage.phase_and_ready(format!("{name} is upgraded"), |stage| replace(stage, node, None));

@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use crate::ground::{rest, size, skipped, until};
-use crate::node::NAMES;
+use crate::fleet::NAMES;
+use crate::ground::{rest, size, skipped};
+use crate::harness::wait::until;
 use crate::stage::Stage;
 use crate::switch::NODES;
 use crate::throttle::Throttle;
@@ -17,7 +18,7 @@ const SLOW_MS: u64 = 3_000;
 fn roll(stage: &mut Stage, node: usize) {
     stage.fleet.drain(node);
     until("it leads nothing", || stage.fleet.led(node) == 0);
-    assert_eq!(stage.fleet.nodes[node].stop().code(), Some(0), "it stops in order");
+    stage.fleet.stop(node);
     stage.fleet.spawn(node);
     stage.fleet.undrain(node);
     stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
@@ -42,7 +43,7 @@ fn a_rolling_restart_is_invisible_to_clients() {
 /// Limits the disk of a node; returns whether that is possible here.
 fn slow(stage: &Stage, node: usize) -> bool {
     let node = &stage.fleet.nodes[node];
-    match Throttle::disk(node.pid(), &node.data(), SLOW_WRITES) {
+    match Throttle::disk(node.pid(), node.data(), SLOW_WRITES) {
         Ok(_throttle) => {
             rest(SLOW_MS);
             true
@@ -84,7 +85,7 @@ fn a_slow_disk_and_an_empty_one_lose_nothing() {
 
 /// Restarts a node with an empty data directory.
 fn replace(stage: &mut Stage, node: usize) {
-    stage.fleet.nodes[node].kill();
+    stage.fleet.kill(node);
     fs::remove_dir_all(stage.fleet.nodes[node].data()).expect("its data can be removed");
     let at = stage.record.now();
     stage.record.await_progress(at);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::ground::{rest, size, until};
+use crate::ground::{rest, size};
+use crate::harness::wait::until;
 use crate::stage::Stage;
 use crate::switch::{Link, NODES};
 

@@ -1,13 +1,12 @@
 //! Real processes that form a cluster from their configuration.
 
-use std::sync::Arc;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
-use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::{Api, numbered, unique};
@@ -15,9 +14,12 @@ use crate::harness::wait::until;
 
 pub(crate) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 
+/// The number of Raft groups.
+pub(crate) const GROUPS: u32 = 16;
 pub(crate) const SECRET: &str = "what only these nodes know";
 
-/// A cluster on this machine, some of whose nodes may be down.
+/// A cluster, some of whose nodes may be down.
+#[derive(Debug)]
 pub(crate) struct Cluster {
     /// The nodes' peer ports.
     pub(crate) ports: Vec<u16>,
@@ -41,24 +43,20 @@ impl Cluster {
 
     /// A stopped cluster of `count` nodes, the first three of which hold data.
     pub(crate) fn stopped(count: usize) -> Cluster {
-        let names = &NAMES[..count];
-        let ports: Vec<u16> = names.iter().map(|_| free_port()).collect();
-        let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
-        let list: Vec<String> = names.iter().zip(&ports).map(entry).collect();
-        let node = |name: &&str| {
-            let directory = Arc::new(Directory::for_server());
-            let data = directory.path().join("data");
-            let mut server = Server::stopped(directory, data);
-            server.set_environment(&[
-                ("NODE_NAME", name),
-                ("CLUSTER_NODES", &list.join(",")),
-                ("SECRET_KEY_BASE", SECRET),
-                ("STARCITE_WRITE_NODE_IDS", "a,b,c"),
-                ("STARCITE_NUM_GROUPS", "16"),
-            ]);
-            server
-        };
-        Cluster { nodes: names.iter().map(node).collect(), up: vec![false; count], ports }
+        let node = |name: &&str| ((*name).to_owned(), local(free_port()), Server::unstarted());
+        let mut cluster = Cluster::of(NAMES[..count].iter().map(node).collect());
+        for node in &mut cluster.nodes {
+            node.add_environment(&[("STARCITE_WRITE_NODE_IDS", "a,b,c")]);
+        }
+        cluster
+    }
+
+    /// A cluster of stopped servers, each with its name and its address for peers.
+    pub(crate) fn of(members: Vec<(String, SocketAddr, Server)>) -> Cluster {
+        let list: Vec<String> = members.iter().map(|(name, peer, _)| entry(name, *peer)).collect();
+        let ports = members.iter().map(|(_, peer, _)| peer.port()).collect();
+        let nodes = members.into_iter().map(|(name, _, server)| member(server, &name, &list));
+        Cluster { ports, nodes: nodes.collect(), up: vec![false; list.len()] }
     }
 
     /// Adds a stopped node. It knows all others, but is not in their configuration. Returns its
@@ -67,35 +65,31 @@ impl Cluster {
         let place = self.nodes.len();
         let name = NAMES[place];
         self.ports.push(free_port());
-        let names = &NAMES[..=place];
-        let entry = |(name, port): (&&str, &u16)| format!("{name}@127.0.0.1:{port}");
-        let list: Vec<String> = names.iter().zip(&self.ports).map(entry).collect();
-        let directory = Arc::new(Directory::for_server());
-        let data = directory.path().join("data");
-        let mut server = Server::stopped(directory, data);
-        server.set_environment(&[
-            ("NODE_NAME", name),
-            ("CLUSTER_NODES", &list.join(",")),
-            ("SECRET_KEY_BASE", SECRET),
-            ("STARCITE_NUM_GROUPS", "16"),
-        ]);
-        self.nodes.push(server);
+        let peers = NAMES.iter().zip(&self.ports);
+        let list: Vec<String> = peers.map(|(name, port)| entry(name, local(*port))).collect();
+        self.nodes.push(member(Server::unstarted(), name, &list));
         self.up.push(false);
         (place, name, list[place].clone())
     }
 
+    /// Waits until every running node is ready.
     pub(crate) fn await_ready(&self) {
-        for node in self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node) {
-            until("a node is ready", || {
-                let answer = Api::new(node.address()).try_call(&Request::get("/health/ready"));
-                answer.is_ok_and(|answer| answer.status == 200)
-            });
-        }
+        self.running().for_each(Server::await_ready);
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Server> {
+        self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node)
     }
 
     /// A metric of a node, summed over its shards.
     pub(crate) fn sum(&self, node: usize, name: &str) -> u64 {
-        let metrics = Api::new(self.nodes[node].address()).get("/metrics").text();
+        let mut answer = None;
+        until("a node serves its metrics", || {
+            let api = Api::new(self.nodes[node].address());
+            answer = api.try_call(&Request::get("/metrics")).ok().filter(|it| it.status == 200);
+            answer.is_some()
+        });
+        let metrics = answer.expect("the node has responded").text();
         let series = metrics.lines().filter(|line| line.starts_with(&format!("{name}{{")));
         series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
     }
@@ -118,8 +112,7 @@ impl Cluster {
     }
 
     pub(crate) fn restart(&mut self, node: usize) {
-        self.nodes[node].spawn();
-        self.up[node] = true;
+        self.spawn(node);
         self.await_ready();
     }
 
@@ -166,7 +159,7 @@ impl Cluster {
 
     /// Checks that every running node has every event once and in order.
     pub(crate) fn check(&self, sessions: &[String], events: u64) {
-        for node in self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node) {
+        for node in self.running() {
             for session in sessions {
                 let target = format!("/v1/sessions/{session}/events?cursor=0&limit=1000");
                 let mut found = Value::Null;
@@ -191,4 +184,24 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Configures a server as the node `name` of the cluster that `list` describes.
+fn member(mut server: Server, name: &str, list: &[String]) -> Server {
+    server.add_environment(&[
+        ("NODE_NAME", name),
+        ("CLUSTER_NODES", &list.join(",")),
+        ("SECRET_KEY_BASE", SECRET),
+        ("STARCITE_NUM_GROUPS", &GROUPS.to_string()),
+    ]);
+    server
+}
+
+/// A node's entry in `CLUSTER_NODES`.
+fn entry(name: &str, peer: SocketAddr) -> String {
+    format!("{name}@{peer}")
+}
+
+fn local(port: u16) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }

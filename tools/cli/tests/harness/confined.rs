@@ -17,7 +17,8 @@ use seccompiler::{
 };
 
 pub(crate) const VARIABLE: &str = "IT_CONFINED";
-const BINARY: &str = env!("CARGO_BIN_EXE_starcite");
+/// The binary of this build.
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_starcite");
 /// The user and the group without rights.
 const NOBODY: u32 = 65_534;
 const LOCKED_BYTES: u64 = 64 * 1024;

@@ -27,7 +27,7 @@ impl Directory {
         Directory::below(&services::in_memory_or(disk()))
     }
 
-    fn below(place: &Path) -> Directory {
+    pub(crate) fn below(place: &Path) -> Directory {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("starcite-{}-{count}", std::process::id());

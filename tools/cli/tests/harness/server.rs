@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
-use crate::harness::confined;
+use crate::harness::confined::{self, BINARY};
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
 use crate::harness::session::Api;
@@ -53,7 +53,12 @@ pub(crate) fn free_port() -> u16 {
 
 /// The binary under test with a clean environment.
 pub(crate) fn starcite() -> Command {
-    let mut command = confined::command();
+    clean(Path::new(BINARY))
+}
+
+fn clean(binary: &Path) -> Command {
+    let is_own = binary == Path::new(BINARY);
+    let mut command = if is_own { confined::command() } else { Command::new(binary) };
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
     command.env("RUST_BACKTRACE", "1").stdin(Stdio::null());
     command
@@ -62,8 +67,14 @@ pub(crate) fn starcite() -> Command {
 /// `starcite serve` on a directory and a port, without authentication; on two cores if possible, so
 /// that some requests need both.
 pub(crate) fn serve(directory: &Path, port: u16) -> Command {
-    let mut command = starcite();
-    command.arg("serve").env("STARCITE_AUTH_MODE", "none").env("STARCITE_BIND", "127.0.0.1");
+    let mut command = configured(Path::new(BINARY), directory, port);
+    command.arg("serve");
+    command
+}
+
+fn configured(binary: &Path, directory: &Path, port: u16) -> Command {
+    let mut command = clean(binary);
+    command.env("STARCITE_AUTH_MODE", "none").env("STARCITE_BIND", "127.0.0.1");
     command.env("STARCITE_DATA_DIR", directory).env("PORT", port.to_string());
     let cores = thread::available_parallelism().map_or(1, usize::from).min(2);
     command.env("STARCITE_CORES", cores.to_string()).env("STARCITE_SHARDS", "2");
@@ -75,7 +86,9 @@ pub(crate) fn serve(directory: &Path, port: u16) -> Command {
 pub(crate) struct Server {
     directory: Arc<Directory>,
     data: PathBuf,
-    port: u16,
+    /// The binary for the next start.
+    pub(crate) binary: PathBuf,
+    address: SocketAddr,
     /// The port for health checks, if it is not the public one.
     ops_port: Option<u16>,
     environment: Vec<(String, String)>,
@@ -124,10 +137,16 @@ impl Server {
 
     /// A stopped server on `data`, which may be outside its temporary directory.
     pub(crate) fn stopped(directory: Arc<Directory>, data: PathBuf) -> Server {
+        Server::at(SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())), directory, data)
+    }
+
+    /// A stopped server that its clients will reach at `address`.
+    pub(crate) fn at(address: SocketAddr, directory: Arc<Directory>, data: PathBuf) -> Server {
         Server {
             directory,
             data,
-            port: free_port(),
+            binary: BINARY.into(),
+            address,
             ops_port: None,
             environment: Vec::new(),
             unset: Vec::new(),
@@ -188,13 +207,17 @@ impl Server {
     /// If it ends or is not ready in time.
     pub(crate) fn run(&mut self) {
         self.spawn();
+        self.await_ready();
+    }
+
+    /// # Panics
+    /// If the server ends or is not ready in time.
+    pub(crate) fn await_ready(&self) {
         let start = Instant::now();
         while !self.is_ready() {
-            let child = self.child.as_mut().expect("it was just started");
-            if let Some(status) = child.try_wait().expect("a child can be asked") {
-                self.reap();
-                panic!("the server ended at its start with {status}:\n{}", self.log());
-            }
+            // Both outputs close when the process ends.
+            let has_ended = self.readers.iter().all(JoinHandle::is_finished);
+            assert!(!has_ended, "the server has ended:\n{}", self.log());
             assert!(start.elapsed() < TIMEOUT, "the server is not ready:\n{}", self.log());
             thread::sleep(Duration::from_millis(10));
         }
@@ -209,12 +232,8 @@ impl Server {
     /// Starts the server without waiting.
     pub(crate) fn spawn(&mut self) {
         assert!(self.child.is_none(), "it runs already");
-        let mut command = serve(&self.data, self.port);
-        for name in &self.unset {
-            command.env_remove(name);
-        }
-        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut command = self.command();
+        command.arg("serve").stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary can be started");
         let outputs: [Box<dyn Read + Send>; 2] = [
             Box::new(child.stdout.take().expect("it is piped")),
@@ -225,6 +244,16 @@ impl Server {
             self.readers.push(thread::spawn(move || collect(output, &log)));
         }
         self.child = Some(child);
+    }
+
+    /// The server's binary with the server's environment, and no arguments.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = configured(&self.binary, &self.data, self.address.port());
+        for name in &self.unset {
+            command.env_remove(name);
+        }
+        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command
     }
 
     fn is_ready(&self) -> bool {
@@ -279,11 +308,11 @@ impl Server {
 
     /// The server's address for clients.
     pub(crate) fn address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
+        self.address
     }
 
     fn ops_address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.ops_port.unwrap_or(self.port)))
+        SocketAddr::new(self.address.ip(), self.ops_port.unwrap_or(self.address.port()))
     }
 
     /// A client of the port for health checks.
@@ -333,7 +362,7 @@ impl Drop for Server {
         if thread::panicking() {
             let tail: Vec<&str> = log.lines().rev().take(40).collect();
             for line in tail.iter().rev() {
-                println!("server: {line}");
+                println!("server at {}: {line}", self.address);
             }
         } else {
             assert!(!log.contains("panicked at"), "the server panicked:\n{log}");
