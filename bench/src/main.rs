@@ -17,42 +17,32 @@ use clap::{CommandFactory, Parser};
 
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
+use crate::scenario::{
+    append, archive, chats, cores, disk, log, pipe, restart, smoke, tail, topics,
+};
 
 mod address;
-mod append;
-mod archive;
-mod chats;
 mod client;
-mod cores;
 mod cpu;
-mod disk;
 mod filler;
 mod follow;
 mod hog;
 mod leftovers;
 mod load;
 mod load_result;
-mod log;
 mod null_disk;
 mod options;
 mod pace;
 mod peer;
-mod pipe;
-#[cfg(feature = "raft-engine")]
-mod raft_engine;
 mod redis;
 mod relay;
 mod report;
 mod request;
-mod restart;
 mod scenario;
 mod scratch;
 mod server;
-mod smoke;
-mod tail;
 #[cfg(test)]
 mod tests;
-mod topics;
 mod workload;
 
 /// The server's allocator, which the threads of `cores` share.

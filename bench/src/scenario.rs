@@ -1,4 +1,18 @@
-//! Helpers for all scenarios: rounds, background load, server, figures.
+//! The scenarios, and what they share: rounds, background load, server, figures.
+
+pub(crate) mod append;
+pub(crate) mod archive;
+pub(crate) mod chats;
+pub(crate) mod cores;
+pub(crate) mod disk;
+pub(crate) mod log;
+pub(crate) mod pipe;
+#[cfg(feature = "raft-engine")]
+mod raft_engine;
+pub(crate) mod restart;
+pub(crate) mod smoke;
+pub(crate) mod tail;
+pub(crate) mod topics;
 
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

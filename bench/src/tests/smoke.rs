@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use crate::options::Common;
 use crate::report::Report;
-use crate::smoke;
+use crate::scenario::smoke;
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.

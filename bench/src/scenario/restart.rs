@@ -60,7 +60,7 @@ fn fill(server: &Server, options: &Restart) -> Result<Filled, String> {
     let empty = server.memory()?;
     let start = std::time::Instant::now();
     create_sessions(&target, sessions)?;
-    let creates = crate::disk::per_second("creates", sessions as u64, start.elapsed());
+    let creates = crate::scenario::disk::per_second("creates", sessions as u64, start.elapsed());
     let full = server.memory()?;
     let each = quotient(u128::from(full.saturating_sub(empty)), sessions as u128);
     let mut figures = vec![

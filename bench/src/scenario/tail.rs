@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use crate::disk::per_second;
 use crate::follow::{self, Stamped, Tails};
 use crate::hog::{Background, Hogs};
 use crate::load;
 use crate::options::{Common, Tail};
 use crate::pace::{Pace, Plan};
 use crate::report::{Figure, Report, Unit};
+use crate::scenario::disk::per_second;
 use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, quotient, rounds, seconds,
 };

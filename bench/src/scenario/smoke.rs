@@ -6,7 +6,7 @@ use crate::options::{
     Api, Append, Archive, Chats, Common, Cores, Disk, Log, Pipe, Restart, Tail, Topics, Where,
 };
 use crate::report::Report;
-use crate::{append, archive, chats, cores, disk, log, pipe, restart, tail, topics};
+use crate::scenario::{append, archive, chats, cores, disk, log, pipe, restart, tail, topics};
 
 /// The length of a round in seconds.
 const SECONDS: f64 = 0.2;

@@ -17,11 +17,11 @@ use shard::effect::{Clients, Effect, FromShard, Input, NoPeers, Ticket, ToShard,
 use shard::recovery;
 use shard::shard::{Options, Shard};
 
-use crate::disk::per_second;
 use crate::hog::Hogs;
 use crate::null_disk::NullDisk;
 use crate::options::{Common, Cores};
 use crate::report::{Figure, Report, Unit};
+use crate::scenario::disk::per_second;
 use crate::scenario::{quotient, rounds, seconds};
 
 /// The sessions of a shard. Each gets an append in every turn, as if it had a client of its own.

@@ -16,12 +16,12 @@ use runtime::{LogWriter, SyncStrategy, direct, rt};
 use shard::effect::{BatchNumber, DiskOp, LogWrite};
 use shard::wal::{LogIdentity, Recovery, Wal};
 
-use crate::disk::{self, Probe, per_second};
 use crate::hog::{self, Hogs};
 use crate::options::{Common, Log as Options};
 #[cfg(feature = "raft-engine")]
 use crate::report::Unit;
 use crate::report::{Figure, Latencies, Report};
+use crate::scenario::disk::{self, Probe, per_second};
 use crate::scenario::{rounds, seconds};
 use crate::scratch::Scratch;
 
@@ -43,7 +43,7 @@ pub(crate) fn run(options: &Options, common: &Common) -> Result<Report, String> 
     let segments = Segments::new(&common.dir)?;
     let mut probe = Probe::new(&common.dir)?;
     #[cfg(feature = "raft-engine")]
-    let mut peer = crate::raft_engine::Peer::new(common, &mut report);
+    let mut peer = crate::scenario::raft_engine::Peer::new(common, &mut report);
     rounds(common, |_run, background| {
         let _hogs = Hogs::start(background.hogs);
         report.add(&format!("{}, device", background.name), disk::round(&mut probe, time)?);

@@ -8,14 +8,14 @@ use model::config::{self, Environment};
 use model::metric::Metric;
 
 use crate::address::Address;
-use crate::append::{AppendShape, append_round, first_variant};
-use crate::disk::per_second;
 use crate::filler::Filler;
 use crate::follow;
 use crate::hog::Background;
 use crate::options::{Archive, Common};
 use crate::relay::Relay;
 use crate::report::{Figure, Report, Unit};
+use crate::scenario::append::{AppendShape, append_round, first_variant};
+use crate::scenario::disk::per_second;
 use crate::scenario::{Under, quotient, rounds, target, until};
 use crate::scratch::Scratch;
 use crate::server::{self, Server};

@@ -9,9 +9,9 @@ use std::time::Instant;
 use model::limits::SEGMENT_BYTES;
 use raft_engine::{Config, Engine, LogBatch, ReadableSize};
 
-use crate::log::{Round, Shape};
 use crate::options::Common;
 use crate::report::{Latencies, Report};
+use crate::scenario::log::{Round, Shape};
 use crate::scratch::Scratch;
 
 /// The key of every record, so that the log's memory does not grow.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use std::{iter, thread};
 
 use crate::address::Address;
-use crate::disk::{Probe, per_second, ratios};
 use crate::filler::Stream;
 use crate::hog::{Background, Hogs};
 use crate::load;
@@ -16,6 +15,7 @@ use crate::peer::PeerServer;
 use crate::redis::Entries;
 use crate::report::{Figure, Latencies, Report, Unit};
 use crate::request::{Target, payload};
+use crate::scenario::disk::{Probe, per_second, ratios};
 use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, mebibytes, quotient, rounds,
     seconds, target,
