@@ -23,22 +23,18 @@ pub mod config;
 pub mod context;
 pub mod creation;
 pub mod doubling;
-pub mod ending;
 pub mod error;
 pub mod exchange;
-pub mod expiry;
 pub mod fence;
-pub mod fork;
 pub mod health;
-pub mod history;
 pub mod ids;
 pub mod intent;
 pub mod json;
-pub mod life;
 pub mod limits;
 pub mod metric;
-pub mod run;
-pub mod stream;
+mod session;
 
 #[cfg(test)]
 mod tests;
+
+pub use session::{ending, expiry, fork, history, life, run, stream};

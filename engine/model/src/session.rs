@@ -1,0 +1,9 @@
+//! The features of a session, each with its commands and records. The crate's root exports them.
+
+pub mod ending;
+pub mod expiry;
+pub mod fork;
+pub mod history;
+pub mod life;
+pub mod run;
+pub mod stream;
