@@ -128,25 +128,7 @@ fn fill(
 }
 
 fn row(id: String) -> SessionRow {
-    SessionRow {
-        id: SessionId::new(id).expect("a short id is one"),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal::service(),
-        last_seq: Seq(0),
-        created_at: Micros(1),
-        updated_at: Micros(1),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        run: None,
-        forked_from: None,
-        ttl_seconds: None,
-        stream: None,
-    }
+    SessionRow::new(SessionId::new(id).expect("a short id is one"), Principal::service(), Micros(1))
 }
 
 /// An event with the format and size of the load generator's.

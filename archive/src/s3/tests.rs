@@ -40,25 +40,8 @@ fn perform(archiver: &Archiver, job: Job) -> JobOutcome {
 }
 
 fn row(session: &str) -> SessionRow {
-    SessionRow {
-        id: SessionId::new(session).unwrap(),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal { tenant_id: "a".into(), id: "b".into(), kind: "c".into() },
-        last_seq: Seq(0),
-        created_at: Micros(5),
-        updated_at: Micros(5),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        run: None,
-        forked_from: None,
-        ttl_seconds: None,
-        stream: None,
-    }
+    let creator = Principal { tenant_id: "a".into(), id: "b".into(), kind: "c".into() };
+    SessionRow::new(SessionId::new(session).unwrap(), creator, Micros(5))
 }
 
 /// Writes the events up to `last`, and returns the last one that is stored.

@@ -93,25 +93,8 @@ impl Bucket for Conflicting {
 }
 
 fn row(id: &str) -> SessionRow {
-    SessionRow {
-        id: SessionId::new(id).unwrap(),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal { tenant_id: "a".into(), id: "b".into(), kind: "c".into() },
-        last_seq: Seq(0),
-        created_at: Micros(5),
-        updated_at: Micros(5),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        run: None,
-        forked_from: None,
-        ttl_seconds: None,
-        stream: None,
-    }
+    let creator = Principal { tenant_id: "a".into(), id: "b".into(), kind: "c".into() };
+    SessionRow::new(SessionId::new(id).unwrap(), creator, Micros(5))
 }
 
 fn lines(first: u64, last: u64) -> Vec<Line> {

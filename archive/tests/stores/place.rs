@@ -193,24 +193,11 @@ pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Job {
 const NEW_YEAR: u64 = 1_767_225_600_000_000;
 
 pub(crate) fn row(id: &str) -> SessionRow {
+    let creator = Principal { tenant_id: "acme".into(), id: "me".into(), kind: "user".into() };
     SessionRow {
-        id: SessionId::new(id).expect("an id"),
         title: Some("Draft".into()),
         metadata: r#"{"workflow":"contract"}"#.into(),
-        creator: Principal { tenant_id: "acme".into(), id: "me".into(), kind: "user".into() },
-        last_seq: Seq(0),
-        created_at: Micros(NEW_YEAR + 123_456),
-        updated_at: Micros(NEW_YEAR + 123_456),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        run: None,
-        forked_from: None,
-        ttl_seconds: None,
-        stream: None,
+        ..SessionRow::new(SessionId::new(id).expect("an id"), creator, Micros(NEW_YEAR + 123_456))
     }
 }
 

@@ -387,6 +387,29 @@ pub struct SessionRow {
 }
 
 impl SessionRow {
+    /// The row of a new session without title, metadata or events.
+    pub fn new(id: SessionId, creator: Principal, created_at: Micros) -> SessionRow {
+        SessionRow {
+            id,
+            title: None,
+            metadata: "{}".into(),
+            creator,
+            last_seq: Seq(0),
+            created_at,
+            updated_at: created_at,
+            version: 1,
+            hidden: false,
+            last_event_at: None,
+            closed: false,
+            importing: false,
+            expires_at: None,
+            ttl_seconds: None,
+            run: None,
+            forked_from: None,
+            stream: None,
+        }
+    }
+
     /// When its newest event was appended, else when it was made.
     pub fn active_at(&self) -> Micros {
         self.last_event_at.unwrap_or(self.created_at)

@@ -18,24 +18,10 @@ use crate::copying::{Ends, Lingering, Round, copy, in_turns};
 const ARCHIVE: ArchiveId = ArchiveId(7);
 
 fn lacking(id: &str, tenant: &str, archived: u64, last: u64) -> UnarchivedRow {
+    let creator = Principal { tenant_id: tenant.into(), id: "b".into(), kind: "c".into() };
     let row = SessionRow {
-        id: SessionId::new(id).unwrap(),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal { tenant_id: tenant.into(), id: "b".into(), kind: "c".into() },
         last_seq: Seq(last),
-        created_at: Micros(5),
-        updated_at: Micros(5),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        run: None,
-        forked_from: None,
-        ttl_seconds: None,
-        stream: None,
+        ..SessionRow::new(SessionId::new(id).unwrap(), creator, Micros(5))
     };
     let (archived_seq, elsewhere) = (Seq(archived), Seq(0));
     UnarchivedRow {

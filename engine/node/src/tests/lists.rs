@@ -3,7 +3,7 @@
 use model::api::{ListOrder, Reply, SessionRow};
 use model::command::Principal;
 use model::doubling::HashRange;
-use model::ids::{GroupId, Micros, Placement, Seq, SessionId};
+use model::ids::{GroupId, Micros, Placement, SessionId};
 
 use crate::routing::lists::Parts;
 
@@ -14,25 +14,7 @@ fn placement() -> Placement {
 }
 
 fn row(id: &str) -> SessionRow {
-    SessionRow {
-        id: SessionId::new(id).unwrap(),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal::service(),
-        last_seq: Seq(0),
-        created_at: Micros(1),
-        updated_at: Micros(1),
-        version: 1,
-        hidden: false,
-        last_event_at: None,
-        closed: false,
-        importing: false,
-        expires_at: None,
-        ttl_seconds: None,
-        run: None,
-        forked_from: None,
-        stream: None,
-    }
+    SessionRow::new(SessionId::new(id).unwrap(), Principal::service(), Micros(1))
 }
 
 fn ids() -> impl Iterator<Item = String> {
