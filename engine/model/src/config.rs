@@ -305,7 +305,7 @@ impl<'a> Reader<'a> {
         read.ok_or_else(|| {
             let name = ERASE_WITHIN.name;
             Problem::new(format!(
-                "{name} must be a time as in 12h or 1day, a second at least: {text:?}"
+                "{name} must be a duration of at least a second, such as 12h or 1day: {text:?}"
             ))
         })
     }

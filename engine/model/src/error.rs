@@ -69,7 +69,7 @@ codes! {
     InvalidMessage           "invalid_message"            400 No      "Invalid message";
     InvalidReplacement       "invalid_replacement"        400 No      "Invalid replacement of a window";
     InvalidReplacementMessage "invalid_replacement_message" 400 No    "Invalid message in the replacement of a window";
-    InvalidPagination        "invalid_pagination"         400 No      "Invalid offset, limit or place";
+    InvalidPagination        "invalid_pagination"         400 No      "Invalid offset, limit or position";
     InvalidParameter         "invalid_parameter"          400 No      "Invalid parameter";
     InvalidIssueRequest      "invalid_issue_request"      400 No      "Invalid token issue request payload";
     Unauthorized             "unauthorized"               401 No      "Unauthorized";
@@ -77,10 +77,10 @@ codes! {
     ForbiddenScope           "forbidden_scope"            403 No      "Token scope does not allow this operation";
     ForbiddenSession         "forbidden_session"          403 No      "Token is not allowed to access this session";
     ForbiddenTenant          "forbidden_tenant"           403 No      "Token tenant does not match session tenant";
-    ForbiddenOrigin          "forbidden_origin"           403 No      "Only pages of this machine may use this server";
+    ForbiddenOrigin          "forbidden_origin"           403 No      "Only web pages served from this machine may use this server";
     NotFound                 "not_found"                  404 No      "Nothing is served at this path, or not with this method";
     NotAcceptable            "not_acceptable"             406 No      "Responses are JSON; the accept header must allow application/json";
-    RequestTimeout           "request_timeout"            408 No      "Request body came too slowly";
+    RequestTimeout           "request_timeout"            408 No      "Request body arrived too slowly";
     PayloadTooLarge          "payload_too_large"          413 No      "Request is too large";
     UnsupportedMediaType     "unsupported_media_type"     415 No      "Request body must be application/json, application/x-www-form-urlencoded or multipart/form-data";
     MethodNotAllowed         "method_not_allowed"         405 No      "This path is served by another method";
@@ -99,34 +99,34 @@ codes! {
     IdInUse                  "id_in_use"                  409 No      "Id belongs to a session, a context or a conversation already";
     NodeNotMember            "node_not_member"            409 No      "Node holds no copy of the group";
     NodeDraining             "node_draining"              409 No      "Node is draining";
-    NodeUnreachable          "node_unreachable"           409 No      "Node is not heard";
+    NodeUnreachable          "node_unreachable"           409 No      "Node is unreachable";
     MemberExists             "member_exists"              409 No      "Node is known at another address";
     TooManyGroups            "too_many_groups"            409 No      "Groups cannot be doubled again";
     TooFewMembers            "too_few_members"            409 No      "Too few nodes would be left to hold data";
     ClusterAlone             "cluster_alone"              409 No      "Node was started without others";
     SessionImporting         "session_importing"          409 No      "Session is being imported";
-    SessionClosed            "session_closed"             409 No      "Session is closed and takes no more events";
-    ResumeInvalidated        "resume_invalidated"         409 No      "The id now belongs to another session than the one that was created at this time";
+    SessionClosed            "session_closed"             409 No      "Session is closed and accepts no more events";
+    ResumeInvalidated        "resume_invalidated"         409 No      "The id was reused: its current session has a different creation time";
     RunActive                "run_active"                 409 No      "Another run is active in the session";
     RunEnded                 "run_ended"                  409 No      "The run has ended";
     StreamExists             "stream_exists"              409 No      "Stream exists with other settings";
-    StreamNeeded             "stream_needed"              409 No      "Stream was deleted, but streams that were made from it need its path";
+    StreamNeeded             "stream_needed"              409 No      "Stream was deleted, but its forks still need its path";
     ContentTypeConflict      "content_type_conflict"      409 No      "Stream has another content type";
-    StreamSeqConflict        "stream_seq_conflict"        409 No      "Stream-Seq is not greater than that of the append before";
-    StreamGone               "stream_gone"                410 No      "Stream was deleted, but streams that were made from it need its path";
+    StreamSeqConflict        "stream_seq_conflict"        409 No      "Stream-Seq is not greater than the Stream-Seq of the previous append";
+    StreamGone               "stream_gone"                410 No      "Stream was deleted, but its forks still need its path";
     ConversationTombstoned   "conversation_tombstoned"    410 No      "Conversation is tombstoned";
-    RateLimited              "rate_limited"               429 No      "Node holds as many messages as it can";
-    TooManyRefusals          "too_many_refusals"          429 No      "This was refused again and again; the next try is looked at in a second";
+    RateLimited              "rate_limited"               429 No      "Node has reached its limit of messages";
+    TooManyRefusals          "too_many_refusals"          429 No      "The request was refused repeatedly; retry in a second";
     TenantRateLimited        "tenant_rate_limited"        429 No      "The tenant sends more requests than STARCITE_TENANT_REQUESTS_PER_SECOND allows";
     TooManyConnections       "too_many_connections"       429 No      "Node serves as many WebSockets of contexts and conversations as FASTPACA_STREAM_MAX_CONNECTIONS allows";
     EventStoreBackpressure   "event_store_backpressure"   429 No      "Node is backpressuring writes due to event-store capacity";
-    SessionStoreBackpressure "session_store_backpressure" 429 No      "Sessions hold as much memory as STARCITE_SESSION_STORE_MAX_SIZE allows: no new ones, and no more metadata";
+    SessionStoreBackpressure "session_store_backpressure" 429 No      "Sessions hold as much memory as STARCITE_SESSION_STORE_MAX_SIZE allows: new sessions and longer metadata are refused";
     InternalError            "internal_error"             500 Unknown "Internal server error";
     RaftTimeout              "raft_timeout"               503 Unknown "Cluster request timed out";
     RaftUnavailable          "raft_unavailable"           503 Unknown "No available replicas";
     ClusterUpgrading         "cluster_upgrading"          503 No      "Some nodes run an older version that cannot do this yet";
-    ClusterDivided           "cluster_divided"            503 No      "Other configured nodes belong to another cluster; nothing is written until that is settled";
-    IssuerUnavailable        "issuer_unavailable"         503 No      "The keys of the token's issuer cannot be had";
+    ClusterDivided           "cluster_divided"            503 No      "Other configured nodes belong to another cluster; writes are refused until the conflict is resolved";
+    IssuerUnavailable        "issuer_unavailable"         503 No      "The keys of the token's issuer are unavailable";
     ArchiveReadUnavailable   "archive_read_unavailable"   503 No      "Archive read unavailable";
     EventGapDetected         "event_gap_detected"         503 No      "Ordered replay gap detected";
 }
@@ -237,21 +237,14 @@ impl Fatal {
     pub fn meaning(self) -> &'static str {
         match self {
             Fatal::Failed => "A command failed for a reason it printed.",
-            Fatal::Configuration => {
-                "The command line or the environment holds a value that cannot be used."
-            }
+            Fatal::Configuration => "The command line or the environment holds an invalid value.",
             Fatal::Machine => {
-                "The machine refuses what the server needs; `starcite doctor` says what and how to \
-                 mend it."
+                "The machine lacks a requirement of the server; `starcite doctor` names the requirement and the fix."
             }
-            Fatal::Corruption => {
-                "The log or a checkpoint cannot be explained; restarting will not help."
-            }
-            Fatal::CoreDead => {
-                "A core gave no sign of life for ten seconds; a restart is the way out."
-            }
+            Fatal::Corruption => "The log or a checkpoint is corrupt; a restart will not help.",
+            Fatal::CoreDead => "A core sent no heartbeat for ten seconds; restart the server.",
             Fatal::LogWrite => {
-                "A write or sync of the log failed; a restart reads what is on the platter."
+                "A write or sync of the log failed; a restart recovers from the data on disk."
             }
             Fatal::DataDirectoryInUse => "Another process holds the data directory.",
         }

@@ -120,7 +120,7 @@ macro_rules! metrics {
 metrics! {
     // HTTP and WebSocket.
     IngestEdge "starcite_ingest_edge_total" Counter, Count, ["operation", "outcome", "error_reason", "tenant_id"],
-        "Writes answered: create_session, update_session, append_event.";
+        "Writes completed: create_session, update_session, append_event.";
     EventsAppend "starcite_events_append_total" Counter, Count, ["tenant_id"],
         "Events appended and acknowledged, retries not counted.";
     EventsPayloadBytes "starcite_events_payload_bytes" Histogram(PAYLOAD_BYTES), Bytes, ["tenant_id"],
@@ -128,35 +128,35 @@ metrics! {
     SessionCreate "starcite_session_create_total" Counter, Count, ["tenant_id"],
         "Sessions created.";
     EdgeHttp "starcite_edge_http_total" Counter, Count, ["method", "status_class"],
-        "HTTP requests answered.";
+        "HTTP responses sent.";
     EdgeHttpDuration "starcite_edge_http_duration_ms" Histogram(EDGE_MS), Milliseconds, ["method"],
-        "From a request's head to its response.";
+        "Time from a request's head to its response.";
     Request "starcite_request_total" Counter, Count, ["operation", "phase", "outcome", "error_reason"],
-        "Appends handed to a shard, by what it answered.";
+        "Appends submitted to a shard, by outcome.";
     RequestDuration "starcite_request_duration_ms" Histogram(EDGE_MS), Milliseconds, ["operation", "phase", "outcome"],
-        "From an append's hand-over to a shard to the shard's answer.";
+        "Time from submitting an append to a shard until the shard responds.";
     Read "starcite_read_total" Counter, Count, ["operation", "outcome"],
         "Batches of events a tail received: tail_catchup from the log, tail_live as they were appended.";
     TailCursorLookup "starcite_tail_cursor_lookup_total" Counter, Count, ["source", "result", "tenant_id"],
-        "Tails opened, at 0 (replay, hit) or at a later cursor (live, hit), and those that failed to read (replay, error).";
+        "Tails opened, at 0 (replay, hit) or at a later cursor (live, hit), and tails that failed to read (replay, error).";
     TailWriteBytes "starcite_tail_write_bytes_total" Counter, Bytes, [],
         "Bytes of events written to tails.";
     TailsClosed "starcite_tails_closed_total" Counter, Count, ["reason"],
-        "Tails ended, by why.";
+        "Tails ended, by reason.";
     Connections "starcite_connections" Gauge, Count, ["core"],
         "Connections open, tails included; a stream of HTTP/2 counts as one.";
     ConnectionsRefused "starcite_connections_refused_total" Counter, Count, ["core"],
-        "Connections answered 503 because too many were open.";
+        "Connections refused with 503 because too many were open.";
     ConnectionsTimedOut "starcite_connections_timed_out_total" Counter, Count, ["reason"],
-        "Connections closed for being idle or slow, by what was awaited: idle, head, body, write.";
+        "Connections closed for being idle or slow, by the phase that timed out: idle, head, body, write.";
     TlsHandshakesFailed "starcite_tls_handshakes_failed_total" Counter, Count, [],
-        "Connections without an agreement on TLS: the client speaks plain text, or does not trust the certificate.";
+        "Failed TLS handshakes: the client sends plain text, or does not trust the certificate.";
     TlsCertificateExpiry "starcite_tls_certificate_expiry_timestamp_seconds" Gauge, Seconds, [],
-        "When the certificate that clients are shown expires, or one that it comes with: seconds since 1970.";
+        "Earliest expiry in the certificate chain for clients, in seconds since 1970.";
     MessagesAppend "fastpaca_messages_append_total" Counter, Count, ["role", "source"],
         "Messages appended to contexts and conversations, by who counted their tokens: client or server.";
     MessagesTokens "fastpaca_messages_token_count" Histogram(MESSAGE_TOKENS), Count, ["role", "source"],
-        "Tokens of those messages.";
+        "Tokens of the messages appended to contexts and conversations.";
     ContextSockets "starcite_context_sockets" Gauge, Count, [],
         "WebSockets of contexts and conversations that are open.";
     // Shards.
@@ -165,17 +165,17 @@ metrics! {
     EventStorePayloadBytes "starcite_event_store_payload_bytes" Counter, Bytes, ["shard"],
         "Bytes of events stored.";
     EventStoreBackpressure "starcite_event_store_backpressure_total" Counter, Count, ["shard", "reason"],
-        "Requests refused for lack of room: in memory, in the log, or on disk.";
+        "Requests refused for lack of space: in memory, in the log, or on disk.";
     EventStoreBytes "starcite_memory_layout_event_store_bytes" Gauge, Bytes, ["shard"],
         "Bytes of events in memory.";
     EventStoreLimitBytes "starcite_memory_layout_event_store_limit_bytes" Gauge, Bytes, [],
-        "Bytes of events kept in memory at most, on the whole node.";
+        "Limit on the bytes of events in memory, for the whole node.";
     SessionStoreBackpressure "starcite_session_store_backpressure_total" Counter, Count, ["shard"],
-        "New sessions and longer metadata refused because sessions hold as much memory as they may.";
+        "New sessions and longer metadata refused because sessions have reached their memory limit.";
     SessionStoreBytes "starcite_memory_layout_session_store_bytes" Gauge, Bytes, ["shard"],
-        "Bytes that sessions hold in memory beside their events: ids, titles, metadata, producers.";
+        "Bytes that sessions hold in memory apart from their events: ids, titles, metadata, producers.";
     SessionStoreLimitBytes "starcite_memory_layout_session_store_limit_bytes" Gauge, Bytes, [],
-        "Bytes that they may hold, on the whole node.";
+        "Limit on the memory of sessions, for the whole node.";
     AppendsDeduped "starcite_appends_deduped_total" Counter, Count, ["shard"],
         "Appends recognized as retries.";
     AppendsConflicted "starcite_appends_conflicted_total" Counter, Count, ["shard"],
@@ -183,15 +183,15 @@ metrics! {
     Sessions "starcite_sessions" Gauge, Count, ["shard"],
         "Sessions.";
     DeletionsPending "starcite_deletions_pending" Gauge, Count, ["shard"],
-        "Deleted sessions of which some node or the archive may still have something.";
+        "Deleted sessions that are not yet erased from every node and the archive.";
     ErasedBytes "starcite_erased_bytes_total" Counter, Bytes, ["shard"],
         "Bytes of deleted events that were overwritten on the node's disk.";
     ErasuresFailed "starcite_erasures_failed_total" Counter, Count, ["shard"],
-        "Files in which deleted events could not be overwritten, and failed reads of events that forks keep. Each is tried again.";
+        "Files in which deleted events could not be overwritten, and failed reads of events that forks keep. Each failure is retried.";
     Tails "starcite_tails" Gauge, Count, ["shard"],
         "Open tails.";
     TailEvents "starcite_tail_events_total" Counter, Count, ["shard"],
-        "Events handed to tails.";
+        "Events delivered to tails.";
     TailsTooSlow "starcite_tails_too_slow_total" Counter, Count, ["shard"],
         "Tails ended because their connections did not keep up.";
     GroupsNotReady "starcite_groups_not_ready" Gauge, Count, ["shard"],
@@ -199,41 +199,41 @@ metrics! {
     GroupsHosted "starcite_groups_hosted" Gauge, Count, ["shard"],
         "Groups this node is a member of.";
     GroupsLed "starcite_groups_led" Gauge, Count, ["shard"],
-        "Groups led here.";
+        "Groups that this node leads.";
     GroupsShort "starcite_groups_short_of_copies" Gauge, Count, ["shard"],
         "Groups led here that have fewer copies than the replication factor.";
     GroupsOfOneZone "starcite_groups_lost_with_a_zone" Gauge, Count, ["shard"],
         "Groups led here that would have no majority if one zone failed.";
     GroupsQuiet "starcite_groups_quiet" Gauge, Count, ["shard"],
-        "Groups that have nothing to do and say nothing.";
+        "Idle groups, which send no heartbeats.";
     ElectionsWon "starcite_elections_won_total" Counter, Count, ["shard"],
-        "Times a group began to be led here.";
+        "Times this node became the leader of a group.";
     LeadershipsGiven "starcite_leaderships_given_total" Counter, Count, ["shard"],
-        "Leaderships handed to another node on purpose.";
+        "Leaderships transferred to another node.";
     LeadershipsDropped "starcite_leaderships_dropped_total" Counter, Count, ["shard"],
-        "Leaderships given up because the log's disk stood still.";
+        "Leaderships given up because the log's disk stalled.";
     GroupsDropped "starcite_groups_dropped_total" Counter, Count, ["shard"],
         "Groups whose sessions the node has dropped after they moved to other nodes.";
     GroupsToErase "starcite_groups_to_erase" Gauge, Count, ["shard"],
         "Groups that have left the node, and whose events are yet to be erased from its disk.";
     SnapshotsSent "starcite_snapshots_sent_total" Counter, Count, ["shard"],
-        "Snapshots sent to other nodes, to their end.";
+        "Snapshots sent completely to other nodes.";
     SnapshotsInstalled "starcite_snapshots_installed_total" Counter, Count, ["shard"],
-        "Snapshots taken over from other nodes.";
+        "Snapshots installed from other nodes.";
     LearnerWaits "starcite_learner_waits_total" Counter, Count, ["shard"],
-        "Times a group began to wait for a member that learns: what the log has no room to keep is refused.";
+        "Times a group began to wait for a learner. During the wait, the group refuses writes that its log cannot retain.";
     NoSpace "starcite_no_space" Gauge, Count, ["shard"],
         "1 while appends are refused for lack of disk space, else 0.";
     Slow "starcite_slow" Gauge, Count, ["shard"],
-        "1 while a shard has too little of a CPU and leads nothing that another node can lead, else 0.";
+        "1 while a shard is short of CPU time and leads only groups that no other node can lead, else 0.";
     LogBatches "starcite_log_batches_total" Counter, Count, ["shard"],
         "Batches written to the log.";
     LogBytes "starcite_log_bytes_total" Counter, Bytes, ["shard"],
-        "Bytes of those batches.";
+        "Bytes of the batches written to the log.";
     LogRecords "starcite_log_records_total" Counter, Count, ["shard"],
-        "Records in those batches.";
+        "Records in the batches written to the log.";
     LogSync "starcite_log_sync_seconds" Histogram(SYNC_SECONDS), Seconds, ["shard"],
-        "From handing a batch to the device until it is durable.";
+        "Time from submitting a batch to the device until the batch is durable.";
     LogSegments "starcite_log_segments" Gauge, Count, ["shard"],
         "Segments the log holds.";
     Checkpoints "starcite_checkpoints_total" Counter, Count, ["shard"],
@@ -243,24 +243,24 @@ metrics! {
     ChunkReadFailures "starcite_chunk_read_failures_total" Counter, Count, ["shard"],
         "Blocks of sealed chunks that could not be read or failed their checksum.";
     ChunkBlocksRepaired "starcite_chunk_blocks_repaired_total" Counter, Count, ["shard"],
-        "Of those, blocks that were fetched from another node and written anew.";
+        "Damaged blocks that were repaired from another node.";
     RequestsWaiting "starcite_requests_waiting" Gauge, Count, ["shard"],
-        "Requests that the shard has taken and not answered yet.";
+        "Requests in flight at the shard.";
     RequestBytesWaiting "starcite_request_bytes_waiting" Gauge, Bytes, ["shard"],
-        "Bytes those requests hold.";
+        "Bytes of the requests in flight at the shard.";
     QueueRefusals "starcite_queue_refusals_total" Counter, Count, ["core", "queue"],
-        "Requests refused because a queue was full: inbox of a shard, mesh between cores, body budget, answers and tails owed to other nodes' clients.";
+        "Requests refused because a queue was full: inbox of a shard, mesh between cores, body budget, responses and tails for other nodes' clients.";
     // Cluster.
     NodesElsewhere "starcite_nodes_of_other_clusters" Gauge, Count, [],
         "Configured nodes that belong to another cluster.";
     PeerConnections "starcite_peer_connections" Gauge, Count, ["core", "lane", "direction"],
-        "Connections with other nodes that stand: out to them and in from them.";
+        "Open connections with other nodes: out or in.";
     PeerBytes "starcite_peer_bytes_total" Counter, Bytes, ["core", "lane", "direction"],
-        "Bytes of frames sent out to other nodes and taken in from them.";
+        "Bytes of frames sent to other nodes (out) and received from them (in).";
     PeerFrames "starcite_peer_frames_total" Counter, Count, ["core", "lane", "direction"],
         "Those frames.";
     PeerMessagesDropped "starcite_peer_messages_dropped_total" Counter, Count, ["core", "reason"],
-        "Messages to and from other nodes that were dropped, to be sent again: unconnected, full, too_large, inbox, mesh.";
+        "Messages to and from other nodes that were dropped and will be retried: unconnected, full, too_large, inbox, mesh.";
     PeerHandshakesFailed "starcite_peer_handshakes_failed_total" Counter, Count, ["core", "direction", "reason"],
         "Handshakes with other nodes that failed: unreachable, timeout, broken, malformed, secret, tls, refused, refuses.";
     // Archive.
@@ -269,43 +269,43 @@ metrics! {
     ArchiveRenewalFailing "starcite_archive_renewal_failing" Gauge, Count, [],
         "1 while the node cannot renew its S3 credentials, else 0.";
     ArchiveConflicts "starcite_archive_conflicts" Gauge, Count, [],
-        "Sessions that aren't archived because the archive holds other events of them, up to 100.";
+        "Sessions that are not archived because the archive holds conflicting events, up to 100.";
     ArchivePendingSessions "starcite_archive_pending_sessions" Gauge, Count, ["core"],
-        "Sessions led here that the archive lacks something of.";
+        "Sessions led by this node that are not completely archived.";
     ArchivePendingRows "starcite_archive_pending_rows" Gauge, Count, ["core"],
-        "Events of those sessions that the archive lacks.";
+        "Events that are not archived yet, in sessions led by this node.";
     ArchiveAttempted "starcite_archive_attempted_total" Counter, Count, [],
-        "Events handed to the archive, with those of the same object that it had.";
+        "Events written to the archive, including archived events that were rewritten with their object.";
     ArchiveInserted "starcite_archive_inserted_total" Counter, Count, [],
-        "Of those, events that the archive did not have.";
+        "Events written to the archive for the first time.";
     ArchiveBytesAttempted "starcite_archive_bytes_attempted_total" Counter, Bytes, [],
-        "Bytes of the events handed to the archive.";
+        "Bytes of the events written to the archive.";
     ArchiveBytesInserted "starcite_archive_bytes_inserted_total" Counter, Bytes, [],
-        "Bytes of those that the archive did not have.";
+        "Bytes of the events written to the archive for the first time.";
     ArchiveFlushDuration "starcite_archive_flush_duration_ms" Histogram(FLUSH_MS), Milliseconds, [],
-        "One write of a session's events to the archive, with its retries.";
+        "Duration of one write of a session's events to the archive, including retries.";
     ArchiveBatchRows "starcite_archive_batch_rows" Histogram(FLUSH_ROWS), Count, ["tenant_id"],
-        "New events of one write.";
+        "New events in one write to the archive.";
     ArchiveBatchBytes "starcite_archive_batch_bytes" Histogram(FLUSH_BYTES), Bytes, ["tenant_id"],
-        "Bytes of those events.";
+        "Bytes of the new events in one write to the archive.";
     ArchiveEventBytes "starcite_archive_event_bytes" Histogram(ARCHIVED_EVENT_BYTES), Bytes, ["tenant_id"],
-        "Bytes of each new event.";
+        "Bytes of each newly archived event.";
     ArchiveRequests "starcite_archive_requests_total" Counter, Count, ["operation", "outcome"],
         "Requests to a bucket, which stores charge for: get, put, list, delete; ok, refused by a condition, or error.";
     ArchiveEvictedBytes "starcite_archive_evicted_bytes_total" Counter, Bytes, ["shard"],
-        "Bytes of events that left the node's disk since the archive has them.";
+        "Bytes of archived events that were evicted from the node's disk.";
     ArchiveEvictionsRefused "starcite_archive_evictions_refused_total" Counter, Count, ["shard"],
-        "Blocks of events that stay since the archive holds others, or lacks some.";
+        "Blocks that were not evicted because their events differ from the archive's or are missing there.";
     ArchiveReads "starcite_archive_reads_total" Counter, Count, ["shard"],
         "Reads of events that are not on the node's disk any more.";
     ArchiveReadFailures "starcite_archive_read_failures_total" Counter, Count, ["shard"],
-        "Of those, reads that the archive did not answer.";
+        "Reads of evicted events that the archive failed to serve.";
     DiskExcessBytes "starcite_disk_excess_bytes" Gauge, Bytes, [],
         "Bytes by which the data directory exceeds `STARCITE_DISK_MAX_SIZE`.";
     ArchiveReadCacheLookups "starcite_archive_read_cache_lookups_total" Counter, Count, ["result"],
-        "Looks for events in the cache of what was read from the archive: hit or miss.";
+        "Lookups in the archive's read cache: hit or miss.";
     ArchiveReadCacheBytes "starcite_memory_layout_archive_read_cache_bytes" Gauge, Bytes, [],
-        "Bytes of that cache.";
+        "Bytes in the archive's read cache.";
     // Subscriptions.
     Subscriptions "starcite_subscriptions" Gauge, Count, [],
         "Subscriptions to streams that this node drives.";
@@ -326,7 +326,7 @@ metrics! {
         "Audit lines that were dropped: change, read, refusal or unauthenticated.";
     // Cores.
     TurnStall "starcite_turn_stall_seconds" Histogram(STALL_SECONDS), Seconds, ["core"],
-        "How much later than due a core's heartbeat came.";
+        "Delay of a core's heartbeat.";
     LogLinesDropped "starcite_log_lines_dropped_total" Counter, Count, [],
         "Lines of the server's log that were dropped because they could not be written, or not fast enough, without audit lines.";
     Cores "starcite_cores" Gauge, Count, [],

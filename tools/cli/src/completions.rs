@@ -10,7 +10,7 @@ use crate::base::output;
 
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
-    /// The shell to complete in.
+    /// The shell to generate completions for.
     shell: Shell,
 }
 

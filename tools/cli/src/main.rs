@@ -52,7 +52,7 @@ enum Command {
     Serve(serve::Serve),
     /// Run a local development server, without authentication.
     Dev(serve::Dev),
-    /// Run a development server with a chat to try in a browser, answered by a program in place of a model.
+    /// Run a development server with a chat page; a built-in program stands in for the model.
     Demo(demo::Demo),
     /// Create a session.
     Create(remote::Create),

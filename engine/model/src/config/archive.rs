@@ -280,7 +280,7 @@ impl Reader<'_> {
             let variable = postgres.url_variable;
             warnings.extend(postgres.other_options.iter().map(|option| {
                 format!(
-                    "The option {option} of {variable} has no effect: it is one of other programs."
+                    "The option {option} of {variable} has no effect: it belongs to other programs."
                 )
             }));
         }

@@ -124,7 +124,7 @@ impl Reader<'_> {
             );
         }
         PUBLISHED_SECRETS.contains(&secret).then_some(
-            "SECRET_KEY_BASE is an example that everybody knows: /v1/auth/issue is off; generate one \
+            "SECRET_KEY_BASE is a publicly known example: /v1/auth/issue is off; generate one \
              with `openssl rand -hex 32`",
         )
     }
@@ -147,7 +147,7 @@ impl Reader<'_> {
             let missing = needed.iter().filter(|variable| self.get(variable).is_none());
             let missing: Vec<&str> = missing.map(|variable| variable.name).collect();
             return Err(Problem::new(format!(
-                "{name} {why}, but {} must say which tokens to take; or set {name}=none to let \
+                "{name} {why}, but {} must specify which tokens to accept; or set {name}=none to let \
                  everyone who reaches the port do everything",
                 missing.join(" and ")
             )));

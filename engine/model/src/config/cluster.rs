@@ -506,7 +506,7 @@ impl Reader<'_> {
         }
         if secret.len() < SECRET_BYTES_MIN {
             let text = format!("{name} is too short for a secret; {SECRET_BYTES_MIN} bytes");
-            return Err(Problem::new(format!("{text} are the least")));
+            return Err(Problem::new(format!("{text} are the minimum")));
         }
         Ok(Secret::new(secret.as_bytes()))
     }
@@ -555,7 +555,7 @@ fn distinct_tags(nodes: &[NodeEntry]) -> Result<(), Problem> {
         let twin = nodes[..place].iter().find(|other| other.name.tag() == node.name.tag());
         if let Some(twin) = twin {
             let text = format!("the nodes {} and {} share a number", twin.name, node.name);
-            return Err(Problem::new(format!("{text}; call one of them something else")));
+            return Err(Problem::new(format!("{text}; rename one of them")));
         }
     }
     Ok(())

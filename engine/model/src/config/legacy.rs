@@ -46,7 +46,7 @@ pub fn translate(
         environment.insert(variable.name.to_owned(), nodes);
         if variable == DNS_CLUSTER_QUERY && take(environment, OLD_NAME).is_some() {
             notices.push(format!(
-                "{OLD_NAME} is ignored: nodes found by one name have their addresses for names"
+                "{OLD_NAME} is ignored: nodes found by one name are named by their addresses"
             ));
         }
     }

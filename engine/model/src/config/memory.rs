@@ -35,7 +35,7 @@ impl Reader<'_> {
             let (value, memory) = (self.get(variable)?, memory?);
             let bytes = parse::size(variable, value).ok().filter(|bytes| memory < *bytes)?;
             Some(format!(
-                "{} is {:?}, which means {}: more than the {} of memory there are. A size without a \
+                "{} is {:?}, which means {}: more than the {} of available memory. A size without a \
                  unit counts megabytes.",
                 variable.name,
                 value.trim(),

@@ -125,14 +125,10 @@ macro_rules! without_effect {
 }
 
 /// The token of the commands that are clients of a server.
-pub const TOKEN: Variable =
-    bare("STARCITE_TOKEN", Secret, "The commands that are clients of a server send it.");
+pub const TOKEN: Variable = bare("STARCITE_TOKEN", Secret, "The token that client commands send.");
 /// The server of those commands.
-pub const URL: Variable = bare(
-    "STARCITE_URL",
-    Secret,
-    "The commands that are clients of a server use it in place of `--url`.",
-);
+pub const URL: Variable =
+    bare("STARCITE_URL", Secret, "The default of `--url` in client commands.");
 
 const fn bare(name: &'static str, kind: Kind, meaning: &'static str) -> Variable {
     Variable { name, flag: "", kind, default: "none", meaning }
@@ -146,146 +142,146 @@ settings! {
     BIND "STARCITE_BIND" "bind" Text, "`0.0.0.0`"
         "Address all ports are bound to; `::` for IPv6 and IPv4.";
     OPS_PORT "STARCITE_OPS_PORT" "ops-port" Integer, "`STARCITE_PPROF_PORT`, else none"
-        "Port of health and metrics alone; if set, `PORT` serves them no longer.";
+        "Separate port for health checks and metrics; if set, `PORT` no longer serves them.";
     TLS_CERT "STARCITE_TLS_CERT" "tls-cert" Text, "none"
-        "File in PEM of the certificate that clients are shown at `PORT`, and those between it and an authority's; with the file below, that port speaks TLS and nothing else. Both files are read again when they change.";
+        "PEM file of the certificate chain for clients at `PORT`. With the chain and its key, the port accepts only TLS. The server reloads both files when they change.";
     TLS_KEY "STARCITE_TLS_KEY" "tls-key" Text, "none"
-        "File in PEM of that certificate's key.";
+        "PEM file of the certificate's private key.";
     DATA_DIR "STARCITE_DATA_DIR" "data-dir" Text, "`STARCITE_RAFT_DATA_DIR`, else `/var/lib/starcite`"
         "Directory of log and data; held by one process at a time.";
-    NUM_GROUPS "STARCITE_NUM_GROUPS" "groups" Integer, "what the cluster has; for a new one of up to three data nodes 256, for more up to 4096"
+    NUM_GROUPS "STARCITE_NUM_GROUPS" "groups" Integer, "the cluster's current number; for a new cluster, 256 with up to three data nodes, and up to 4096 with more"
         "Raft groups that a new cluster begins with. `starcite ops groups double` doubles them later.";
-    SHARDS "STARCITE_SHARDS" "shards" Integer, "what the data directory has; for a new one, the number of cores"
-        "Logs that the groups are divided over. Fixed when a data directory is made.";
-    CORES "STARCITE_CORES" "cores" Integer, "all that the process may use but one, at least one"
+    SHARDS "STARCITE_SHARDS" "shards" Integer, "the data directory's current number; for a new directory, the number of cores"
+        "Logs that the groups are divided over. Fixed when a data directory is created.";
+    CORES "STARCITE_CORES" "cores" Integer, "the available cores minus one, at least one"
         "Cores to run on, one thread each.";
     EVENT_STORE_MAX_SIZE "STARCITE_EVENT_STORE_MAX_SIZE" "event-store-max-size" Size, "a quarter of the memory that the machine or the container has, at most `2GB`"
         "Memory for events, on the whole node.";
     SESSION_STORE_MAX_SIZE "STARCITE_SESSION_STORE_MAX_SIZE" "session-store-max-size" Size, "a quarter of the memory that the machine or the container has"
-        "Memory for sessions beside their events, on the whole node: ids, titles, metadata, and what retries are recognized by.";
+        "Memory for sessions apart from their events, on the whole node: ids, titles, metadata, and the state that deduplicates retries.";
     ERASE_WITHIN "STARCITE_ERASE_WITHIN" "erase-within" Text, "`1day`"
-        "The time, as in `12h`, within which nothing is left of a deleted session on nodes that run.";
+        "Time within which running nodes erase a deleted session, such as `12h`.";
     MAX_CONNECTIONS "STARCITE_MAX_CONNECTIONS" "max-connections" Integer, "`65536`"
-        "Connections open at once; lowered to what the limit of open files leaves room for.";
+        "Maximum number of open connections; lowered to fit the limit of open files.";
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"
-        "Milliseconds a connection may stay open without a request; more than a proxy in front keeps it.";
+        "Milliseconds a connection may stay open without a request; should exceed the idle timeout of a proxy in front of the server.";
     SHUTDOWN_DRAIN_TIMEOUT_MS "STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS" "shutdown-drain-timeout-ms" Integer, "`30000`"
-        "Milliseconds a stop waits for open requests and tails before it cuts them off.";
+        "Milliseconds that a shutdown waits for open requests and tails before it closes them.";
     IO "STARCITE_IO" "io" Word(&["auto", "uring", "plain"]), "`auto`"
         "How the server does IO: `uring` needs io_uring, `plain` uses threads and plain system calls, and `auto` uses io_uring where the machine allows it. Durability is the same.";
     LOG_SYNC "STARCITE_LOG_SYNC" "log-sync" Word(&["link", "dsync"]), "`link`"
-        "How the log is made durable: `link` writes and then syncs, `dsync` writes through, on devices that can: those without a volatile cache or with forced unit access.";
+        "How the log is made durable: `link` writes and then syncs, `dsync` writes through, on devices without a volatile cache or with forced unit access.";
     LOG_FORMAT "STARCITE_LOG_FORMAT" "log-format" Word(&["auto", "json", "text"]), "`auto`"
-        "Form of the lines on standard error; `auto` is `text` on a terminal, else `json`.";
+        "Format of the log on standard error; `auto` is `text` on a terminal, else `json`.";
     LOG_LEVEL "STARCITE_LOG_LEVEL" "log-level" Word(&["error", "warn", "info", "debug", "trace"]), "`info`"
-        "The least important lines written.";
+        "The lowest level that is logged.";
     AUDIT "STARCITE_AUDIT" "audit" Word(&["off", "on", "reads"]), "`on`"
         "Audit lines, at every log level: `on` for deletions, issued tokens, operators' commands and refusals of rights; `reads` for reads too.";
     ENABLE_TELEMETRY "STARCITE_ENABLE_TELEMETRY" "enable-telemetry" Boolean, "`true`"
         "Whether metrics are collected and shown.";
     AUTH_MODE "STARCITE_AUTH_MODE" "auth-mode" Word(&["none", "jwt"]), "jwt"
-        "`jwt` takes requests with a token of your issuer, `none` lets everyone who reaches the port do everything.";
-    AUTH_JWT_ISSUER "STARCITE_AUTH_JWT_ISSUER" "auth-jwt-issuer" Text, "must be given to `jwt`"
-        "What a token's `iss` must be.";
-    AUTH_JWT_AUDIENCE "STARCITE_AUTH_JWT_AUDIENCE" "auth-jwt-audience" Text, "must be given to `jwt`"
-        "What a token's `aud` must be, or hold.";
+        "`jwt` requires a token from your issuer; `none` gives full access to every client that reaches the port.";
+    AUTH_JWT_ISSUER "STARCITE_AUTH_JWT_ISSUER" "auth-jwt-issuer" Text, "required in `jwt` mode"
+        "Required value of a token's `iss` claim.";
+    AUTH_JWT_AUDIENCE "STARCITE_AUTH_JWT_AUDIENCE" "auth-jwt-audience" Text, "required in `jwt` mode"
+        "Value that a token's `aud` claim must equal or contain.";
     AUTH_JWT_AUDIENCE_CLAIM "STARCITE_AUTH_JWT_AUDIENCE_CLAIM" "" Text, "`aud`"
         "Claim of a token that is compared with `STARCITE_AUTH_JWT_AUDIENCE`. Here and below, `realm_access.roles` means `roles` within `realm_access`.";
     AUTH_JWT_TENANT_CLAIM "STARCITE_AUTH_JWT_TENANT_CLAIM" "" Text, "`tenant_id`"
         "Claim that names a token's tenant.";
     AUTH_JWT_TENANT "STARCITE_AUTH_JWT_TENANT" "" Text, "none"
         "The tenant of all tokens, where no claim names one.";
-    AUTH_JWT_PRINCIPAL "STARCITE_AUTH_JWT_PRINCIPAL" "" Word(&["user", "agent", "service"]), "each `sub` begins with it, as in `user:ID`"
-        "What the `sub` of every token is the id of.";
+    AUTH_JWT_PRINCIPAL "STARCITE_AUTH_JWT_PRINCIPAL" "" Word(&["user", "agent", "service"]), "the prefix of each `sub`, as in `user:ID`"
+        "The type of principal that every token's `sub` identifies.";
     AUTH_JWT_REACH "STARCITE_AUTH_JWT_REACH" "" Word(&["own", "tenant"]), "`tenant`"
-        "Which sessions the issuer's users and agents reach: with `own` the one that a token names, or else those that they created; with `tenant` all of their tenant.";
+        "Which sessions the issuer's users and agents can access. `own`: the session that the token names, or else the sessions that the principal created. `tenant`: all sessions of the tenant.";
     AUTH_JWT_SCOPE_CLAIM "STARCITE_AUTH_JWT_SCOPE_CLAIM" "" Text, "`scope` and `scopes`"
-        "Claims that hold a token's scopes, with commas between them; each is a list of texts or a text with blanks.";
-    AUTH_JWT_SCOPE_MAP "STARCITE_AUTH_JWT_SCOPE_MAP" "" Text, "each text is a scope's name"
-        "What the texts in these claims allow, as in `reader=session:read,writer=session:read+session:append`; others allow nothing.";
+        "Comma-separated claims that hold a token's scopes; each claim is a list of strings or a space-separated string.";
+    AUTH_JWT_SCOPE_MAP "STARCITE_AUTH_JWT_SCOPE_MAP" "" Text, "each value is a scope's name"
+        "Maps the values of the scope claims to scopes, as in `reader=session:read,writer=session:read+session:append`; other values grant nothing.";
     AUTH_JWT_SCOPES "STARCITE_AUTH_JWT_SCOPES" "" Text, "none"
         "The scopes of all tokens, where no claim names any, as in `session:read,session:append`.";
     AUTH_JWT_SESSION_CLAIM "STARCITE_AUTH_JWT_SESSION_CLAIM" "" Text, "`session_id`"
         "Claim that names the one session a token reaches; `none` if no claim does.";
-    AUTH_JWKS_URL "STARCITE_AUTH_JWKS_URL" "auth-jwks-url" Text, "must be given to `jwt`"
+    AUTH_JWKS_URL "STARCITE_AUTH_JWKS_URL" "auth-jwks-url" Text, "required in `jwt` mode"
         "URL of the public keys of the issuer that signs tokens, a JSON Web Key Set.";
     AUTH_JWT_LEEWAY_SECONDS "STARCITE_AUTH_JWT_LEEWAY_SECONDS" "" IntegerOrZero, "`1`"
-        "Seconds that the issuer's clock may be off.";
+        "Tolerated skew of the issuer's clock, in seconds.";
     AUTH_JWKS_REFRESH_MS "STARCITE_AUTH_JWKS_REFRESH_MS" "" Integer, "`60000`"
         "Age in milliseconds at which the keys are fetched again.";
     AUTH_JWKS_HARD_EXPIRY_MS "STARCITE_AUTH_JWKS_HARD_EXPIRY_MS" "" Integer, "`86400000`"
-        "Age in milliseconds at which keys that could not be fetched again are used no longer; a day at most.";
+        "Age in milliseconds at which keys expire if they cannot be refreshed; at most a day.";
     AUTH_PRINCIPAL_TOKEN_DEFAULT_TTL_SECONDS "STARCITE_AUTH_PRINCIPAL_TOKEN_DEFAULT_TTL_SECONDS" "" Integer, "`600`"
-        "Seconds that a token of `POST /v1/auth/issue` is good for if the request does not say.";
+        "Default lifetime of a token from `POST /v1/auth/issue`, in seconds.";
     AUTH_PRINCIPAL_TOKEN_MAX_TTL_SECONDS "STARCITE_AUTH_PRINCIPAL_TOKEN_MAX_TTL_SECONDS" "" Integer, "`900`"
-        "Seconds that such a token may be good for.";
+        "Maximum lifetime of a token from `POST /v1/auth/issue`, in seconds.";
     AUTH_PRINCIPAL_TOKEN_SALT "STARCITE_AUTH_PRINCIPAL_TOKEN_SALT" "" Secret, "`principal-token-v1`"
-        "Goes into the key of such tokens, the same on every node; another one ends all that were issued.";
+        "Salt of the key that signs issued tokens; must be the same on every node. Changing the salt invalidates all issued tokens.";
     TENANT_REQUESTS_PER_SECOND "STARCITE_TENANT_REQUESTS_PER_SECOND" "" Integer, "none"
-        "Requests that each tenant may send to this node in a second; more are answered 429.";
+        "Requests that each tenant may send to this node in a second; the excess gets status 429.";
     WEBHOOK_ALLOW "STARCITE_WEBHOOK_ALLOW" "webhook-allow" Text, "none"
-        "What webhooks may call beside public addresses over `https`, as in `127.0.0.1,10.1.0.0/16,worker.internal`; there `http` will do.";
-    NODE_NAME "NODE_NAME" "node-name" Text, "that of `RELEASE_NODE`"
+        "Hosts and networks that webhooks may call in addition to public `https` addresses, as in `127.0.0.1,10.1.0.0/16,worker.internal`. Webhooks may use `http` for the listed targets.";
+    NODE_NAME "NODE_NAME" "node-name" Text, "the value of `RELEASE_NODE`"
         "This node's name in its cluster, with or without `@host`; it stays with the data directory.";
     ZONE "STARCITE_ZONE" "zone" Text, "none"
-        "The zone, rack or building where this node stands; the copies of an event are spread over as many of them as there are.";
+        "This node's zone, rack or building; the copies of an event are spread over as many zones as possible.";
     CLUSTER_NODES "CLUSTER_NODES" "cluster-nodes" Text, "none"
-        "Comma-separated `name@host` or `name@host:port` of all nodes, this one included; the port is the peer port, an IPv6 host stands in brackets.";
+        "Comma-separated `name@host` or `name@host:port` of all nodes, this one included; the port is the peer port, and an IPv6 host is written in brackets.";
     PEER_PORT "STARCITE_PEER_PORT" "peer-port" Integer, "the port in this node's entry, else 4100"
-        "Port at which other nodes are listened for, and the port of entries that name none.";
+        "Port that listens for other nodes; also the default port of entries in `CLUSTER_NODES`.";
     PEER_BIND "STARCITE_PEER_BIND" "peer-bind" Text, "the address in this node's entry, else `STARCITE_BIND`"
-        "Address at which other nodes are listened for.";
+        "Address that listens for other nodes.";
     WRITE_NODE_IDS "STARCITE_WRITE_NODE_IDS" "write-node-ids" Text, "all of `CLUSTER_NODES`"
-        "Comma-separated names, with or without `@host`, of the nodes that hold data; the others forward.";
-    WRITE_REPLICATION_FACTOR "STARCITE_WRITE_REPLICATION_FACTOR" "write-replication-factor" Integer, "3; 1 for a node alone"
-        "Nodes that hold each event; no more than there are nodes that hold data.";
-    SECRET_KEY_BASE "SECRET_KEY_BASE" "" Secret, "must be given to more than one node"
-        "The secret of the cluster, at least 16 bytes: with it nodes prove to each other that they belong to it. One of 32 bytes or more also signs the tokens of `POST /v1/auth/issue`.";
+        "Comma-separated names, with or without `@host`, of the nodes that hold data; the other nodes forward requests.";
+    WRITE_REPLICATION_FACTOR "STARCITE_WRITE_REPLICATION_FACTOR" "write-replication-factor" Integer, "3; 1 for a single node"
+        "Nodes that hold each event; at most the number of data nodes.";
+    SECRET_KEY_BASE "SECRET_KEY_BASE" "" Secret, "required with more than one node"
+        "The cluster's secret, at least 16 bytes, with which nodes authenticate each other. A secret of 32 bytes or more also signs the tokens of `POST /v1/auth/issue`.";
     PEER_TLS_CERT "STARCITE_PEER_TLS_CERT" "peer-tls-cert" Text, "none"
-        "File in PEM of the certificate that this node shows others, and those between it and an authority's; with the two files below, nodes speak TLS with each other, all of them or none.";
+        "PEM file of the certificate chain that this node presents to other nodes. With the chain, its key and the authorities, nodes use TLS with each other. Either all nodes use TLS, or none.";
     PEER_TLS_KEY "STARCITE_PEER_TLS_KEY" "peer-tls-key" Text, "none"
-        "File in PEM of that certificate's key.";
+        "PEM file of the certificate's private key.";
     PEER_TLS_CA "STARCITE_PEER_TLS_CA" "peer-tls-ca" Text, "none"
         "PEM file of the authorities that sign the nodes' certificates, and no other certificates.";
     DNS_CLUSTER_QUERY "DNS_CLUSTER_QUERY" "" Text, "none"
-        "A name that stands for the addresses of all nodes, instead of `CLUSTER_NODES`; nodes are then called by base name, `@` and address, also in `STARCITE_WRITE_NODE_IDS`. Without that, the nodes found first hold data.";
+        "A DNS name that resolves to the addresses of all nodes, instead of `CLUSTER_NODES`. Each node is then named `BASE@ADDRESS`, also in `STARCITE_WRITE_NODE_IDS`. If that variable is not set, the nodes found first hold data.";
     DNS_CLUSTER_NODE_BASENAME "DNS_CLUSTER_NODE_BASENAME" "" Text, "`starcite`"
-        "What the names of nodes found by `DNS_CLUSTER_QUERY` begin with.";
+        "Base name of the nodes found by `DNS_CLUSTER_QUERY`.";
     DNS_POLL_INTERVAL_MS "DNS_POLL_INTERVAL_MS" "" Integer, "`5000`"
-        "Milliseconds between two looks at what names of nodes stand for.";
+        "Milliseconds between two DNS lookups of the nodes.";
     ARCHIVE_ADAPTER "STARCITE_ARCHIVE_ADAPTER" "archive-adapter" Word(&["none", "local", "s3", "postgres"]), "`s3` if a bucket is named, `postgres` if an archiver is switched on, else `none`"
         "Where committed events are copied to: a directory, a bucket or a database.";
-    ARCHIVE_DIR "STARCITE_ARCHIVE_DIR" "archive-dir" Text, "must be given to `local`"
+    ARCHIVE_DIR "STARCITE_ARCHIVE_DIR" "archive-dir" Text, "required for the `local` archive"
         "Directory of the archive `local`; the nodes of a cluster must share it.";
     ARCHIVE_FLUSH_INTERVAL_MS "STARCITE_ARCHIVE_FLUSH_INTERVAL_MS" "archive-flush-interval-ms" Integer, "`5000`"
-        "Milliseconds between two looks at what is to be archived.";
+        "Milliseconds between two checks for events to archive.";
     ARCHIVE_LINGER_MS "STARCITE_ARCHIVE_LINGER_MS" "archive-linger-ms" IntegerOrZero, "`0`"
-        "Milliseconds that an event may wait for others to be archived with it; more is cheaper.";
+        "Milliseconds that an event may wait to be archived in a batch; a longer wait needs fewer requests.";
     DISK_MAX_SIZE "STARCITE_DISK_MAX_SIZE" "disk-max-size" Size, "80 % of its file system"
-        "Size of the data directory above which events that the archive has leave it, the oldest first.";
+        "Size of the data directory above which archived events are evicted, the oldest first.";
     ARCHIVE_READ_CACHE_MAX_SIZE "STARCITE_ARCHIVE_READ_CACHE_MAX_SIZE" "" Size, "512 MB, but at most a quarter of `STARCITE_EVENT_STORE_MAX_SIZE`"
-        "Memory for events that were read from the archive.";
+        "Size of the read cache, which holds events that were read from the archive.";
     ARCHIVE_READ_CACHE_RECLAIM_FRACTION "STARCITE_ARCHIVE_READ_CACHE_RECLAIM_FRACTION" "" Fraction, "`0.25`"
-        "Part of that memory that is made free at once when it is full.";
+        "Fraction of the read cache that is freed when the cache is full.";
     ARCHIVE_READ_CACHE_COMPRESSED "STARCITE_ARCHIVE_READ_CACHE_COMPRESSED" "" Boolean, "`true`"
-        "Whether these events are compressed.";
+        "Whether the read cache compresses events.";
     ARCHIVE_READ_CACHE_TTL_MS "STARCITE_ARCHIVE_READ_CACHE_TTL_MS" "" Integer, "`600000`"
-        "Milliseconds that they stay after they were last read.";
+        "Milliseconds that events stay in the read cache after their last read.";
     ARCHIVE_READ_CACHE_CLEANUP_INTERVAL_MS "STARCITE_ARCHIVE_READ_CACHE_CLEANUP_INTERVAL_MS" "" Integer, "`60000`"
-        "Milliseconds between two searches for those that stayed long enough.";
-    S3_BUCKET "STARCITE_S3_BUCKET" "s3-bucket" Text, "must be given to `s3`"
+        "Milliseconds between two removals of expired events from the read cache.";
+    S3_BUCKET "STARCITE_S3_BUCKET" "s3-bucket" Text, "required for the `s3` archive"
         "Bucket of the archive `s3`.";
-    S3_REGION "STARCITE_S3_REGION" "s3-region" Text, "that of `AWS_REGION`, else `us-east-1`"
-        "Region that requests are signed for; some stores want `auto`.";
+    S3_REGION "STARCITE_S3_REGION" "s3-region" Text, "the value of `AWS_REGION`, else `us-east-1`"
+        "Region that requests are signed for; some stores require `auto`.";
     S3_ENDPOINT "STARCITE_S3_ENDPOINT" "s3-endpoint" Text, "Amazon S3 in that region"
         "`http(s)://HOST[:PORT]` of another store.";
     S3_CREDENTIALS "STARCITE_S3_CREDENTIALS" "" Word(&["auto", "keys", "web-identity", "file", "container", "instance"]), "`auto`"
         "Source of the keys that sign requests. `auto` takes the first whose variables are set, but never `instance`.";
-    S3_ACCESS_KEY_ID "STARCITE_S3_ACCESS_KEY_ID" "" Text, "that of `AWS_ACCESS_KEY_ID`"
+    S3_ACCESS_KEY_ID "STARCITE_S3_ACCESS_KEY_ID" "" Text, "the value of `AWS_ACCESS_KEY_ID`"
         "Name of the key that signs requests.";
-    S3_SECRET_ACCESS_KEY "STARCITE_S3_SECRET_ACCESS_KEY" "" Secret, "that of `AWS_SECRET_ACCESS_KEY`"
+    S3_SECRET_ACCESS_KEY "STARCITE_S3_SECRET_ACCESS_KEY" "" Secret, "the value of `AWS_SECRET_ACCESS_KEY`"
         "The key that signs requests.";
-    S3_SESSION_TOKEN "STARCITE_S3_SESSION_TOKEN" "" Secret, "that of `AWS_SESSION_TOKEN`, if the key is Amazon's variable too"
+    S3_SESSION_TOKEN "STARCITE_S3_SESSION_TOKEN" "" Secret, "the value of `AWS_SESSION_TOKEN`, if the key also comes from an `AWS_` variable"
         "Token that belongs to a key that expires.";
     AWS_WEB_IDENTITY_TOKEN_FILE "AWS_WEB_IDENTITY_TOKEN_FILE" "" Text, "none"
         "File with the token that `web-identity` exchanges for the keys of a role.";
@@ -316,46 +312,46 @@ settings! {
     AWS_EC2_METADATA_DISABLED "AWS_EC2_METADATA_DISABLED" "" Text, "`false`"
         "`true` forbids the source `instance`.";
     S3_PREFIX "STARCITE_S3_PREFIX" "s3-prefix" Text, "`starcite`"
-        "What the names of all objects begin with.";
+        "Prefix of all object names.";
     S3_PATH_STYLE "STARCITE_S3_PATH_STYLE" "" Text, "`true`"
-        "Whether the bucket stands in the path of a request, not in its host's name.";
+        "Whether requests name the bucket in the path instead of the host name.";
     S3_MAX_WRITE_RETRIES "STARCITE_S3_MAX_WRITE_RETRIES" "" Text, "`4`"
-        "How often a write is tried that loses a race against another writer.";
-    DATABASE_URL "DATABASE_URL" "" Secret, "must be given to `postgres`"
+        "Maximum attempts of a write that conflicts with another writer.";
+    DATABASE_URL "DATABASE_URL" "" Secret, "required for the `postgres` archive"
         "`postgres://USER:PASSWORD@HOST[:PORT]/DATABASE` of the archive `postgres`.";
     DB_POOL_SIZE "DB_POOL_SIZE" "" Integer, "`10`"
-        "Connections to the database at most.";
+        "Maximum number of connections to the database.";
     ARCHIVE_DB_WRITE_BATCH_SIZE "STARCITE_ARCHIVE_DB_WRITE_BATCH_SIZE" "" Integer, "`1000`"
         "Rows of one insert; at most 5,000.";
     ARCHIVE_DB_READ_BATCH_SIZE "STARCITE_ARCHIVE_DB_READ_BATCH_SIZE" "" Integer, "`1000`"
         "Rows of one read; at most 5,000.";
     MIGRATE_ON_BOOT "MIGRATE_ON_BOOT" "" Boolean, "`true`"
-        "Whether the archive's tables are made and brought up to date.";
+        "Whether the server creates and migrates the archive's tables.";
     ARCHIVER_ENABLED "STARCITE_ARCHIVER_ENABLED" "" Boolean, "`false`"
-        "A yes means the archive `postgres` where nothing names another.";
+        "If true, selects the `postgres` archive unless another archive is configured.";
     FASTPACA_API_KEY "FASTPACA_API_KEY" "" Secret, "none"
-        "Key that every request below `/v1` must bring as a bearer token; with it `STARCITE_AUTH_MODE` need not be given.";
+        "Key that every request below `/v1` must send as a bearer token; with a key, `STARCITE_AUTH_MODE` is optional.";
     FASTPACA_TOKEN_ESTIMATOR "FASTPACA_TOKEN_ESTIMATOR" "" Text, "`tiktoken:gpt-4o`; `bytes4` for conversations"
-        "Counts the tokens of messages that bring no count: `tiktoken:` and a model or an encoding (`o200k_base`, `cl100k_base`), `chars4` or `bytes4`.";
+        "Tokenizer for messages without a token count: `tiktoken:` and a model or an encoding (`o200k_base`, `cl100k_base`), `chars4` or `bytes4`.";
     FASTPACA_FILE_TOKENS "FASTPACA_FILE_TOKENS" "" IntegerOrZero, "`1000`"
-        "Tokens that a picture, a sound or a document in a message of a context counts, where the server counts and not by `bytes4`.";
+        "Tokens that the server counts for each image, audio part or document in a context's message, except with `bytes4`.";
     FASTPACA_STREAM_MAX_CONNECTIONS "FASTPACA_STREAM_MAX_CONNECTIONS" "" Integer, "`512`"
-        "WebSockets of contexts and conversations that a node serves at once; more are answered 429. `STARCITE_MAX_CONNECTIONS` bounds all connections.";
+        "WebSockets of contexts and conversations that a node serves at once; the excess gets status 429. `STARCITE_MAX_CONNECTIONS` bounds all connections.";
     FASTPACA_TAIL_KEEP "FASTPACA_TAIL_KEEP" "" Integer, "none"
-        "Newest events of each session that stay on the nodes' disks when others leave them for the archive; up to 255 always do.";
+        "Newest events of each session that stay on the nodes' disks when older events are evicted; up to 255 events always stay.";
 }
 
 other_names! {
-    PPROF_PORT "STARCITE_PPROF_PORT" for OPS_PORT, Integer, "Used as `STARCITE_OPS_PORT` where that is not set.";
+    PPROF_PORT "STARCITE_PPROF_PORT" for OPS_PORT, Integer, "Used as `STARCITE_OPS_PORT` if that variable is not set.";
     RAFT_DATA_DIR "STARCITE_RAFT_DATA_DIR" for DATA_DIR, Text, "An older name of `STARCITE_DATA_DIR`.";
-    RELEASE_NODE "RELEASE_NODE" for NODE_NAME, Text, "As `NODE_NAME`, where that is not set.";
-    ROUTING_REPLICATION_FACTOR "STARCITE_ROUTING_REPLICATION_FACTOR" for WRITE_REPLICATION_FACTOR, Integer, "Used as `STARCITE_WRITE_REPLICATION_FACTOR` where that is not set.";
-    AWS_REGION "AWS_REGION" for S3_REGION, Text, "Used as `STARCITE_S3_REGION` where that is not set.";
-    AWS_ACCESS_KEY_ID "AWS_ACCESS_KEY_ID" for S3_ACCESS_KEY_ID, Text, "Used as `STARCITE_S3_ACCESS_KEY_ID` where that is not set.";
-    AWS_SECRET_ACCESS_KEY "AWS_SECRET_ACCESS_KEY" for S3_SECRET_ACCESS_KEY, Secret, "Used as `STARCITE_S3_SECRET_ACCESS_KEY` where that is not set.";
-    AWS_SESSION_TOKEN "AWS_SESSION_TOKEN" for S3_SESSION_TOKEN, Secret, "Used as `STARCITE_S3_SESSION_TOKEN` where neither that nor `STARCITE_S3_ACCESS_KEY_ID` is set.";
+    RELEASE_NODE "RELEASE_NODE" for NODE_NAME, Text, "As `NODE_NAME`, if that variable is not set.";
+    ROUTING_REPLICATION_FACTOR "STARCITE_ROUTING_REPLICATION_FACTOR" for WRITE_REPLICATION_FACTOR, Integer, "Used as `STARCITE_WRITE_REPLICATION_FACTOR` if that variable is not set.";
+    AWS_REGION "AWS_REGION" for S3_REGION, Text, "Used as `STARCITE_S3_REGION` if that variable is not set.";
+    AWS_ACCESS_KEY_ID "AWS_ACCESS_KEY_ID" for S3_ACCESS_KEY_ID, Text, "Used as `STARCITE_S3_ACCESS_KEY_ID` if that variable is not set.";
+    AWS_SECRET_ACCESS_KEY "AWS_SECRET_ACCESS_KEY" for S3_SECRET_ACCESS_KEY, Secret, "Used as `STARCITE_S3_SECRET_ACCESS_KEY` if that variable is not set.";
+    AWS_SESSION_TOKEN "AWS_SESSION_TOKEN" for S3_SESSION_TOKEN, Secret, "Used as `STARCITE_S3_SESSION_TOKEN` if neither that variable nor `STARCITE_S3_ACCESS_KEY_ID` is set.";
     AWS_ENDPOINT_URL "AWS_ENDPOINT_URL" for AWS_ENDPOINT_URL_STS, Text, "Used as `AWS_ENDPOINT_URL_STS` where that is not set; it does not name the store.";
-    POSTGRES_URL "STARCITE_POSTGRES_URL" for DATABASE_URL, Secret, "Used as `DATABASE_URL` where that is not set.";
+    POSTGRES_URL "STARCITE_POSTGRES_URL" for DATABASE_URL, Secret, "Used as `DATABASE_URL` if that variable is not set.";
     FASTPACA_ARCHIVER_ENABLED "FASTPACA_ARCHIVER_ENABLED" for ARCHIVER_ENABLED, Text, "An older name of `STARCITE_ARCHIVER_ENABLED`.";
     FASTPACA_POSTGRES_URL "FASTPACA_POSTGRES_URL" for DATABASE_URL, Secret, "An older name of `STARCITE_POSTGRES_URL`.";
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS "FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS" for ARCHIVE_FLUSH_INTERVAL_MS, Integer, "An older name of `STARCITE_ARCHIVE_FLUSH_INTERVAL_MS`.";
@@ -363,18 +359,18 @@ other_names! {
 
 without_effect! {
     "PHX_SERVER" Text, Debug "`starcite serve` always serves.";
-    "PHX_HOST" Text, Debug "No reply holds an absolute address.";
+    "PHX_HOST" Text, Debug "No response contains an absolute address.";
     "RELEASE_NODE_BASENAME" Text, Warn "`NODE_NAME` names the node.";
-    "RELEASE_COOKIE" Secret, Debug "Nodes know each other by `SECRET_KEY_BASE`.";
-    "RELEASE_DISTRIBUTION" Text, Debug "`CLUSTER_NODES` makes a cluster.";
+    "RELEASE_COOKIE" Secret, Debug "Nodes authenticate each other with `SECRET_KEY_BASE`.";
+    "RELEASE_DISTRIBUTION" Text, Debug "`CLUSTER_NODES` configures a cluster.";
     "FLY_PRIVATE_IP" Text, Debug "`STARCITE_BIND` names the address.";
     "STARCITE_ROUTE_LEADER_PROBE_ON_MISS" Boolean, Debug "Any node knows who leads a group.";
     "STARCITE_ROUTE_LEADER_CACHE_TTL_MS" Integer, Debug "Any node knows who leads a group.";
-    "STARCITE_ROUTING_STORE_DIR" Text, Warn "All lies in `STARCITE_DATA_DIR`.";
-    "STARCITE_RA_WAL_DATA_DIR" Text, Warn "All lies in `STARCITE_DATA_DIR`.";
+    "STARCITE_ROUTING_STORE_DIR" Text, Warn "All data is in `STARCITE_DATA_DIR`.";
+    "STARCITE_RA_WAL_DATA_DIR" Text, Warn "All data is in `STARCITE_DATA_DIR`.";
     "STARCITE_RA_WAL_WRITE_STRATEGY" Text, Warn "`STARCITE_LOG_SYNC` chooses; no choice weakens durability.";
     "STARCITE_RA_WAL_SYNC_METHOD" Text, Warn "`STARCITE_LOG_SYNC` chooses; no choice weakens durability.";
-    "STARCITE_EVENT_STORE_CAPACITY_CHECK_INTERVAL" Integer, Debug "Room is checked before every append.";
+    "STARCITE_EVENT_STORE_CAPACITY_CHECK_INTERVAL" Integer, Debug "Capacity is checked before every append.";
     "STARCITE_SESSION_STORE_TTL_MS" Integer, Debug "Sessions stay in memory.";
     "STARCITE_SESSION_STORE_PURGE_INTERVAL_MS" Integer, Debug "Sessions stay in memory.";
     "STARCITE_SESSION_STORE_COMPRESSED" Boolean, Debug "Sessions stay in memory.";
@@ -384,5 +380,5 @@ without_effect! {
     "STARCITE_TAIL_SOURCE" Word(&["legacy", "ets"]), Debug "There is one source of tails.";
     "REDIS_HOST" Text, Debug "Nodes need no bus.";
     "REDIS_PORT" Text, Debug "Nodes need no bus.";
-    "SLOT_LOG_DIR" Text, Debug "All lies in `STARCITE_DATA_DIR`.";
+    "SLOT_LOG_DIR" Text, Debug "All data is in `STARCITE_DATA_DIR`.";
 }

@@ -422,7 +422,7 @@ fn warns_of_what_has_no_effect_without_telling_values() {
     assert_eq!(
         found,
         [
-            "STARCITE_RA_WAL_DATA_DIR has no effect: All lies in `STARCITE_DATA_DIR`.",
+            "STARCITE_RA_WAL_DATA_DIR has no effect: All data is in `STARCITE_DATA_DIR`.",
             "STARCITE_S3_REGION has no effect: the archive is none."
         ]
     );

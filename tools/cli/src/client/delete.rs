@@ -20,15 +20,14 @@ pub(crate) struct Delete {
     /// The sessions' ids.
     #[arg(required_unless_present_any = ["metadata", "from"], value_name = "SESSION")]
     sessions: Vec<String>,
-    /// Delete all sessions whose metadata has this text or number, hidden ones too, and their forks
-    /// that lack the key. If given several times, a session must have all of them.
+    /// Delete all sessions whose metadata has this text or number, including hidden sessions, and their forks that lack the key. If the flag is repeated, a session must match every pair.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
     metadata: Vec<(String, String)>,
     /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as this
     /// command prints them; `-` for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "sessions")]
     from: Option<String>,
-    /// Do not ask before all sessions with some metadata are deleted.
+    /// Delete the sessions that match the metadata without a confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -146,7 +145,7 @@ fn read(file: &str) -> Result<Vec<Target>, Failure> {
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let target = |(line, number): (&str, usize)| {
         serde_json::from_str(line)
-            .map_err(|_| cannot(&format!("line {number} is no JSON object with an id")))
+            .map_err(|_| cannot(&format!("line {number} is not a JSON object with an id")))
     };
     lines.map(target).collect()
 }
@@ -155,7 +154,7 @@ fn read(file: &str) -> Result<Vec<Target>, Failure> {
 fn agree(count: usize) -> Result<(), Failure> {
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        let why = format!("{count} sessions would be deleted; confirm that with --yes");
+        let why = format!("{count} sessions would be deleted; confirm the deletion with --yes");
         return Err(Failure::new(Fatal::Configuration, why));
     }
     let mut terminal = io::stderr();

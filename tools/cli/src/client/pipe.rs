@@ -174,7 +174,7 @@ impl Upload<'_> {
     fn put(&mut self, bytes: &[u8], counts: bool) -> Result<(), Failure> {
         if counts {
             if KEPT_BYTES_MAX < self.sent.len() + bytes.len() {
-                let what = format!("a stream may have {KEPT_BYTES_MAX} bytes");
+                let what = format!("the stream exceeds the limit of {KEPT_BYTES_MAX} bytes");
                 return Err(Failure::failed(what));
             }
             self.sent.extend_from_slice(bytes);
@@ -252,7 +252,7 @@ impl Upload<'_> {
             match read_answer(stream) {
                 Ok(answer) if !is_passing(&answer) || attempt == TRIES => return Ok(answer),
                 Err(error) if attempt == TRIES => {
-                    return Err(Failure::failed(format!("no answer from the server: {error}")));
+                    return Err(Failure::failed(format!("no response from the server: {error}")));
                 }
                 _ => thread::sleep(pause),
             }

@@ -251,7 +251,7 @@ fn answer(mut response: ureq::http::Response<ureq::Body>) -> Result<ServerReply,
 
 /// The failure for a server that did not respond.
 pub(crate) fn unreachable(server: &Server, error: &ureq::Error) -> Failure {
-    Failure::failed(format!("no answer from {}: {error}", server.url))
+    Failure::failed(format!("no response from {}: {error}", server.url))
 }
 
 #[derive(Debug, Args, Serialize)]

@@ -21,25 +21,24 @@ use crate::client::remote::{Client, Server, escape, unreachable};
 pub(crate) struct Run {
     /// The session's id. A missing session is created.
     session: String,
-    /// The command, whose output becomes events as it comes: lines of JSON and server-sent events as their payloads,
+    /// The command, whose output is appended as it arrives: lines of JSON and server-sent events as their payloads,
     /// any other text as `{"text": ...}`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
-    /// The events' type. Without it, that of server-sent events is their own, and all others are `token`.
+    /// The events' type. By default, server-sent events keep their own type, and all other events have the type `token`.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// What the output consists of. Without it, only what is certain counts as JSON or server-sent
-    /// events, and all else is kept as text.
+    /// The format of the output. By default, output that is unambiguously JSON or server-sent events is parsed, and all other output is stored as text.
     #[arg(long)]
     format: Option<Format>,
-    /// The worker's name, for those who follow the session.
+    /// The worker's name, which readers of the session see.
     #[arg(long)]
     worker: Option<String>,
-    /// Seconds after which the run is lost if this program is gone.
+    /// The run's lease in seconds. If this program dies, the run ends as lost when the lease expires.
     #[arg(long, value_name = "SECONDS", default_value_t = RUN_TTL_SECONDS_DEFAULT,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(RUN_TTL_SECONDS_MAX)))]
     ttl: u32,
-    /// End another run that is active.
+    /// End the session's active run, if there is one.
     #[arg(long)]
     takeover: bool,
     #[command(flatten)]

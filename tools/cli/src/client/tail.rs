@@ -55,17 +55,16 @@ pub(crate) struct Tail {
     /// another session since, the command fails.
     #[arg(long, value_name = "TIME")]
     created_at: Option<Micros>,
-    /// Begin so many events before the end, counted as they are printed.
+    /// Start this many printed events before the end.
     #[arg(long, value_name = "COUNT", conflicts_with = "cursor")]
     last: Option<u32>,
-    /// Print only events of these types, such as `message,tool.*`; `*` stands for any rest.
+    /// Print only events of these types, such as `message,tool.*`; `*` matches any suffix.
     #[arg(long, value_name = "TYPES")]
     types: Option<String>,
-    /// Print neighbours that differ in one text as one event, as far as they exist already. PATH leads to the text in
-    /// the payload, such as `text` or `choices.0.delta.content`.
+    /// Print consecutive stored events that differ only in one text as one event. PATH selects the text in the payload, such as `text` or `choices.0.delta.content`.
     #[arg(long, value_name = "PATH")]
     join: Option<String>,
-    /// Members of payloads that do not count when `--join` compares them, beside the usual ones.
+    /// Additional members of payloads that `--join` ignores when it compares events.
     #[arg(long, value_name = "NAMES", requires = "join")]
     join_ignore: Option<String>,
     /// Print only payloads, without the events around them.
@@ -261,7 +260,7 @@ impl Tail {
     /// The session's head.
     fn last_seq(&self) -> Result<u64, Failure> {
         let last_seq = number(&self.get(&[], "")?, "last_seq")?;
-        last_seq.ok_or_else(|| Failure::failed("the server did not tell the session's last seq"))
+        last_seq.ok_or_else(|| Failure::failed("the server did not report the session's last seq"))
     }
 
     /// The cursor before the newest events that are shown, and the seq of the last one; zeros if there is none.
@@ -574,7 +573,7 @@ impl Printer {
 /// Why a connection that was open is no more.
 fn lost(error: &io::Error) -> Ended {
     Ended::Lost(match error.kind() {
-        io::ErrorKind::WouldBlock => format!("no word for {} s", SILENCE.as_secs()),
+        io::ErrorKind::WouldBlock => format!("no data for {} s", SILENCE.as_secs()),
         _ => error.to_string(),
     })
 }

@@ -28,7 +28,7 @@ pub(crate) struct Archive {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show which archive it is and whether it can be read.
+    /// Show the archive's identity and whether it is readable.
     Status,
     /// List the sessions, one JSON object a line.
     Ls,
@@ -43,7 +43,7 @@ enum Action {
     Restore(restore::Restore),
 }
 
-/// The location of the archive; missing values are taken from the environment, as `serve` does it.
+/// The location of the archive; missing values are read from the environment, as `serve` reads them.
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveFlags {
     /// The kind of archive: local, s3 or postgres.

@@ -13,7 +13,7 @@ pub(crate) struct Backup {
     /// The directory for the copy. It must not exist, or be empty.
     #[arg(value_name = "DIRECTORY")]
     to: PathBuf,
-    /// The node's data directory. Without it, that of the environment, as `serve` reads it.
+    /// The node's data directory. Defaults to the directory that `serve` would use.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

@@ -83,7 +83,8 @@ impl Printer {
         session: &StoredSession<'_>,
     ) -> Result<(), Failure> {
         let note = |text: &str| output::note(&escaped(&format!("session {} {text}", session.id)));
-        let alone = |why: String| note(&format!("is exported without the archive's news: {why}"));
+        let alone =
+            |why: String| note(&format!("is exported without the archive's later changes: {why}"));
         let own = SessionState {
             rest: session.state(),
             extras: session.extras(),

@@ -40,8 +40,7 @@ pub(crate) struct Import {
     /// The output of `export`; standard input if no file is named.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Import deleted sessions again too. Otherwise those that were deleted in the last 30 days stay
-    /// deleted.
+    /// Import deleted sessions too. By default, sessions that were deleted in the last 30 days stay deleted.
     #[arg(long)]
     deleted: bool,
     #[command(flatten)]
@@ -141,8 +140,7 @@ pub(crate) fn read(
     parts.end().map_err(|what| Failure::failed(format!("{name}: {what}")))?;
     if parts.is_unproven() {
         output::note(&format!(
-            "{name} was rewritten by another program, and comes from a version whose exports have no digests: if that \
-             program rounded numbers, they were imported so"
+            "{name} was rewritten by another program, and comes from a version whose exports have no digests: if that program rounded numbers, the rounded values were imported"
         ));
     }
     Ok(())

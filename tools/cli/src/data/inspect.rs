@@ -35,7 +35,7 @@ impl Inspect {
 
 #[derive(Debug, Args)]
 pub(crate) struct DataDirFlag {
-    /// The data directory. Without it, that of the environment, as `serve` reads it.
+    /// The data directory. Defaults to the directory that `serve` would use.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

@@ -34,8 +34,7 @@ const WAIT_MEMBERS_MS: u64 = 600_000;
 /// Selects the server.
 #[derive(Debug, Args)]
 pub(crate) struct LocalServer {
-    /// The server's data directory, which contains its address and token. Without it, that of the
-    /// environment, as `serve` reads it, or that of `dev` in the current directory.
+    /// The server's data directory, which contains its address and token. Defaults to the directory that `serve` would use, or to the directory that `dev` created here.
     #[arg(long, global = true, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }
@@ -56,18 +55,18 @@ pub(crate) struct Ops {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print the full status of the node and what it knows about others, as JSON.
+    /// Print the node's full status and its view of the other nodes, as JSON.
     Status,
     /// Print the nodes that accept requests.
     ReadyNodes,
     /// Drain a node: move its leaderships away and mark it not ready.
     Drain {
-        /// The node's name; by default that of the data directory.
+        /// The node's name; defaults to the node that owns the data directory.
         node: Option<String>,
     },
     /// Return a drained node to service; waits if the node is still starting.
     Undrain {
-        /// The node's name; by default that of the data directory.
+        /// The node's name; defaults to the node that owns the data directory.
         node: Option<String>,
     },
     /// Transfer the leadership of a group to a node, now and whenever that node can lead; waits
@@ -127,12 +126,12 @@ enum Action {
 enum MembersAction {
     /// Print each node, the groups it holds and leads, and the groups being moved.
     List,
-    /// Add a data node. Others learn its address, even if it is not in their configuration.
+    /// Add a data node. The other nodes learn its address, even if their configuration lacks it.
     Add {
         /// `name@host[:port]` with its peer port; the name alone if it is configured.
         node: String,
     },
-    /// Remove a data node: its groups move to others, online.
+    /// Remove a data node: its groups move to other nodes, online.
     Remove {
         /// The node to remove.
         node: String,
@@ -149,7 +148,7 @@ enum MembersAction {
 enum GroupsAction {
     /// Divide each group into two; waits until all are divided. This cannot be undone.
     Double {
-        /// The present number of groups. With it, a repeated command does not double them again.
+        /// The current number of groups. With this flag the command is idempotent.
         #[arg(long, value_name = "GROUPS")]
         from: Option<u64>,
         /// The timeout in milliseconds.
@@ -233,7 +232,7 @@ fn double_groups(
         return Ok(format!("groups={to}"));
     }
     Err(Failure::failed(format!(
-        "timed out after {milliseconds} ms: not all of the {from} groups have divided yet; the doubling goes on"
+        "timed out after {milliseconds} ms: not all of the {from} groups have divided yet; the doubling continues"
     )))
 }
 

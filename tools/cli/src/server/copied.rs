@@ -31,8 +31,8 @@ pub(crate) fn settle(data_dir: &mut DataDir, new_node: NewNode) -> Result<Proven
         let origin = data_dir.path().join(ORIGIN);
         tracing::warn!(
             "the data directory was copied from another location, perhaps while the node ran: the node neither votes nor leads \
-             until all other nodes have answered, or a leader has replicated all entries to it. If the node was \
-             stopped since the copy, and another node is lost for good, remove {} and restart this node",
+             until all other nodes have responded, or a leader has replicated all entries to it. If the node was \
+             stopped since the copy, and another node is permanently lost, remove {} and restart this node",
             origin.display()
         );
         return Ok(provenance);

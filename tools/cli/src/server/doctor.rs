@@ -19,8 +19,7 @@ use crate::settings::{self, ServeFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// The data directory of the planned server; need not exist yet. Without it, that of the
-    /// environment, as `serve` reads it.
+    /// The data directory of the planned server; need not exist yet. Defaults to the directory that `serve` would use.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

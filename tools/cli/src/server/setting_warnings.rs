@@ -96,7 +96,7 @@ fn plain_text(config: &ServeConfig) -> Option<String> {
 fn separate_archives(config: &ServeConfig) -> Option<String> {
     match &config.archive.adapter {
         Adapter::Local { dir } if !config.cluster.is_alone() => Some(format!(
-            "the archive in {} must be one directory that all nodes share: each copies the sessions it leads",
+            "the archive in {} must be one directory that all nodes share: each node copies the sessions that it leads",
             dir.display()
         )),
         _ => None,

@@ -58,7 +58,9 @@ pub(crate) fn parse(text: &str, mut warn: impl FnMut(usize, &str)) -> Vec<(Strin
                 );
                 found.push((name.to_owned(), value));
             }
-            _ => warn(line, &format!("ignored, since `{}` is no variable", name.trim_end())),
+            _ => {
+                warn(line, &format!("ignored, since `{}` is not a variable name", name.trim_end()))
+            }
         }
     }
 }

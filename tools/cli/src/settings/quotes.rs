@@ -23,8 +23,7 @@ pub(crate) fn take_off(
     for (name, bare) in quoted {
         if is_known_by(environment, &name, &is_there) {
             notices.push(format!(
-                "{name} begins and ends with a quote, which counts as part of the value; remove the quotes if \
-                 that is not meant"
+                "{name} begins and ends with a quote, which counts as part of the value; remove the quotes if they are unintended"
             ));
         } else {
             environment.insert(name, bare);

@@ -13,7 +13,7 @@ fn order(stage: &Stage, groups: u32) {
     let words = ["ops", "groups", "double", "--from", &groups.to_string(), "0"];
     until("the doubling is recorded", || {
         let (is_complete, text) = stage.fleet.run(0, &words);
-        is_complete || text.contains("the doubling goes on")
+        is_complete || text.contains("groups have divided yet")
     });
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn insists(server: &Server, words: &[&str], expected: &str) {
     let mut said = (0, String::new());
     until("it is taken", || {
         said = run(server, words);
-        said.0 == 0 || !["raft_", "no answer"].iter().any(|why| said.1.contains(why))
+        said.0 == 0 || !["raft_", "no response"].iter().any(|why| said.1.contains(why))
     });
     assert_eq!(said, (0, expected.to_owned()), "{words:?}");
 }

@@ -137,7 +137,7 @@ fn a_database() {
     let shared = ("DATABASE_URL", "postgres://me:hunter2@db/x?schema=app&sslmode=require");
     assert_eq!(
         warnings(&[enabled, shared]),
-        ["The option schema of DATABASE_URL has no effect: it is one of other programs."]
+        ["The option schema of DATABASE_URL has no effect: it belongs to other programs."]
     );
     let batch = ("STARCITE_ARCHIVE_DB_WRITE_BATCH_SIZE", "60000");
     assert_eq!(postgres(&[enabled, DATABASE, batch]).write_batch_rows, 5000);

@@ -261,7 +261,7 @@ fn more_than_one_node_shares_a_secret() {
     refuses(&[THREE, own, ("SECRET_KEY_BASE", " ")], missing);
     refuses(
         &[THREE, own, ("SECRET_KEY_BASE", "fifteen bytes..")],
-        "SECRET_KEY_BASE is too short for a secret; 16 bytes are the least",
+        "SECRET_KEY_BASE is too short for a secret; 16 bytes are the minimum",
     );
     let config = reads(&[SECRET, THREE, own]);
     assert_eq!(config.cluster.secret, Some(Secret::new(SECRET.1.as_bytes())));

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::base::text;
 
-/// What a stream consists of.
+/// The format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// Any text. Each part that arrives is a payload `{"text": ...}`.

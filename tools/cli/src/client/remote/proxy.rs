@@ -123,6 +123,6 @@ pub(crate) fn pass_on(
     let status = answer.lines().next().unwrap_or_default();
     match status.split(' ').nth(1) {
         Some(code) if code.starts_with('2') => Ok(stream),
-        _ => Err(io::Error::other(format!("the proxy {} answered `{status}`", proxy.host()))),
+        _ => Err(io::Error::other(format!("the proxy {} responded with `{status}`", proxy.host()))),
     }
 }

@@ -72,7 +72,8 @@ fn head<S: Read>(stream: S) -> io::Result<(u16, Body<S>)> {
     let mut stream = BufReader::new(stream);
     let first = line(&mut stream)?.unwrap_or_default();
     let status = first.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status: u16 = status.ok_or_else(|| io::Error::other("the server speaks no HTTP"))?;
+    let status: u16 =
+        status.ok_or_else(|| io::Error::other("the server's response is not HTTP"))?;
     let mut in_chunks = false;
     while let Some(header) = line(&mut stream)?.filter(|line| !line.is_empty()) {
         let (name, value) = header.split_once(':').unwrap_or_default();

@@ -66,7 +66,7 @@ pub(super) fn title<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String
     let text = |json: Box<RawValue>| {
         json::lossy_text(json.get())
             .map(Into::into)
-            .ok_or_else(|| D::Error::custom("`title` is no string"))
+            .ok_or_else(|| D::Error::custom("`title` is not a string"))
     };
     Option::<Box<RawValue>>::deserialize(input)?.map(text).transpose()
 }

@@ -322,8 +322,9 @@ impl Console {
             ("POST", None) => post().send_empty(),
             _ => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
         };
-        let unreachable =
-            |error| Trouble::Silent(Failure::failed(format!("no answer from {address}: {error}")));
+        let unreachable = |error| {
+            Trouble::Silent(Failure::failed(format!("no response from {address}: {error}")))
+        };
         let mut answer = answer.map_err(unreachable)?;
         let status = answer.status().as_u16();
         let text = answer.body_mut().read_to_string().map_err(unreachable)?;

@@ -150,7 +150,7 @@ pub(crate) fn space_left(free: u64, shards: u64) -> Finding {
     let gib = |bytes: u64| format!("{}.{:01} GiB", bytes >> 30, ((bytes % (1 << 30)) * 10) >> 30);
     let needed = 2 * SEGMENT_BYTES * shards.max(1);
     let full = SEGMENT_BYTES * SEGMENTS_MAX as u64 * shards;
-    let fix = "free some, or use a larger disk";
+    let fix = "free some space, or use a larger disk";
     if free < needed {
         return Finding::bad(WHAT, format!("{}; {} are needed", gib(free), gib(needed)), fix);
     }

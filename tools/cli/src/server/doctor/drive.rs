@@ -106,8 +106,9 @@ impl Drive {
         let Drive { name, cache, own_cache, .. } = self;
         let fua = if self.has_fua { "forced unit access" } else { "no forced unit access" };
         if cache == "write through" && own_cache == "write back" {
-            let found =
-                format!("the kernel never flushes that of {name}: a power failure loses events");
+            let found = format!(
+                "the kernel never flushes the cache of {name}: a power failure loses events"
+            );
             return Finding::bad(
                 WHAT,
                 found,
@@ -115,7 +116,7 @@ impl Drive {
             );
         }
         match &**cache {
-            "write through" => Finding::good(WHAT, format!("{name} has no volatile one; {fua}")),
+            "write through" => Finding::good(WHAT, format!("{name} has no volatile cache; {fua}")),
             "write back" => Finding::good(
                 WHAT,
                 format!(
