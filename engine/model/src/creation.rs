@@ -106,6 +106,11 @@ impl ArchivedCreateSession {
         !matches!(&self.start, ArchivedStart::Part(part, _) if part.made.is_none())
     }
 
+    /// Whether it brings a part of the session's events.
+    pub fn has_events(&self) -> bool {
+        matches!(self.start, ArchivedStart::Part(..))
+    }
+
     pub(crate) fn is_plain(&self) -> bool {
         matches!(self.start, ArchivedStart::Empty(_)) && self.fields.is_empty()
     }

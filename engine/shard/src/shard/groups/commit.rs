@@ -360,10 +360,12 @@ impl Shard {
                 Applied::Session(slot),
                 ArchivedCommand::Import(_)
                 | ArchivedCommand::ImportWith(_)
-                | ArchivedCommand::CreateSession(_)
                 | ArchivedCommand::Restore(_)
                 | ArchivedCommand::Close(_),
             ) => self.tails.wake(*slot),
+            (Applied::Session(slot), ArchivedCommand::CreateSession(new)) if new.has_events() => {
+                self.tails.wake(*slot);
+            }
             (Applied::Session(slot), ArchivedCommand::MoveTenant(_)) => {
                 self.tails.close_session(*slot, TailEnd::Lost, &mut self.machine);
             }
