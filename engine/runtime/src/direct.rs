@@ -28,7 +28,9 @@ pub fn is_buffered() -> bool {
 /// direct IO and refuse only its writes. Other errors are left to the files that meet them.
 pub fn probe(dir: &Path) {
     let path = dir.join(format!("probe-{}.tmp", std::process::id()));
-    let opened = open(OpenOptions::new().read(true).write(true).create(true), &path);
+    // Root may run this in another user's directory, so it must not follow a link of that name.
+    let _ = fs::remove_file(&path);
+    let opened = open(OpenOptions::new().read(true).write(true).create_new(true), &path);
     let _ = fs::remove_file(&path);
     let used = opened.and_then(|file| {
         file.write_all_at(AlignedBuffer::zeroed(BLOCK_BYTES).as_slice(), 0)?;

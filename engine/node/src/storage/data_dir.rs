@@ -35,7 +35,7 @@ pub mod provenance;
 use provenance::{BACKUP, ORIGIN, ORIGIN_TEMPORARY, Provenance};
 
 pub(crate) const LOCK: &str = "lock";
-const MANIFEST: &str = "manifest";
+pub(crate) const MANIFEST: &str = "manifest";
 const MANIFEST_TEMPORARY: &str = "manifest.tmp";
 /// A directory that file systems create in their root.
 pub(crate) const LOST_AND_FOUND: &str = "lost+found";

@@ -41,6 +41,12 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     notes.into_iter().try_for_each(|note| output::line(&note))?;
     usable(&config)?;
     let start = dry_run(&config)?;
+    if let Some(user) = dry_run::other_user(&config.data_dir) {
+        output::line(&format!(
+            "note: user {user} owns the data; run the check as that user to test the rights to \
+             certificates, keys and ports"
+        ))?;
+    }
     output::line(&format!("The server would use {}.", io_path::summary()))?;
     output::line(&format!("A server would start with these settings{start}."))
 }

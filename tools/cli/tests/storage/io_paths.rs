@@ -107,6 +107,15 @@ fn the_server_says_which_io_it_uses_and_why() {
     doctor.args(["doctor", "--data-dir"]).arg(server.data()).env("STARCITE_IO", setting);
     let found = output(&mut doctor).1;
     assert!(found.contains(words) && found.contains("each written and synced"), "{found}");
+    if confined::changes_user() {
+        let lock = server.data().join("lock");
+        std::os::unix::fs::chown(&lock, Some(0), Some(0)).expect("root may");
+        let mut as_root = Command::new(env!("CARGO_BIN_EXE_starcite"));
+        as_root.envs(check().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let (code, checked) = output(as_root.args(["serve", "--check"]));
+        assert!(code == Some(MACHINE) && checked.contains("may not write"), "{checked}");
+        confined::hand_over(&lock);
+    }
     if confinement.is_some() {
         let (code, checked) = output(check().env("STARCITE_IO", "uring"));
         assert!(code == Some(MACHINE) && checked.contains(words), "{checked}");
