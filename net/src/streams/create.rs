@@ -208,13 +208,16 @@ impl Stream<'_> {
     /// Looks at the source of a fork.
     async fn source(&self, beginning: &Beginning) -> Result<Source, Problem> {
         let Beginning { source, offset, further } = beginning;
-        self.client.caller.may(Scope::Read, Some(source))?;
         let stream = Stream { client: self.client, session: source.clone() };
-        let row = stream.row().await.map_err(conflict)?;
-        audit::answered(Ok(()), || {
+        let row = match self.client.caller.may(Scope::Read, Some(source)) {
+            Ok(()) => stream.row().await.map_err(conflict),
+            Err(problem) => Err(problem),
+        };
+        audit::answered(audit::outcome(&row), || {
             let entry = Entry::new(Action::SessionFork, Some(self.session.as_str()));
             (Actor::of(self.client), Entry { fork_of: Some(source.to_string()), ..entry })
         });
+        let row = row?;
         let wrong = |cause: &str| Problem::because(Code::InvalidParameter, cause);
         let offset = offset.map_or(Ok(Some(row.last_seq)), |offset| offset.within(&row))?;
         let offset =

@@ -146,6 +146,10 @@ fn each_refusal_of_rights_is_logged_once() {
     expected[6]["target"] = json!("audit::unauthenticated");
     api.call(&with(&other, fork)).expect(403);
     expected.push(json!({"action": "session.fork", "fork_of": "s", "outcome": "denied"}));
+    let fork = Request::new("PUT", "/v1/stream/copy").header("stream-forked-from", "/v1/stream/s");
+    api.call(&with(&other, fork));
+    expected.push(json!({"action": "session.fork", "fork_of": "s", "outcome": "denied"}));
+    expected.push(json!({"action": "session.create", "session": "copy", "outcome": "denied"}));
     api.call(&with(&reader, subscription)).expect(401);
     expected.push(
         json!({"action": "subscription.delete", "subscription": "feed", "error": "forbidden"}),
