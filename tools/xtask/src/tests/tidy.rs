@@ -53,17 +53,17 @@ fn unfinished_work() {
     let todo = concat!("TO", "DO");
     let fixme = concat!("FIX", "ME");
     fails("docs/a.md", &format!("a\n{todo} b"), 2, todo);
-    fails("net/src/a.rs", &format!("// {fixme}: b"), 1, fixme);
-    fails("net/src/a.rs", "fn f() {\n    todo!()\n}", 2, "todo!");
-    fails("net/src/a.rs", "unimplemented!();", 1, "unimplemented!");
-    fails("net/src/tests.rs", "#[ignore = \"slow\"]", 1, "#[ignore");
-    passes("net/src/a.rs", "// says todo!() in a comment\nlet a = \"#[ignore]\";");
+    fails("archive/src/a.rs", &format!("// {fixme}: b"), 1, fixme);
+    fails("archive/src/a.rs", "fn f() {\n    todo!()\n}", 2, "todo!");
+    fails("archive/src/a.rs", "unimplemented!();", 1, "unimplemented!");
+    fails("archive/src/tests.rs", "#[ignore = \"slow\"]", 1, "#[ignore");
+    passes("archive/src/a.rs", "// says todo!() in a comment\nlet a = \"#[ignore]\";");
 }
 
 #[test]
 fn paths_of_one_machine() {
     for (path, folder) in
-        [("docs/a.md", concat!("/wo", "rk/")), ("net/src/a.rs", concat!("/tm", "p/"))]
+        [("docs/a.md", concat!("/wo", "rk/")), ("archive/src/a.rs", concat!("/tm", "p/"))]
     {
         fails(path, &format!("// see {folder}x"), 1, "path of a particular machine");
     }
@@ -74,15 +74,15 @@ fn paths_of_one_machine() {
 
 #[test]
 fn characters_beyond_ascii() {
-    fails("net/src/a.rs", "// a\n// \u{2192} b", 2, "\\u{2192}");
+    fails("archive/src/a.rs", "// a\n// \u{2192} b", 2, "\\u{2192}");
     passes("docs/a.md", "a \u{2192} b");
 }
 
 #[test]
 fn unsafe_code() {
     fails("raft/src/log.rs", "fn f() {\n  unsafe { g() }\n}", 2, "unsafe code");
-    fails("net/src/http.rs", "unsafe fn f() {}", 1, "unsafe code");
-    fails("net/src/http/rt.rs", "unsafe fn f() {}", 1, "unsafe code");
+    fails("archive/src/http.rs", "unsafe fn f() {}", 1, "unsafe code");
+    fails("archive/src/http/rt.rs", "unsafe fn f() {}", 1, "unsafe code");
     passes("engine/runtime/src/ring.rs", "unsafe fn f() {}");
     passes("raft/src/log.rs", "// unsafe\nlet unsafe_code = \"unsafe\";");
 }
@@ -107,12 +107,12 @@ fn names_have_one_home() {
     ];
     for (home, literal) in cases {
         passes(home, literal);
-        fails("net/src/http.rs", &format!("\n{literal}"), 2, "names a");
-        passes("net/src/tests/http.rs", literal);
-        passes("net/src/tests.rs", literal);
-        passes("net/src/http.rs", &format!("// {literal}"));
+        fails("archive/src/http.rs", &format!("\n{literal}"), 2, "names a");
+        passes("archive/src/tests/http.rs", literal);
+        passes("archive/src/tests.rs", literal);
+        passes("archive/src/http.rs", &format!("// {literal}"));
     }
-    passes("net/src/http.rs", "\"session_id\"");
+    passes("archive/src/http.rs", "\"session_id\"");
 }
 
 #[test]

@@ -15,7 +15,7 @@ type Layers = &'static [&'static [&'static str]];
 const ORDERS: &[(&str, Layers)] = &[
     (
         "tools/cli/tests/",
-        &[&["harness"], &["api", "cluster", "ecosystem", "faults", "program", "storage"], &["it"]],
+        &[&["harness"], &["api", "cluster", "ecosystem", "program", "storage"], &["it"]],
     ),
     (
         "tools/cli/src/",
@@ -94,6 +94,8 @@ const ORDERS: &[(&str, Layers)] = &[
         ],
     ),
 ];
+/// A crate without an order, whose folder lies inside the folder of a crate with one.
+const UNORDERED: &str = "tools/cli/tests/faults/";
 /// The most Rust files in one folder.
 const FILES_MAX: usize = 25;
 
@@ -112,7 +114,8 @@ pub(super) fn check_sizes(files: &[File], findings: &mut Findings) {
 pub(super) fn check_imports(file: &File, source: &Source, findings: &mut Findings) {
     let order = |(root, layers): &(&str, Layers)| Some((file.path.strip_prefix(root)?, *layers));
     let Some((path, layers)) = ORDERS.iter().find_map(order) else { return };
-    if ["lib.rs", "main.rs"].contains(&path) || is_test(&format!("/{path}")) {
+    let is_root = ["lib.rs", "main.rs"].contains(&path);
+    if is_root || is_test(&format!("/{path}")) || file.path.starts_with(UNORDERED) {
         return;
     }
     let module: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();

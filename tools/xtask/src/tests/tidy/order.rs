@@ -37,6 +37,14 @@ fn paths_sideways_and_through_the_root_are_found() {
 }
 
 #[test]
+fn subjects_of_black_box_tests_share_only_the_harness() {
+    passes("tools/cli/tests/api/runs.rs", "use crate::harness::server::Server;");
+    fails("tools/cli/tests/api/runs.rs", "use crate::storage::disk;", 1, "beside it");
+    fails("tools/cli/tests/harness/server.rs", "use crate::api::runs;", 1, "above it");
+    passes("tools/cli/tests/faults/kills.rs", "use crate::stage::Stage;");
+}
+
+#[test]
 fn a_new_module_needs_a_place_in_the_order() {
     fails("tools/sim/src/extra.rs", "", 0, "`extra` is missing in tidy's ORDERS");
 }
