@@ -102,14 +102,16 @@ fn real_tests_are_listed_and_name_their_tier() {
     let binary = env::current_exe().expect("this program has a path");
     let package = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let suite = Suite { name: "xtask".to_owned(), binary, package };
-    let names =
-        ["tests::drill::sizes_are_parsed", "tests::monitoring::prometheus_takes_the_alert_rules"];
+    let names = [
+        "tests::drill::sizes_are_parsed",
+        "tests::dependencies::dependencies_have_allowed_licences_versions_and_sources",
+    ];
     let listed = suite.names().expect("it lists its tests");
     assert!(names.iter().all(|name| listed.iter().any(|it| it == name)), "{listed:?}");
     let tests = [names[0], names[1], "no_such_test"].map(|name| suite.test(name, Lane::Idle));
     let expected = [
         Outcome::Passed,
-        Outcome::Needs("promtool".to_owned()),
+        Outcome::Needs("cargo-deny".to_owned()),
         failed("the harness reports no passed test"),
     ];
     assert_eq!(outcomes(&runner(&Directory::new()), tests.into()), expected);
