@@ -1,4 +1,5 @@
-//! Sessions that were deleted lately. Rounds of the archiver that began before may still bring their events.
+//! Sessions that were deleted lately. Rounds of the archiver that began before may still bring
+//! their events.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};

@@ -124,7 +124,8 @@ impl Bucket for Directory {
             Ok(()) | Err(_) => {
                 // A writer of this object may have been killed.
                 remove_left(&directory.root.join(UNFINISHED_DIR));
-                // A folder that others still use is not empty, and a writer makes the folders that it needs.
+                // A folder that others still use is not empty, and a writer makes the folders that
+                // it needs.
                 let _ = path.parent().map(fs::remove_dir);
                 Ok(())
             }

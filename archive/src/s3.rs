@@ -240,7 +240,8 @@ impl Bucket for S3Bucket {
             start_after: after.map(|after| format!("{}{after}", self.prefix)),
             ..ListObjectsV2Request::default()
         };
-        // A page may be empty although names follow, for example where many deleted ones come first.
+        // A page may be empty although names follow, for example where many deleted ones come
+        // first.
         loop {
             let page = self.send_list(&request).await?;
             let keys = page.contents.into_iter().flatten().filter_map(|object| object.key);

@@ -181,8 +181,8 @@ impl Worker {
         Ok(JobOutcome::Written { archive, last: stored.last })
     }
 
-    /// Refuses all later writes of a deleted session, after those that have begun, and then deletes what the archive
-    /// has of it.
+    /// Refuses all later writes of a deleted session, after those that have begun, and then deletes
+    /// what the archive has of it.
     async fn forget(
         &self,
         life: &NumberedLife,

@@ -1,14 +1,13 @@
 //! Benchmarks of a Starcite server, its log and its disk.
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
-//! [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`], [`cores`], [`restart`] and [`archive`] are the
-//! scenarios, and [`smoke`] runs all of them briefly. [`load`] sends the requests of a
-//! [`workload`], over a [`client`] for each connection to an [`address`], with the bytes of a
-//! [`request`]. [`follow`] reads tails, [`server`] starts the server, [`relay`] slows an archive
-//! down, [`filler`] writes to one, [`null_disk`] stands below a shard without IO,
-//! [`hog`] uses CPU time, [`scratch`] creates temporary
-//! directories, [`leftovers`] cleans up after an interrupted run, [`report`] summarizes the
-//! results, and [`cpu`] measures other programs.
+//! [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`], [`cores`], [`restart`]
+//! and [`archive`] are the scenarios, and [`smoke`] runs all of them briefly. [`load`] sends the
+//! requests of a [`workload`], over a [`client`] for each connection to an [`address`], with the
+//! bytes of a [`request`]. [`follow`] reads tails, [`server`] starts the server, [`relay`] slows an
+//! archive down, [`filler`] writes to one, [`null_disk`] stands below a shard without IO, [`hog`]
+//! uses CPU time, [`scratch`] creates temporary directories, [`leftovers`] cleans up after an
+//! interrupted run, [`report`] summarizes the results, and [`cpu`] measures other programs.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

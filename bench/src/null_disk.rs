@@ -1,4 +1,5 @@
-//! A disk for a shard that does no IO: it is empty, completes every write at once, and keeps nothing.
+//! A disk for a shard that does no IO: it is empty, completes every write at once, and keeps
+//! nothing.
 
 use std::borrow::Cow;
 use std::ops::Range;

@@ -68,7 +68,8 @@ pub(crate) enum Scenario {
 /// Selects the server.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Where {
-    /// A running server, as https://host:port, http://host:port or host:port; by default one is started.
+    /// A running server, as https://host:port, http://host:port or host:port; by default one is
+    /// started.
     #[arg(long, visible_alias = "addr", value_name = "URL")]
     pub(crate) url: Option<String>,
     /// A bearer token for the server; by default the one in `STARCITE_TOKEN`.

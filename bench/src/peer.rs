@@ -1,4 +1,5 @@
-//! A program that `append` compares with ours: an installed server, started with its data in a scratch directory.
+//! A program that `append` compares with ours: an installed server, started with its data in a
+//! scratch directory.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;

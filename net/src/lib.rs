@@ -2,8 +2,9 @@
 //!
 //! `router` passes each request to its API. An API is a folder with its routes, handlers, errors
 //! and OpenAPI description: `native`; `phoenix` for channels; `contexts` for the two older APIs;
-//! `openai`; `streams` and `subscriptions` for Durable Streams; `operator`. They stand on the crates
-//! `sessions` and `http`. This crate also exports what programs need of those, `peer` and `tls`.
+//! `openai`; `streams` and `subscriptions` for Durable Streams; `operator`. They stand on the
+//! crates `sessions` and `http`. This crate also exports what programs need of those, `peer` and
+//! `tls`.
 //!
 //! The program creates one [`Exposition`] per process, before anything is counted. On each core it
 //! opens [`CoreListeners`] and calls [`CoreListeners::serve`] with the core's gateway. Until then
@@ -13,9 +14,9 @@
 //! - `answered-once`: a request gets exactly one response; a refusal of a request that may have
 //!   been carried out is a 503, never a 4xx.
 //! - `refused-before-101`: a refused tail gets a JSON response, before the protocol changes.
-//! - `rarely-1000`: a close frame that the server initiates has code 1000, which clients take for "do
-//!   not reconnect", only where nothing more can come. A close frame from the client is answered with
-//!   the client's code.
+//! - `rarely-1000`: a close frame that the server initiates has code 1000, which clients take for
+//!   "do not reconnect", only where nothing more can come. A close frame from the client is
+//!   answered with the client's code.
 #![forbid(unsafe_code)]
 
 mod contexts;

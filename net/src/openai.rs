@@ -1,5 +1,5 @@
-//! OpenAI's conversations at `/openai/v1`: a view of sessions for OpenAI's clients and its Agents SDK. A conversation is
-//! a session, an item an event of the type `item`.
+//! OpenAI's conversations at `/openai/v1`: a view of sessions for OpenAI's clients and its Agents
+//! SDK. A conversation is a session, an item an event of the type `item`.
 
 mod index;
 mod item;
@@ -51,7 +51,8 @@ pub(crate) fn refusal(problem: &Problem, method: &Method) -> Reply {
         json!({"message": refusal.message, "type": kind, "param": null, "code": code.name()});
     let mut reply = reply::problem(problem);
     *reply.body_mut() = Bytes::from(json!({"error": error}).to_string()).into();
-    // OpenAI's clients retry these by themselves. A retry does not resolve a conflict, and could append items twice.
+    // OpenAI's clients retry these by themselves. A retry does not resolve a conflict, and could
+    // append items twice.
     let may_double = *method == Method::POST && code.carried_out() == CarriedOut::Unknown;
     if code.status() == 409 || may_double {
         reply.headers_mut().insert("x-should-retry", HeaderValue::from_static("false"));

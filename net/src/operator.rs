@@ -1,9 +1,9 @@
 //! The operators' interface of a node. `routes` has its table, `health` and `startup_listener`
 //! respond to health checks, and `pages` has the web pages. `commands` carries out commands, and
 //! `follow` replicates them to each node. `members` shows which nodes hold which groups, `archive`
-//! the state of the archive. `import` imports sessions, `tenants` moves them to other tenants, `zone`
-//! records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes are
-//! upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
+//! the state of the archive. `import` imports sessions, `tenants` moves them to other tenants,
+//! `zone` records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes
+//! are upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
 
 mod archive;
 mod commands;

@@ -1,5 +1,5 @@
-//! Durable Streams at `/v1/stream/PATH` and `/streams/PATH`: sessions for clients of that open protocol. A stream is a session
-//! whose id is the path; each message is an event.
+//! Durable Streams at `/v1/stream/PATH` and `/streams/PATH`: sessions for clients of that open
+//! protocol. A stream is a session whose id is the path; each message is an event.
 
 mod append;
 mod create;
@@ -55,7 +55,8 @@ fn below_root(path: &str) -> Option<&str> {
     ROOTS.iter().find_map(|root| path.strip_prefix(root)).filter(|rest| !rest.is_empty())
 }
 
-/// What a path has behind the segment that the protocol keeps for subscriptions; `None` for the path of a stream.
+/// What a path has behind the segment that the protocol keeps for subscriptions; `None` for the
+/// path of a stream.
 pub(crate) fn control_path(path: &str) -> Option<&str> {
     let below = below_root(path)?;
     let (first, rest) = below.split_once('/').unwrap_or((below, ""));
@@ -80,7 +81,8 @@ pub(crate) fn appends_to(method: &Method, path: &str) -> Option<SessionId> {
 /// A refusal as clients of this protocol take it.
 pub(crate) fn refusal(problem: &Problem) -> Reply {
     let mut reply = reply::problem(problem);
-    // They take 403 for the answer to a producer whose successor has begun, and begin an epoch of their own.
+    // They take 403 for the answer to a producer whose successor has begun, and begin an epoch of
+    // their own.
     *reply.status_mut() = match problem.code() {
         // Its beginning is still being copied; that passes.
         Code::SessionImporting => {

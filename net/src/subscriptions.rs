@@ -1,8 +1,10 @@
-//! Subscriptions at `/v1/stream/__ds/`: cursors over many streams, which tell a worker when there are new messages.
+//! Subscriptions at `/v1/stream/__ds/`: cursors over many streams, which tell a worker when there
+//! are new messages.
 //!
-//! `state` is the subscription itself, a plain state machine. `store` keeps it in a session. `driver` tells workers, on the
-//! node that leads that session's group. `webhook` calls them, `address` says where that is allowed, and `signing` has the
-//! key. `settings` and `refusal` are what clients send and read.
+//! `state` is the subscription itself, a plain state machine. `store` keeps it in a session.
+//! `driver` tells workers, on the node that leads that session's group. `webhook` calls them,
+//! `address` says where that is allowed, and `signing` has the key. `settings` and `refusal` are
+//! what clients send and read.
 
 mod address;
 mod driver;
@@ -60,7 +62,8 @@ pub(crate) use driver::drive;
 /// Characters that a segment of a path has as they are.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Which webhooks a node may call, and what operators should know of them. One for a process, cheap to clone.
+/// Which webhooks a node may call, and what operators should know of them. One for a process, cheap
+/// to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Webhooks {
     guard: Guard,

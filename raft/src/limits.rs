@@ -16,8 +16,8 @@ pub(crate) const REMOVED_PEERS_MAX: usize = 8;
 /// After this many election timeouts without the longest log that others reported, the node forgets
 /// the report and asks again.
 pub(crate) const REJOIN_RETRY_TIMEOUTS: u32 = 6;
-/// Election timeouts for which a rejoining node that is no member asks after a leader or a candidate
-/// has contacted it: it must still be able to vote when that candidate tries again.
+/// Election timeouts for which a rejoining node that is no member asks after a leader or a
+/// candidate has contacted it: it must still be able to vote when that candidate tries again.
 pub(crate) const REJOIN_CONTACT_TIMEOUTS: u32 = ELECTION_TIMEOUTS_MAX + 1;
 /// The most voters that other nodes name to a rejoining node: those of several changes. A longer
 /// list is ignored.

@@ -18,9 +18,10 @@
 //! itself cannot be elected, so its log is ignored: committed entries are also in the log of one
 //! that can.
 //!
-//! A node that is no member by its own log asks only while a leader or a candidate contacts it. Until
-//! then the group does not need its vote, and no leader would send it the log that the answers tell of.
-//! If the lost entries made it a member, the leader or the next candidate contacts it.
+//! A node that is no member by its own log asks only while a leader or a candidate contacts it.
+//! Until then the group does not need its vote, and no leader would send it the log that the
+//! answers tell of. If the lost entries made it a member, the leader or the next candidate contacts
+//! it.
 //!
 //! A log that may be an old copy can lack more than its end, and only one other node may hold what
 //! is missing. Then a timeout is not sufficient: [`Node::await_all_answers`].

@@ -23,7 +23,8 @@ const _: () = assert!(
 /// The node and the archive between which a session is copied.
 #[expect(async_fn_in_trait, reason = "each thread copies the sessions it leads")]
 pub trait Ends {
-    /// Reads events from the node; `None` if they are unavailable now, or if another life has the id.
+    /// Reads events from the node; `None` if they are unavailable now, or if another life has the
+    /// id.
     async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
 
     /// Writes a session without its events. Returns false if the archive did not store it.
@@ -83,8 +84,8 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
     (row_changed && is_marked).then_some(archived_seq)
 }
 
-/// One pass over all sessions that wait for the archive, page by page. Each session has one turn, so
-/// a round ends also if sessions cannot be copied or get new events all the time.
+/// One pass over all sessions that wait for the archive, page by page. Each session has one turn,
+/// so a round ends also if sessions cannot be copied or get new events all the time.
 #[derive(Debug, Default)]
 pub struct Round {
     /// The sessions that waited when the round began.

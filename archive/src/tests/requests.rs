@@ -1,5 +1,5 @@
-//! The number of requests for each write: stores charge for them. `docs/operating/archive.md` has the
-//! figures.
+//! The number of requests for each write: stores charge for them. `docs/operating/archive.md` has
+//! the figures.
 
 use std::cell::RefCell;
 use std::time::Duration;

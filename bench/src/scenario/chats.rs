@@ -1,5 +1,5 @@
-//! The `chats` scenario: what a chat product asks for beside appends. A user's newest chats among those of many users, the
-//! end of a long chat, a fork of it, and deletions.
+//! The `chats` scenario: what a chat product asks for beside appends. A user's newest chats among
+//! those of many users, the end of a long chat, a fork of it, and deletions.
 
 use std::io::Write as _;
 use std::time::Instant;

@@ -1,6 +1,6 @@
-//! The `cores` scenario: a shard on each of several threads, without sockets and disks. The threads share what the cores
-//! of a server share for an append, the allocator and the metrics. If either made them wait for each other, a thread
-//! would take fewer appends beside others than alone.
+//! The `cores` scenario: a shard on each of several threads, without sockets and disks. The threads
+//! share what the cores of a server share for an append, the allocator and the metrics. If either
+//! made them wait for each other, a thread would take fewer appends beside others than alone.
 
 use std::sync::{Barrier, LazyLock};
 use std::thread;

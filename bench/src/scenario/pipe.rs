@@ -1,5 +1,6 @@
-//! The `pipe` scenario: events of bodies that go on, beside single appends at the same times. It measures the server's CPU
-//! time for each event, the time until a tail has it, and the memory of open bodies.
+//! The `pipe` scenario: events of bodies that go on, beside single appends at the same times. It
+//! measures the server's CPU time for each event, the time until a tail has it, and the memory of
+//! open bodies.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! Parts of clients' requests, and the replies of shards. The requests themselves are in [`crate::ask`].
+//! Parts of clients' requests, and the replies of shards. The requests themselves are in
+//! [`crate::ask`].
 
 use std::cmp::{Ordering, Reverse};
 
@@ -24,11 +25,12 @@ use crate::stream::{StreamReply, StreamSettings};
 pub struct SentAppend {
     /// Its session.
     pub session: SessionId,
-    /// As in [`Append::dedupe`](crate::command::Append::dedupe). For a batch, that of its last event, if that has a
-    /// producer.
+    /// As in [`Append::dedupe`](crate::command::Append::dedupe). For a batch, that of its last
+    /// event, if that has a producer.
     pub dedupe: Dedupe,
-    /// The command's fingerprint, or the number of a [`NumberedChange`](crate::context::NumberedChange). If `dedupe` is
-    /// nothing, it is a random number of the node that sent the append.
+    /// The command's fingerprint, or the number of a
+    /// [`NumberedChange`](crate::context::NumberedChange). If `dedupe` is nothing, it is a random
+    /// number of the node that sent the append.
     pub fingerprint: [u8; 16],
 }
 
@@ -171,10 +173,11 @@ pub struct UnarchivedRow {
     pub kind: Option<Kind>,
     /// The archive has all events up to this seq.
     pub archived_seq: Seq,
-    /// Events up to this seq have left the node for another archive, so it cannot write them to this one.
+    /// Events up to this seq have left the node for another archive, so it cannot write them to
+    /// this one.
     pub elsewhere: Seq,
-    /// Whether the archive may lack the present title, metadata, visibility or settings. It stays set until a mark
-    /// confirms that they are archived.
+    /// Whether the archive may lack the present title, metadata, visibility or settings. It stays
+    /// set until a mark confirms that they are archived.
     pub row_changed: bool,
     /// The state of a context or a conversation beside its log, if that changed.
     pub context: Option<Box<ContextState>>,
@@ -286,8 +289,8 @@ pub enum Reply {
     Run(Box<RunReply>),
     /// The request was refused.
     Refused(Box<Refusal>),
-    /// The request was not carried out here and will not be: this shard does not lead the session's group. Clients
-    /// never see this.
+    /// The request was not carried out here and will not be: this shard does not lead the session's
+    /// group. Clients never see this.
     NotLeader {
         /// The group's leader, if it is known here.
         leader: Option<MemberId>,
@@ -368,7 +371,8 @@ pub struct SessionRow {
     pub version: u64,
     /// Whether lists hide it.
     pub hidden: bool,
-    /// When its newest event was appended; `None` if it has none, or if a node answers that does not say.
+    /// When its newest event was appended; `None` if it has none, or if a node answers that does
+    /// not say.
     pub last_event_at: Option<Micros>,
     /// Whether it takes no more events.
     pub closed: bool,
@@ -491,7 +495,8 @@ impl From<Watch> for Follow {
     }
 }
 
-/// Opens a watch: changes from now on. There is no replay: a watch that may have missed a change ends.
+/// Opens a watch: changes from now on. There is no replay: a watch that may have missed a change
+/// ends.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Watch {
     /// Changes of the sessions of a group. If the group divides, the watch goes on for both halves.
@@ -529,7 +534,8 @@ pub enum SessionChange {
     Updated(SessionRow),
     /// The session was hidden or shown again.
     Hidden(SessionRow),
-    /// Events were appended. Only watches of activity report this, at most once a second for each session.
+    /// Events were appended. Only watches of activity report this, at most once a second for each
+    /// session.
     Active(Activity),
     /// The session takes no more events. Only watches of activity report this and the next one.
     Closed(Activity),
@@ -591,7 +597,8 @@ impl SessionChange {
 /// Why a tail cannot continue directly after its cursor.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GapReason {
-    /// The cursor is beyond the session's newest event, so it does not belong to the present session.
+    /// The cursor is beyond the session's newest event, so it does not belong to the present
+    /// session.
     ResumeInvalidated,
     /// The events after it no longer exist.
     CursorExpired,
@@ -622,16 +629,16 @@ pub struct Gap {
     pub earliest: Seq,
 }
 
-/// A message of a tail. The order is: `Opened`, `Refused` or `Elsewhere`, then perhaps `Gap`, then events, then perhaps
-/// `Closed`. A watch gets changes in place of events.
+/// A message of a tail. The order is: `Opened`, `Refused` or `Elsewhere`, then perhaps `Gap`, then
+/// events, then perhaps `Closed`. A watch gets changes in place of events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TailMessage {
     /// The session exists, and its events follow.
     Opened,
     /// The tail was refused.
     Refused(Box<Refusal>),
-    /// The tail cannot be served here: this node does not hold the session, or cannot prove that its state is current.
-    /// Clients never see this.
+    /// The tail cannot be served here: this node does not hold the session, or cannot prove that
+    /// its state is current. Clients never see this.
     Elsewhere {
         /// The leader of the session's group, if it is known here.
         leader: Option<MemberId>,

@@ -29,8 +29,8 @@ pub(crate) const FIXED_BYTES: usize = 256;
 /// A client's request to a shard.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Ask {
-    /// The sessions that the client reaches; `None` for all. The shard that holds the session checks it, and refuses
-    /// with `ForbiddenTenant` or `ForbiddenSession`.
+    /// The sessions that the client reaches; `None` for all. The shard that holds the session
+    /// checks it, and refuses with `ForbiddenTenant` or `ForbiddenSession`.
     pub fence: Option<Box<Fence>>,
     /// The command or query.
     pub what: What,
@@ -59,26 +59,32 @@ pub enum Query {
     Session(SessionId),
     /// Events after a cursor; answered by [`Reply::Events`](crate::api::Reply::Events).
     Events(EventsPage),
-    /// The newest events before a seq, oldest first; answered by [`Reply::Events`](crate::api::Reply::Events).
+    /// The newest events before a seq, oldest first; answered by
+    /// [`Reply::Events`](crate::api::Reply::Events).
     EventsBefore(EventsBefore),
-    /// A query about a context or a conversation; answered by [`Reply::Context`](crate::api::Reply::Context) or
+    /// A query about a context or a conversation; answered by
+    /// [`Reply::Context`](crate::api::Reply::Context) or
     /// [`Reply::Events`](crate::api::Reply::Events).
     Context(ContextQuery),
     /// The outcome of an append or change whose reply was lost. If it was applied, the answer is
-    /// [`Reply::Appended`](crate::api::Reply::Appended), for a batch with the place of its first event, or the reply to
-    /// the change of a context or conversation. Otherwise it is refused with `RaftTimeout`.
+    /// [`Reply::Appended`](crate::api::Reply::Appended), for a batch with the place of its first
+    /// event, or the reply to the change of a context or conversation. Otherwise it is refused with
+    /// `RaftTimeout`.
     AppendOutcome(Box<SentAppend>),
     /// The same for an append to a run, whose producers are its own.
     RunAppendOutcome(RunId, Box<SentAppend>),
-    /// Rows of sessions in the order of the list, from every shard; answered by [`Reply::Sessions`](crate::api::Reply::Sessions).
+    /// Rows of sessions in the order of the list, from every shard; answered by
+    /// [`Reply::Sessions`](crate::api::Reply::Sessions).
     List(List),
-    /// The state of groups, from the shards that lead them; answered by [`Reply::Groups`](crate::api::Reply::Groups).
+    /// The state of groups, from the shards that lead them; answered by
+    /// [`Reply::Groups`](crate::api::Reply::Groups).
     Groups(GroupsPage),
-    /// Sessions that are not completely archived; answered by [`Reply::Unarchived`](crate::api::Reply::Unarchived). An
-    /// archiver asks the shards of its own node.
+    /// Sessions that are not completely archived; answered by
+    /// [`Reply::Unarchived`](crate::api::Reply::Unarchived). An archiver asks the shards of its own
+    /// node.
     Unarchived(Unarchived),
-    /// The newest deletion of a session with this id, or that of the session that was created then; answered by
-    /// [`Reply::Deletion`](crate::api::Reply::Deletion).
+    /// The newest deletion of a session with this id, or that of the session that was created then;
+    /// answered by [`Reply::Deletion`](crate::api::Reply::Deletion).
     Deletion(SessionId, Option<Micros>),
     /// The sessions that show events of this one, also through forks that were deleted or have
     /// expired; answered by [`Reply::Sessions`](crate::api::Reply::Sessions).
@@ -88,9 +94,11 @@ pub enum Query {
 /// A query about a context or a conversation.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum ContextQuery {
-    /// Its present state; answered by [`ContextReply::Record`](crate::context::ContextReply::Record).
+    /// Its present state; answered by
+    /// [`ContextReply::Record`](crate::context::ContextReply::Record).
     Record(Kind, SessionId),
-    /// A context's window; answered by [`ContextReply::Window`](crate::context::ContextReply::Window).
+    /// A context's window; answered by
+    /// [`ContextReply::Window`](crate::context::ContextReply::Window).
     Window(SessionId),
     /// Messages after a cursor; answered by [`Reply::Events`](crate::api::Reply::Events).
     Messages(Kind, EventsPage),
@@ -146,8 +154,8 @@ impl Ask {
         matches!(self.what, What::See(_))
     }
 
-    /// About how many bytes of memory it uses, for the bounds of queues. Counts every part whose length a client
-    /// chooses.
+    /// About how many bytes of memory it uses, for the bounds of queues. Counts every part whose
+    /// length a client chooses.
     pub fn bytes(&self) -> usize {
         let fence = self.fence.as_ref().map_or(0, |fence| fence.bytes());
         fence

@@ -1,9 +1,11 @@
-//! The canonical form of JSON, from text to text. Fields are sorted by name, and of several with one name only the last
-//! stays. There is no white space, strings have as few escapes as possible, and numbers stay as they were written (so
-//! `1` and `1.0` differ). Two texts have the same form only if they have the same meaning.
+//! The canonical form of JSON, from text to text. Fields are sorted by name, and of several with
+//! one name only the last stays. There is no white space, strings have as few escapes as possible,
+//! and numbers stay as they were written (so `1` and `1.0` differ). Two texts have the same form
+//! only if they have the same meaning.
 //!
-//! No tree of values is built. The form grows in one buffer, and the fields of an object are sorted once its end is
-//! reached. So it takes about as much memory as the text, and linear time except for the sorting.
+//! No tree of values is built. The form grows in one buffer, and the fields of an object are sorted
+//! once its end is reached. So it takes about as much memory as the text, and linear time except
+//! for the sorting.
 
 use memchr::memchr2;
 
@@ -42,8 +44,9 @@ pub struct Fingerprinter {
 }
 
 impl Fingerprinter {
-    /// Digest of the canonical forms of JSON texts. Two lists of texts have the same digest only if they have the same
-    /// meaning, up to the strength of 128 bits of BLAKE3. `None` as for [`write_form`].
+    /// Digest of the canonical forms of JSON texts. Two lists of texts have the same digest only if
+    /// they have the same meaning, up to the strength of 128 bits of BLAKE3. `None` as for
+    /// [`write_form`].
     pub fn fingerprint(&mut self, parts: &[Part<'_>]) -> Option<[u8; 16]> {
         let bytes = |part: &Part<'_>| match part {
             Part::Text(text) | Part::Form(text) => text.len() + 1,
@@ -72,7 +75,8 @@ pub fn fingerprint(texts: &[&str]) -> Option<[u8; 16]> {
     Fingerprinter::default().fingerprint(&parts)
 }
 
-/// The fingerprint of a list of fingerprints, each as a JSON string of 32 digits, the last byte first.
+/// The fingerprint of a list of fingerprints, each as a JSON string of 32 digits, the last byte
+/// first.
 pub fn fingerprint_of(fingerprints: impl ExactSizeIterator<Item = [u8; 16]>) -> [u8; 16] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut form =
@@ -110,8 +114,8 @@ struct Scratch {
     sorted: Vec<u8>,
 }
 
-/// A field in `out`, as half-open ranges: the name with its quotes is `[start, name_end)`, the whole field with a comma
-/// is `[start, end)`.
+/// A field in `out`, as half-open ranges: the name with its quotes is `[start, name_end)`, the
+/// whole field with a comma is `[start, end)`.
 #[derive(Debug, Clone, Copy)]
 struct Member {
     start: usize,

@@ -1,12 +1,13 @@
-//! Claims and scopes of tokens. Few issuers let their users choose the names of claims, so settings name the claims for
-//! tenant, session and scopes.
+//! Claims and scopes of tokens. Few issuers let their users choose the names of claims, so settings
+//! name the claims for tenant, session and scopes.
 
 const TENANT: &str = "tenant_id";
 const AUDIENCE: &str = "aud";
 const SESSION: &str = "session_id";
 
-/// Which claims have a token's tenant, session and scopes. Claims are named by their paths: `realm_access.roles` is
-/// `roles` within `realm_access`, unless there is a claim with the whole name.
+/// Which claims have a token's tenant, session and scopes. Claims are named by their paths:
+/// `realm_access.roles` is `roles` within `realm_access`, unless there is a claim with the whole
+/// name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimSettings {
     pub tenant: TenantSource,
@@ -15,7 +16,8 @@ pub struct ClaimSettings {
     pub audience: Box<str>,
     /// The claim that limits a token to one session, if one does.
     pub session: Option<Box<str>>,
-    /// The principal type of every `sub`: `user`, `agent` or `service`. `None` if each `sub` begins with its type.
+    /// The principal type of every `sub`: `user`, `agent` or `service`. `None` if each `sub` begins
+    /// with its type.
     pub principal: Option<&'static str>,
     /// Which sessions the issuer's users and agents reach; `None` if it is not set, which means
     /// [`Reach::Tenant`].
@@ -47,8 +49,8 @@ pub type ScopeMap = Vec<(Box<str>, Vec<Scope>)>;
 pub enum ScopeSource {
     /// Claims have their names.
     Claims {
-        /// The claims: texts with names separated by blanks, or lists of names. `None` for a text `scope` and a list
-        /// `scopes`.
+        /// The claims: texts with names separated by blanks, or lists of names. `None` for a text
+        /// `scope` and a list `scopes`.
         claims: Option<Vec<Box<str>>>,
         /// The scopes for each name; `None` if the names are those of scopes.
         map: Option<ScopeMap>,

@@ -1,5 +1,5 @@
-//! The identities of a cluster's nodes, and which of them hold a group. Only computation: every node that knows the
-//! same names gets the same result.
+//! The identities of a cluster's nodes, and which of them hold a group. Only computation: every
+//! node that knows the same names gets the same result.
 
 use std::fmt;
 
@@ -20,7 +20,8 @@ pub const PROTOCOL_5: u16 = 5;
 /// The oldest and the newest peer protocol that this program speaks.
 pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_4, PROTOCOL_5);
 
-/// A node's name in the configuration: unique in its cluster, and the same after every restart. Never empty.
+/// A node's name in the configuration: unique in its cluster, and the same after every restart.
+/// Never empty.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName(Box<str>);
 
@@ -47,7 +48,8 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// A 32-bit hash of a node's name, never 0. The configuration refuses two names in one cluster that have the same tag.
+/// A 32-bit hash of a node's name, never 0. The configuration refuses two names in one cluster that
+/// have the same tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameTag(pub u32);
 
@@ -58,17 +60,17 @@ pub fn name_tag(name: &str) -> NameTag {
     NameTag(tag.max(1))
 }
 
-/// A member of Raft groups: a node with one particular data directory. A node that lost its disk returns under its old
-/// name but as another member. It has forgotten its votes and its log, so it must not count as the member that gave
-/// them.
+/// A member of Raft groups: a node with one particular data directory. A node that lost its disk
+/// returns under its old name but as another member. It has forgotten its votes and its log, so it
+/// must not count as the member that gave them.
 #[derive(
     Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash,
 )]
 pub struct MemberId(pub u64);
 
 impl MemberId {
-    /// The member id for a data directory: the tag of the node's name, and a random number that is created with the
-    /// directory.
+    /// The member id for a data directory: the tag of the node's name, and a random number that is
+    /// created with the directory.
     pub fn new(tag: NameTag, incarnation: u32) -> MemberId {
         MemberId(u64::from(tag.0) << 32 | u64::from(incarnation))
     }
@@ -100,7 +102,8 @@ impl ZoneTag {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataNode {
     pub name: NameTag,
-    /// Where it stands: nodes of one zone may fail together. A node without a zone shares it with no other.
+    /// Where it stands: nodes of one zone may fail together. A node without a zone shares it with
+    /// no other.
     pub zone: Option<ZoneTag>,
 }
 
@@ -110,9 +113,10 @@ impl From<NameTag> for DataNode {
     }
 }
 
-/// The nodes that hold a group, the preferred leader first. Rendezvous hashing selects them, so a node that joins or
-/// leaves moves few groups between two others, and none where there are no zones. They stand in as many zones as
-/// possible. At most `factor`; fewer if there are fewer nodes.
+/// The nodes that hold a group, the preferred leader first. Rendezvous hashing selects them, so a
+/// node that joins or leaves moves few groups between two others, and none where there are no
+/// zones. They stand in as many zones as possible. At most `factor`; fewer if there are fewer
+/// nodes.
 pub fn replicas<N: Copy + Into<DataNode>>(
     group: GroupId,
     nodes: &[N],

@@ -62,16 +62,17 @@ impl Create {
 pub struct Append {
     /// The session.
     pub session: SessionId,
-    /// The fields of the event's JSON object that the HTTP layer writes, from `"type"` to `"idempotency_key"`, without
-    /// braces. The shard adds `seq` before them and `inserted_at` after them. Never empty, and valid JSON between
-    /// braces.
+    /// The fields of the event's JSON object that the HTTP layer writes, from `"type"` to
+    /// `"idempotency_key"`, without braces. The shard adds `seq` before them and `inserted_at`
+    /// after them. Never empty, and valid JSON between braces.
     pub fragment: Box<str>,
     /// How a retry is recognized.
     pub dedupe: Dedupe,
     /// The `last_seq` that the client requires, if any.
     pub expected_seq: Option<u64>,
-    /// Digest of the event's content in canonical form. If no retry can be recognized, it is a random number instead.
-    /// With that, the node that forwarded the append can ask for its outcome.
+    /// Digest of the event's content in canonical form. If no retry can be recognized, it is a
+    /// random number instead. With that, the node that forwarded the append can ask for its
+    /// outcome.
     pub fingerprint: [u8; 16],
     /// The time, in wall-clock microseconds.
     pub at: u64,
@@ -198,8 +199,8 @@ pub struct AppendBatch {
     pub events: Vec<BatchEvent>,
     /// The `last_seq` that the client requires before the first event, if any.
     pub expected_seq: Option<u64>,
-    /// Digest of all events' digests. If the last event has a producer, a retry of the batch is recognized as a whole
-    /// by it. Otherwise it is a random number, as in [`Append::fingerprint`].
+    /// Digest of all events' digests. If the last event has a producer, a retry of the batch is
+    /// recognized as a whole by it. Otherwise it is a random number, as in [`Append::fingerprint`].
     pub fingerprint: [u8; 16],
     /// The time, in wall-clock microseconds.
     pub at: u64,
@@ -228,7 +229,8 @@ pub struct BatchEvent {
     pub fragment: Box<str>,
     /// How a retry is recognized.
     pub dedupe: Dedupe,
-    /// Digest of the event's content in canonical form. Zeros if no event of the batch has a producer or a key.
+    /// Digest of the event's content in canonical form. Zeros if no event of the batch has a
+    /// producer or a key.
     pub fingerprint: [u8; 16],
 }
 

@@ -1,4 +1,5 @@
-//! Reads the environment variables once and validates them as settings. Names and rules are part of the public API.
+//! Reads the environment variables once and validates them as settings. Names and rules are part of
+//! the public API.
 
 mod archive;
 mod auth;
@@ -74,10 +75,11 @@ pub struct ServeConfig {
     pub tls: Option<ServerTlsFiles>,
     /// The directory of log and data.
     pub data_dir: PathBuf,
-    /// The number of Raft groups of a new cluster, in `[1, GROUPS_MAX]`. `None` for a number that suits its nodes.
+    /// The number of Raft groups of a new cluster, in `[1, GROUPS_MAX]`. `None` for a number that
+    /// suits its nodes.
     pub groups: Option<u32>,
-    /// The number of shards, in `[1, groups]`. `None` for the data directory's number, or the number of cores for a new
-    /// one.
+    /// The number of shards, in `[1, groups]`. `None` for the data directory's number, or the
+    /// number of cores for a new one.
     pub shards: Option<u32>,
     /// The most cores to run on; `None` for all that the process may use.
     pub cores: Option<u32>,
@@ -137,7 +139,8 @@ pub enum IoSetting {
 pub enum LogSync {
     /// A write and a sync, as linked submissions.
     Link,
-    /// A write through the device's cache. It is slow if the device needs several commands for that.
+    /// A write through the device's cache. It is slow if the device needs several commands for
+    /// that.
     Dsync,
 }
 
@@ -196,9 +199,10 @@ impl fmt::Display for Problem {
 impl std::error::Error for Problem {}
 
 impl ServeConfig {
-    /// Reads and validates the settings. `memory` is the number of bytes that the process can have, if that is known.
-    /// The second part of the result has warnings, one line each: settings without effect, and values that are probably
-    /// mistakes. They repeat only sizes: other values may be secrets.
+    /// Reads and validates the settings. `memory` is the number of bytes that the process can have,
+    /// if that is known. The second part of the result has warnings, one line each: settings
+    /// without effect, and values that are probably mistakes. They repeat only sizes: other values
+    /// may be secrets.
     ///
     /// # Errors
     /// The first invalid setting.
@@ -265,8 +269,8 @@ impl ServeConfig {
     }
 }
 
-/// Whether a value was set by Kubernetes: for a service named `starcite-ops` it sets `STARCITE_OPS_PORT` in every
-/// container to the service's address.
+/// Whether a value was set by Kubernetes: for a service named `starcite-ops` it sets
+/// `STARCITE_OPS_PORT` in every container to the service's address.
 fn is_service_link(variable: &Variable, value: &str) -> bool {
     variable.kind == Kind::Integer
         && ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme))
@@ -310,8 +314,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// A variable's value. An empty text counts as not set. For other kinds, an empty value is returned, and then
-    /// refused as invalid.
+    /// A variable's value. An empty text counts as not set. For other kinds, an empty value is
+    /// returned, and then refused as invalid.
     fn get(&self, variable: &Variable) -> Option<&'a str> {
         let value = self.0.get(variable.name)?.as_str();
         if is_service_link(variable, value) {
@@ -327,8 +331,9 @@ impl<'a> Reader<'a> {
         self.get(variable).map(|value| parse::bounded(variable, value, min, max)).transpose()
     }
 
-    /// Checks that a value has the format of its kind, whether or not the variable is used. Variables for
-    /// authentication are checked where they are used, with an error text of their own.
+    /// Checks that a value has the format of its kind, whether or not the variable is used.
+    /// Variables for authentication are checked where they are used, with an error text of their
+    /// own.
     fn check(&self, variable: &Variable) -> Result<(), Problem> {
         let Some(value) = self.get(variable) else { return Ok(()) };
         match variable.kind {
@@ -432,7 +437,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The variables that are set, have no effect and are logged at this level, and why they have none.
+    /// The variables that are set, have no effect and are logged at this level, and why they have
+    /// none.
     fn without_effect(&self, notice: Notice) -> impl Iterator<Item = String> {
         WITHOUT_EFFECT
             .iter()
@@ -442,8 +448,8 @@ impl<'a> Reader<'a> {
             .map(|variable| format!("{} has no effect: {}", variable.name, variable.meaning))
     }
 
-    /// Warnings for variables that have no effect, and for unknown ones that look like settings: otherwise a typing
-    /// mistake would go unnoticed.
+    /// Warnings for variables that have no effect, and for unknown ones that look like settings:
+    /// otherwise a typing mistake would go unnoticed.
     fn warnings(&self, archive: &Adapter) -> Vec<String> {
         let known = self.without_effect(Notice::Warn);
         let links = variables()

@@ -1,7 +1,9 @@
-//! The two older APIs. Contexts keep a window of messages within a token budget; conversations are only a log of
-//! messages. Both are sessions of a kind of their own: an id belongs to one kind, and the other APIs do not see it.
+//! The two older APIs. Contexts keep a window of messages within a token budget; conversations are
+//! only a log of messages. Both are sessions of a kind of their own: an id belongs to one kind, and
+//! the other APIs do not see it.
 //!
-//! The HTTP layer counts tokens, and the command carries the numbers. So every replica decides by the same ones.
+//! The HTTP layer counts tokens, and the command carries the numbers. So every replica decides by
+//! the same ones.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -81,7 +83,8 @@ pub struct Change {
 /// A change with a number that identifies it.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct NumberedChange {
-    /// Random. If the reply is lost, the node that forwarded the change asks for its outcome with this number.
+    /// Random. If the reply is lost, the node that forwarded the change asks for its outcome with
+    /// this number.
     pub number: [u8; 16],
     pub change: Change,
 }
@@ -113,8 +116,8 @@ pub struct Put {
 
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// The fields of the event's payload that the HTTP layer writes, without braces: from `"role"` to `"token_source"`.
-    /// The shard adds version and window after them.
+    /// The fields of the event's payload that the HTTP layer writes, without braces: from `"role"`
+    /// to `"token_source"`. The shard adds version and window after them.
     pub payload: Box<str>,
     /// A JSON object as text.
     pub metadata: Box<str>,
@@ -174,8 +177,8 @@ pub struct Compact {
 pub struct Replacement {
     /// Its seq, if the client gave one.
     pub seq: Option<u64>,
-    /// The fields of its JSON object as clients read them, without braces. `inserted_at` is missing if the client gave
-    /// none.
+    /// The fields of its JSON object as clients read them, without braces. `inserted_at` is missing
+    /// if the client gave none.
     pub fragment: Box<str>,
     /// Whether `fragment` has `inserted_at`.
     pub is_dated: bool,
@@ -338,7 +341,8 @@ pub struct Progress {
 /// A message to the watches of a context or a conversation.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
-    /// The state as the watch begins. The context or conversation need not exist yet. All later changes follow.
+    /// The state as the watch begins. The context or conversation need not exist yet. All later
+    /// changes follow.
     Began(Progress),
     /// A message was appended: its seq, and its event as JSON.
     Added(Seq, Box<str>),

@@ -1,8 +1,9 @@
 //! Doubling the groups of a running cluster.
 //!
-//! A cluster is founded with some number of groups, N. After `d` doublings it has N * 2^d, and a session belongs to the
-//! group that is the remainder of its hash. So each doubling *divides* each group g: a session stays in g, or goes to
-//! the *child* g + N * 2^d. Both have the shard of their founding group.
+//! A cluster is founded with some number of groups, N. After `d` doublings it has N * 2^d, and a
+//! session belongs to the group that is the remainder of its hash. So each doubling *divides* each
+//! group g: a session stays in g, or goes to the *child* g + N * 2^d. Both have the shard of their
+//! founding group.
 //!
 //! ```text
 //!  doublings    0        1        2          N = 3
@@ -12,8 +13,8 @@
 //!                            +--- 10
 //! ```
 //!
-//! Groups divide one by one, and each replica at its own moment. Whatever names the sessions of a group must therefore
-//! say after how many doublings: a [`HashRange`].
+//! Groups divide one by one, and each replica at its own moment. Whatever names the sessions of a
+//! group must therefore say after how many doublings: a [`HashRange`].
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -78,7 +79,8 @@ impl Placement {
         self.group_of_slot(self.hash_slot(session), doublings)
     }
 
-    /// The group that had a group's sessions after some doublings; the group itself if it existed by then.
+    /// The group that had a group's sessions after some doublings; the group itself if it existed
+    /// by then.
     pub fn ancestor(&self, group: GroupId, doublings: u8) -> GroupId {
         self.group_of_slot(group.0, doublings)
     }
@@ -127,8 +129,8 @@ pub fn groups_default(nodes: usize) -> u32 {
     groups.clamp(GROUPS_DEFAULT, GROUPS_DEFAULT_MAX).next_power_of_two()
 }
 
-/// Whether a node may belong to a cluster that began with `founding` groups. Its configuration may name no number, that
-/// one, or one that doublings lead to.
+/// Whether a node may belong to a cluster that began with `founding` groups. Its configuration may
+/// name no number, that one, or one that doublings lead to.
 pub fn fits(configured: Option<u32>, founding: u32) -> bool {
     configured.is_none_or(|groups| {
         groups.is_multiple_of(founding) && (groups / founding).is_power_of_two()

@@ -1,5 +1,5 @@
-//! Error codes: one [`Code`] for each cause, with its tables. Programs branch on the code; people read the text.
-//! [`Fatal`] has the exit statuses of the process.
+//! Error codes: one [`Code`] for each cause, with its tables. Programs branch on the code; people
+//! read the text. [`Fatal`] has the exit statuses of the process.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,7 +9,8 @@ use std::fmt;
 pub enum CarriedOut {
     /// It was not carried out and will not be.
     No,
-    /// It may have been carried out, or may yet be. The client retries with the same `producer_seq`.
+    /// It may have been carried out, or may yet be. The client retries with the same
+    /// `producer_seq`.
     Unknown,
 }
 
@@ -147,7 +148,8 @@ pub struct Refusal {
     pub code: Code,
     /// The text for the client.
     pub message: Cow<'static, str>,
-    /// The session's present version; only with [`Code::ExpectedVersionConflict`] and [`Code::Conflict`].
+    /// The session's present version; only with [`Code::ExpectedVersionConflict`] and
+    /// [`Code::Conflict`].
     pub current_version: Option<u64>,
 }
 
@@ -158,7 +160,8 @@ impl From<Code> for Refusal {
 }
 
 impl Refusal {
-    /// A refusal with more detail than its code: the code's text, followed by the cause and its place.
+    /// A refusal with more detail than its code: the code's text, followed by the cause and its
+    /// place.
     pub fn because(code: Code, cause: impl fmt::Display) -> Refusal {
         Refusal { message: format!("{}: {cause}", code.message()).into(), ..code.into() }
     }

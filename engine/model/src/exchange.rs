@@ -1,4 +1,5 @@
-//! Messages between a client's connection and a shard, within a core, between cores and between nodes.
+//! Messages between a client's connection and a shard, within a core, between cores and between
+//! nodes.
 
 use crate::api::{Follow, Reply, TailMessage};
 use crate::ask::Ask;
@@ -45,7 +46,8 @@ pub enum FromShard {
 }
 
 impl ToShard {
-    /// Whether it begins new work, which may be refused. All other messages belong to work that was accepted.
+    /// Whether it begins new work, which may be refused. All other messages belong to work that was
+    /// accepted.
     pub fn is_refusable(&self) -> bool {
         matches!(self, ToShard::Ask { .. } | ToShard::Open { .. })
     }

@@ -1,5 +1,6 @@
-//! A fence: the sessions that a client reaches. It goes with each request to the shard that holds the session, which
-//! compares it with the session's present tenant and creator. So no node caches the owner of a session.
+//! A fence: the sessions that a client reaches. It goes with each request to the shard that holds
+//! the session, which compares it with the session's present tenant and creator. So no node caches
+//! the owner of a session.
 
 use rkyv::{Archive, Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! Identifiers and positions. An *index* is a place in a Raft log, a *seq* a place in a session, an *offset* a byte in
-//! a file, and a *cursor* the seq after which a client resumes.
+//! Identifiers and positions. An *index* is a place in a Raft log, a *seq* a place in a session, an
+//! *offset* a byte in a file, and a *cursor* the seq after which a client resumes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -88,8 +88,8 @@ impl fmt::Display for Seq {
     }
 }
 
-/// An archive's id: a random number that is stored in it. An archive that was emptied, or another one at the same
-/// place, has another id. Never 0.
+/// An archive's id: a random number that is stored in it. An archive that was emptied, or another
+/// one at the same place, has another id. Never 0.
 #[derive(
     Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash,
 )]
@@ -153,9 +153,10 @@ pub struct Now {
     pub wall: Micros,
 }
 
-/// How sessions map to groups, and groups to shards. The count of groups is the one before any doubling.
-/// Both counts are fixed once a data directory has joined a cluster: with other
-/// values, a session would be searched in the wrong group or shard. Later groups come from [`crate::doubling`].
+/// How sessions map to groups, and groups to shards. The count of groups is the one before any
+/// doubling. Both counts are fixed once a data directory has joined a cluster: with other values, a
+/// session would be searched in the wrong group or shard. Later groups come from
+/// [`crate::doubling`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
     groups: u32,
@@ -194,9 +195,9 @@ impl Placement {
         self.shard(self.founding_group(session))
     }
 
-    /// The group that a session would have if the groups were doubled as often as they can be. Sessions of one hash slot
-    /// are always in one group. The session of operators' commands stays in its founding group: nodes learn from it how
-    /// many groups there are.
+    /// The group that a session would have if the groups were doubled as often as they can be.
+    /// Sessions of one hash slot are always in one group. The session of operators' commands stays
+    /// in its founding group: nodes learn from it how many groups there are.
     pub fn hash_slot(&self, session: &str) -> u32 {
         let slots = if session == INTENT_SESSION { self.groups } else { self.hash_slots() };
         u32::try_from(hash(session.as_bytes()) % u64::from(slots)).expect("a remainder of a u32")
@@ -206,8 +207,8 @@ impl Placement {
         self.groups_after(self.doublings_max())
     }
 
-    /// An id of `prefix` and four more characters that has the hash slot of a session. Finding it takes up to 65,536
-    /// hashes on average.
+    /// An id of `prefix` and four more characters that has the hash slot of a session. Finding it
+    /// takes up to 65,536 hashes on average.
     pub fn id_beside(&self, session: &str, prefix: &str) -> SessionId {
         const ALPHABET: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -237,8 +238,9 @@ impl Placement {
     }
 }
 
-/// FNV-1a with the finalizer of MurmurHash3. The placement of every stored session depends on it, so it must never
-/// change. The finalizer matters, since the low bits of plain FNV-1a depend mostly on the last byte.
+/// FNV-1a with the finalizer of MurmurHash3. The placement of every stored session depends on it,
+/// so it must never change. The finalizer matters, since the low bits of plain FNV-1a depend mostly
+/// on the last byte.
 pub(crate) fn hash(bytes: &[u8]) -> u64 {
     finalize(absorb(HASH_BASIS, bytes))
 }

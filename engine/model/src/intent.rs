@@ -1,6 +1,6 @@
-//! Operators' commands for a cluster. They are the events of a session of its own. So they are replicated and as
-//! durable as all events, and an operator can send a command about any node to any node. The present targets are the
-//! fold over these events.
+//! Operators' commands for a cluster. They are the events of a session of its own. So they are
+//! replicated and as durable as all events, and an operator can send a command about any node to
+//! any node. The present targets are the fold over these events.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,9 @@ use crate::ids::{GroupId, Seq, SessionId};
 /// The session with these events. No client can name it, and no list shows it.
 pub const INTENT_SESSION: &str = "\u{0}starcite.intent";
 
-/// A read of this session is answered by each node itself, with one event that reports its own state; no log has it. In
-/// this form, a node of any version can answer. No client can name this session either.
+/// A read of this session is answered by each node itself, with one event that reports its own
+/// state; no log has it. In this form, a node of any version can answer. No client can name this
+/// session either.
 pub const REPORT_SESSION: &str = "\u{0}starcite.report";
 
 /// Whether a session's id is reserved, so that no client can name it.
@@ -25,11 +26,12 @@ pub fn is_reserved(session: &str) -> bool {
     matches!(session, INTENT_SESSION | REPORT_SESSION)
 }
 
-/// What the ids of sessions begin with that hold the state of subscriptions to streams. They are replicated and archived
-/// like all others.
+/// What the ids of sessions begin with that hold the state of subscriptions to streams. They are
+/// replicated and archived like all others.
 pub const SUBSCRIPTION_STATE: &str = "__ds/";
 
-/// Whether no client can name a session, and no client sees it: the server keeps something of its own there.
+/// Whether no client can name a session, and no client sees it: the server keeps something of its
+/// own there.
 pub fn is_private(session: &str) -> bool {
     is_reserved(session)
         || session.starts_with(SUBSCRIPTION_STATE)
@@ -56,7 +58,8 @@ pub enum OperatorCommand {
     Zone(NodeName, Option<Box<str>>),
     /// Has each of so many groups divide.
     Double(u32),
-    /// Records that all groups have divided, so that there are so many. A node says this once it sees it.
+    /// Records that all groups have divided, so that there are so many. A node says this once it
+    /// sees it.
     Doubled(u32),
     /// Records that all nodes speak this peer protocol. A node says this once it sees it.
     Upgraded(u16),
@@ -176,8 +179,8 @@ impl Intent {
         self.added.values().chain(self.removed.values().flatten())
     }
 
-    /// The nodes that should hold data, in the order of their names, if `configured` are the configured ones. If
-    /// operators have removed all, it is the configured nodes.
+    /// The nodes that should hold data, in the order of their names, if `configured` are the
+    /// configured ones. If operators have removed all, it is the configured nodes.
     pub fn write(&self, configured: &[NodeName]) -> Vec<NodeName> {
         let all = configured.iter().chain(self.added.keys());
         let mut write: Vec<NodeName> = all.filter(|node| !self.is_removed(node)).cloned().collect();
@@ -198,8 +201,8 @@ impl Intent {
         self.zones.get(node).map(|zone| &**zone)
     }
 
-    /// Applies the next event, as the JSON object that clients of a session would read. An event that this version does
-    /// not know only advances `seq`.
+    /// Applies the next event, as the JSON object that clients of a session would read. An event
+    /// that this version does not know only advances `seq`.
     ///
     /// # Panics
     /// If the event is not the next one.
@@ -237,7 +240,8 @@ impl Intent {
             Some(OperatorCommand::Zone(node, None)) => {
                 self.zones.remove(&node);
             }
-            // Nodes record these two only right behind the event that they have checked them against.
+            // Nodes record these two only right behind the event that they have checked them
+            // against.
             Some(OperatorCommand::Double(groups)) => {
                 self.doublings.ordered += 1;
                 for (group, node) in self.preferred.clone() {
@@ -252,7 +256,8 @@ impl Intent {
         }
     }
 
-    /// All targets as one line of JSON. A node stores it, so that it has them at its start without asking other nodes.
+    /// All targets as one line of JSON. A node stores it, so that it has them at its start without
+    /// asking other nodes.
     pub fn encode(&self) -> String {
         let draining: Map<String, Value> = self
             .draining
@@ -344,8 +349,9 @@ pub fn create() -> Create {
     }
 }
 
-/// The append for a command. If `expected` is given, it succeeds only if there is no later event. A command without
-/// that condition changes nothing when it is repeated, so retries need not be recognized.
+/// The append for a command. If `expected` is given, it succeeds only if there is no later event. A
+/// command without that condition changes nothing when it is repeated, so retries need not be
+/// recognized.
 pub fn append(word: &OperatorCommand, expected: Option<Seq>) -> Append {
     let (kind, payload) = (json!(word.name()), word.payload());
     let fragment = format!(

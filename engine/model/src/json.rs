@@ -1,5 +1,5 @@
-//! Functions on JSON texts that must not be altered: the check of the depth before parsing, and merges and filters of
-//! metadata.
+//! Functions on JSON texts that must not be altered: the check of the depth before parsing, and
+//! merges and filters of metadata.
 
 pub mod surrogates;
 
@@ -10,8 +10,8 @@ use memchr::{memchr, memchr2};
 
 use crate::limits::JSON_DEPTH_MAX;
 
-/// Whether a JSON text nests deeper than [`JSON_DEPTH_MAX`]. Checks only brackets outside strings; the text need not be
-/// valid.
+/// Whether a JSON text nests deeper than [`JSON_DEPTH_MAX`]. Checks only brackets outside strings;
+/// the text need not be valid.
 pub fn too_deep(text: &[u8]) -> bool {
     // Counting all brackets is many times as fast, and few texts have that many at all.
     let brackets: usize = text.chunks(255).map(|some| usize::from(openings(some))).sum();
@@ -33,7 +33,8 @@ pub fn too_deep(text: &[u8]) -> bool {
     i32::try_from(JSON_DEPTH_MAX).is_ok_and(|most| most < deepest)
 }
 
-/// The number of opening brackets in at most 255 bytes. The sum fits one byte, so the compiler can add many at once.
+/// The number of opening brackets in at most 255 bytes. The sum fits one byte, so the compiler can
+/// add many at once.
 fn openings(bytes: &[u8]) -> u8 {
     bytes.iter().map(|byte| u8::from(matches!(byte, b'[' | b'{'))).fold(0, u8::wrapping_add)
 }
@@ -48,8 +49,8 @@ const fn steps() -> [i32; 256] {
     steps
 }
 
-/// The position after a string whose first character is at `at`. Most of a text is in strings, so they are searched
-/// many bytes at once.
+/// The position after a string whose first character is at `at`. Most of a text is in strings, so
+/// they are searched many bytes at once.
 fn string_end(text: &[u8], mut at: usize) -> usize {
     while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
         at += found + 1;
@@ -62,9 +63,9 @@ fn string_end(text: &[u8], mut at: usize) -> usize {
     text.len()
 }
 
-/// The top-level fields of a text that is known to be a JSON object, since the HTTP layer has checked it: the name as a
-/// JSON string, and the text of the value. The value stays text. A parser that builds values treats some field names
-/// specially, and takes ten times as long.
+/// The top-level fields of a text that is known to be a JSON object, since the HTTP layer has
+/// checked it: the name as a JSON string, and the text of the value. The value stays text. A parser
+/// that builds values treats some field names specially, and takes ten times as long.
 #[derive(Debug)]
 struct Members<'a> {
     text: &'a str,
@@ -133,8 +134,8 @@ pub fn lossy_text(json: &str) -> Option<Cow<'_, str>> {
     })
 }
 
-/// `old` with the top-level fields of `patch`, which replace those of the same name. All replicas get the same bytes:
-/// fields are sorted by name, and each name occurs once.
+/// `old` with the top-level fields of `patch`, which replace those of the same name. All replicas
+/// get the same bytes: fields are sorted by name, and each name occurs once.
 ///
 /// # Panics
 /// If one of the two is not a JSON object: the HTTP layer refuses such metadata.

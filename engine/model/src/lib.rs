@@ -1,15 +1,16 @@
-//! The types, limits and settings that all other crates share. This crate depends on no other crate of the project. It
-//! does no IO, reads no clock and draws no random number.
+//! The types, limits and settings that all other crates share. This crate depends on no other crate
+//! of the project. It does no IO, reads no clock and draws no random number.
 //!
-//! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of refused requests.
-//! [`command`] is what Raft replicates ([`creation`], [`history`] for imports, [`run`], [`fork`],
-//! [`stream`], [`life`], [`ending`] and [`expiry`]), [`ask`] what clients ask of shards, [`api`]
-//! the replies, and [`exchange`] the messages between connections and shards. [`fence`] limits the sessions that a
-//! client reaches, [`context`] has the types of the two older APIs, [`canonical`] the canonical JSON behind
-//! fingerprints, and [`json`] checks and merges metadata. [`cluster`] computes which nodes hold a group,
-//! [`doubling`] how groups divide, [`config`] turns environment variables into validated settings, [`metric`] lists every metric, [`route`] every HTTP route, and
-//! [`claims`] describes the claims in tokens. [`health`] lists what can be wrong with a cluster, and
-//! [`audit`] the classes of audit lines.
+//! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of
+//! refused requests. [`command`] is what Raft replicates ([`creation`], [`history`] for imports,
+//! [`run`], [`fork`], [`stream`], [`life`], [`ending`] and [`expiry`]), [`ask`] what clients ask of
+//! shards, [`api`] the replies, and [`exchange`] the messages between connections and shards.
+//! [`fence`] limits the sessions that a client reaches, [`context`] has the types of the two older
+//! APIs, [`canonical`] the canonical JSON behind fingerprints, and [`json`] checks and merges
+//! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups divide,
+//! [`config`] turns environment variables into validated settings, [`metric`] lists every metric,
+//! [`route`] every HTTP route, and [`claims`] describes the claims in tokens. [`health`] lists what
+//! can be wrong with a cluster, and [`audit`] the classes of audit lines.
 #![forbid(unsafe_code)]
 
 pub mod api;

@@ -1,5 +1,6 @@
-//! Every bound of the system, with the calculation it comes from. Only Raft's own are in `raft/src/limits.rs`, and its
-//! times in `engine/shard/src/cluster/timing.rs`. Relations between bounds are checked at compile time at the end of the file.
+//! Every bound of the system, with the calculation it comes from. Only Raft's own are in
+//! `raft/src/limits.rs`, and its times in `engine/shard/src/cluster/timing.rs`. Relations between
+//! bounds are checked at compile time at the end of the file.
 
 /// Largest request body, in bytes: fixed by the public API.
 pub const BODY_BYTES_MAX: usize = 8_000_000;
@@ -7,8 +8,8 @@ pub const BODY_BYTES_MAX: usize = 8_000_000;
 pub const JSON_DEPTH_MAX: usize = 64;
 /// Largest request head, in bytes. Beyond it hyper answers 431.
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Longest session id in a request line, percent-encoded, in bytes: what a head has room for beside the rest of that
-/// line and the host.
+/// Longest session id in a request line, percent-encoded, in bytes: what a head has room for beside
+/// the rest of that line and the host.
 pub const SESSION_ID_URL_BYTES_MAX: usize = HEAD_BYTES_MAX - 512;
 /// Most headers in one request.
 pub const HEADERS_MAX: usize = 100;
@@ -44,9 +45,11 @@ pub const HEAD_SECONDS: u64 = 10;
 pub const KEEP_ALIVE_SECONDS: u64 = 75;
 /// Seconds that a body may take before its minimum rate applies.
 pub const BODY_SECONDS: u64 = 10;
-/// Minimum rate of a body after that, in bytes per second since it began: the largest body may take four minutes.
+/// Minimum rate of a body after that, in bytes per second since it began: the largest body may take
+/// four minutes.
 pub const BODY_BYTES_PER_SECOND: u64 = 32 * 1024;
-/// Bytes that all request bodies being read may hold in one core. A body up to `BODY_BYTES_SMALL` is always accepted.
+/// Bytes that all request bodies being read may hold in one core. A body up to `BODY_BYTES_SMALL`
+/// is always accepted.
 pub const BODIES_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 /// A body up to this size is read even if other bodies have used up that room.
 pub const BODY_BYTES_SMALL: usize = 64 * 1024;
@@ -56,31 +59,34 @@ pub const ANSWER_SECONDS: u64 = 10;
 pub const WRITE_SECONDS: u64 = 30;
 /// The same for a tail: long enough for the shard to notice first and report the reason.
 pub const TAIL_WRITE_SECONDS: u64 = 2 * TAIL_STALL_SECONDS;
-/// Minimum rate of a blocked connection after that, in bytes per second since it blocked: the largest page of events
-/// stays in memory for less than three minutes.
+/// Minimum rate of a blocked connection after that, in bytes per second since it blocked: the
+/// largest page of events stays in memory for less than three minutes.
 pub const WRITE_BYTES_PER_SECOND: u64 = 64 * 1024;
-/// Bytes that are read and discarded from a connection before it is closed. Without that, a client that is still
-/// sending its body would see a reset in place of the last response.
+/// Bytes that are read and discarded from a connection before it is closed. Without that, a client
+/// that is still sending its body would see a reset in place of the last response.
 pub const LINGER_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
 /// Seconds that this may take.
 pub const LINGER_SECONDS: u64 = 2;
 
-/// Streams that a client may have open on one connection with HTTP/2. Each counts as a connection. A browser opens one
-/// for each session that a page follows, in all its tabs together.
+/// Streams that a client may have open on one connection with HTTP/2. Each counts as a connection.
+/// A browser opens one for each session that a page follows, in all its tabs together.
 pub const HTTP2_STREAMS_MAX: u32 = 256;
-/// Bytes of a request's body that may wait in one stream: a client a tenth of a second away sends a megabyte a second.
+/// Bytes of a request's body that may wait in one stream: a client a tenth of a second away sends a
+/// megabyte a second.
 pub const HTTP2_STREAM_WINDOW_BYTES: u32 = 128 * 1024;
 /// The same for all streams of a connection.
 pub const HTTP2_WINDOW_BYTES: u32 = 8 * HTTP2_STREAM_WINDOW_BYTES;
-/// Bytes of memory that small frames of these bodies may take beside their content, for each connection. Frames with
-/// sixty bytes fill the window first.
+/// Bytes of memory that small frames of these bodies may take beside their content, for each
+/// connection. Frames with sixty bytes fill the window first.
 pub const HTTP2_SMALL_FRAMES_BYTES: usize = 4 * HTTP2_WINDOW_BYTES as usize;
-/// Bytes of an answer that may wait in one stream for the socket: 8 MiB on a connection with all its streams.
+/// Bytes of an answer that may wait in one stream for the socket: 8 MiB on a connection with all
+/// its streams.
 pub const HTTP2_SEND_BYTES: usize = 32 * 1024;
 /// Cookies in a request with the largest head. HTTP/2 sends each as a field of its own, and they
 /// count as one header. A browser keeps 180 for a site.
 pub const HTTP2_COOKIES_MAX: usize = 1_000;
-/// Requests that a client may reset before they are answered: four times all streams of a connection.
+/// Requests that a client may reset before they are answered: four times all streams of a
+/// connection.
 pub const HTTP2_RESETS_MAX: u32 = 4 * HTTP2_STREAMS_MAX;
 /// The seconds within which they are counted.
 pub const HTTP2_RESETS_SECONDS: u64 = 10;
@@ -110,14 +116,14 @@ pub const CHANNEL_INBOUND_BYTES_PER_PING: u64 =
 pub const CHANNEL_REPLY_BYTES_MAX: usize = 64 * 1024;
 /// Timeout for joining a topic, in seconds: clients give up after 10.
 pub const CHANNEL_JOIN_SECONDS: u64 = 8;
-/// Bytes of changes that wait for a client of the topic `lifecycle`: some ten thousand changes, or a single larger one.
-/// Beyond that the client must join again.
+/// Bytes of changes that wait for a client of the topic `lifecycle`: some ten thousand changes, or
+/// a single larger one. Beyond that the client must join again.
 pub const LIFECYCLE_QUEUE_BYTES: usize = 4 * 1024 * 1024;
 /// Encoded bytes that a tail holds for its socket: ten thousand stalled tails hold 160 MB.
 pub const TAIL_OUT_BYTES: usize = 16 * 1024;
 
-/// Bytes of log lines that wait for the thread that writes them: some five thousand lines. Further lines are dropped
-/// and counted.
+/// Bytes of log lines that wait for the thread that writes them: some five thousand lines. Further
+/// lines are dropped and counted.
 pub const LOG_QUEUE_BYTES: usize = 1024 * 1024;
 /// The same for each class of audit lines.
 pub const AUDIT_QUEUE_BYTES: usize = 1024 * 1024;
@@ -134,19 +140,19 @@ pub const USE_WARNING_PERCENT: u64 = 80;
 
 /// Unit of direct IO: offsets, lengths and memory addresses of log writes are multiples of it.
 pub const BLOCK_BYTES: usize = 4096;
-/// Size at which a batch is sealed, unless a single record exceeds it. Writing 64 KiB takes as long as 4 KiB, and 256
-/// KiB half as long again.
+/// Size at which a batch is sealed, unless a single record exceeds it. Writing 64 KiB takes as long
+/// as 4 KiB, and 256 KiB half as long again.
 pub const BATCH_BYTES: usize = 256 * 1024;
-/// Largest log record: the largest body, doubled by the escapes that rewriting its strings may add, plus stamped
-/// metadata.
+/// Largest log record: the largest body, doubled by the escapes that rewriting its strings may add,
+/// plus stamped metadata.
 pub const RECORD_BYTES_MAX: usize = 2 * BODY_BYTES_MAX + 1024 * 1024;
 /// Size of a log segment: several of the largest records fit.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// Segments in use before a checkpoint is due. A restart replays at most these and the ones that fill while the
-/// checkpoint is written.
+/// Segments in use before a checkpoint is due. A restart replays at most these and the ones that
+/// fill while the checkpoint is written.
 pub const SEGMENTS_PER_CHECKPOINT: usize = 8;
-/// Segments on disk before appends are refused with backpressure: twice the number that makes a checkpoint due, and one
-/// spare.
+/// Segments on disk before appends are refused with backpressure: twice the number that makes a
+/// checkpoint due, and one spare.
 pub const SEGMENTS_MAX: usize = 2 * SEGMENTS_PER_CHECKPOINT + 1;
 
 /// Requests waiting in one shard before new ones are refused with backpressure.
@@ -155,12 +161,13 @@ pub const REQUESTS_PER_SHARD: usize = 16 * 1024;
 /// Days for which a deletion is remembered, from the time on when nothing was left of the session.
 pub const DELETIONS_KEPT_DAYS: u64 = 30;
 
-/// Microseconds within which nothing is left of a deleted session on nodes that run, unless a setting says otherwise: a
-/// day.
+/// Microseconds within which nothing is left of a deleted session on nodes that run, unless a
+/// setting says otherwise: a day.
 pub const ERASE_WITHIN_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 /// Passes that erase deleted sessions within that time.
 pub const ERASE_PASSES: u64 = 24;
-/// Seconds between checks for groups that have left a node. The second check that finds one drops its sessions.
+/// Seconds between checks for groups that have left a node. The second check that finds one drops
+/// its sessions.
 pub const CLEANUP_SECONDS: u64 = 60;
 /// Deleted sessions that one pass erases. The others wait for the next one.
 pub const ERASED_PER_PASS: usize = 100_000;
@@ -173,22 +180,27 @@ pub const RUN_TTL_SECONDS_MAX: u32 = 3_600;
 /// Bytes of JSON of a worker's name, of a reason, and of the key of a run. The server shortens a
 /// longer reason.
 pub const RUN_TEXT_BYTES_MAX: usize = 1_024;
-/// Bytes of JSON of the payload that is appended if a run is lost. A session keeps it as long as the run is active.
+/// Bytes of JSON of the payload that is appended if a run is lost. A session keeps it as long as
+/// the run is active.
 pub const RUN_LOST_BYTES_MAX: usize = 64 * 1024;
-/// Seconds for which a stream that is piped in may bring nothing: models think, and tools take their time.
+/// Seconds for which a stream that is piped in may bring nothing: models think, and tools take
+/// their time.
 pub const PIPE_SILENCE_SECONDS: u64 = 600;
 /// Bytes that a response quotes of what a piped stream has besides events: a provider's error fits.
 pub const PIPE_QUOTE_BYTES: usize = 512;
 /// Sessions whose time is over that a shard looks at in one tick.
 pub const TIMES_PER_TICK: usize = 256;
-/// Microseconds for which an expired session is kept, in case that the leader's clock was wrong: an hour.
+/// Microseconds for which an expired session is kept, in case that the leader's clock was wrong: an
+/// hour.
 pub const EXPIRED_KEPT_MICROS: u64 = 60 * 60 * 1_000_000;
 /// Seconds after which a fork expires whose copy has stopped.
 pub const FORK_SECONDS: u32 = 600;
-/// Other sessions that a fork reads its events from. A read looks each of them up, so a deeper fork is a copy.
-/// Replicas decide by this bound and the next when they apply a fork: other values need another kind of command.
+/// Other sessions that a fork reads its events from. A read looks each of them up, so a deeper fork
+/// is a copy. Replicas decide by this bound and the next when they apply a fork: other values need
+/// another kind of command.
 pub const FORK_DEPTH_MAX: usize = 64;
-/// Forks that share the events of one session. Its deletion changes them all in one turn, so further ones are copies.
+/// Forks that share the events of one session. Its deletion changes them all in one turn, so
+/// further ones are copies.
 pub const FORKS_SHARING_MAX: usize = 4_096;
 /// Deleted sessions whose shared events a shard copies at the same time.
 pub const KEEPER_COPIES_PER_SHARD: usize = 16;
@@ -198,36 +210,41 @@ pub const ID_WAITERS_PER_SHARD: usize = 256;
 pub const EXPIRY_SECONDS_MAX: u32 = 100 * 365 * 24 * 60 * 60;
 /// Bytes of those requests: four of the largest records, or a hundred thousand small ones.
 pub const REQUEST_BYTES_PER_SHARD: usize = 4 * RECORD_BYTES_MAX;
-/// Milliseconds that requests wait for their entries once another node leads their group. Their outcome is unknown
-/// until this node has applied the new leader's entries at their indexes.
+/// Milliseconds that requests wait for their entries once another node leads their group. Their
+/// outcome is unknown until this node has applied the new leader's entries at their indexes.
 pub const DEPOSED_WAIT_MS: u64 = 1_000;
-/// Milliseconds that one batch of the log may take before the shard gives up its leaderships: a leader that cannot
-/// write would delay requests that other nodes could serve.
+/// Milliseconds that one batch of the log may take before the shard gives up its leaderships: a
+/// leader that cannot write would delay requests that other nodes could serve.
 pub const LOG_STALL_MS: u64 = 1_000;
-/// Milliseconds between two ticks of a shard from which on the gap counts as a stall: ticks are at most 25 apart.
+/// Milliseconds between two ticks of a shard from which on the gap counts as a stall: ticks are at
+/// most 25 apart.
 pub const STILL_MS: u64 = 50;
-/// Length of a window in milliseconds. A shard is slow if it stalled for half of a window, and more than once.
+/// Length of a window in milliseconds. A shard is slow if it stalled for half of a window, and more
+/// than once.
 pub const PACE_WINDOW_MS: u64 = 500;
-/// Milliseconds that a slow shard must run without stalls before it leads again. Doubled if it becomes slow again soon
-/// after that, up to the maximum.
+/// Milliseconds that a slow shard must run without stalls before it leads again. Doubled if it
+/// becomes slow again soon after that, up to the maximum.
 pub const SLOW_PAUSE_MS_MIN: u64 = 10_000;
 /// See [`SLOW_PAUSE_MS_MIN`].
 pub const SLOW_PAUSE_MS_MAX: u64 = 320_000;
-/// Bytes of applied entries that a shard keeps in memory for followers that are behind, in equal shares for the groups
-/// that its node holds: two seconds of a core's fastest appends. A follower that is further behind gets a snapshot.
-/// When the shares shrink, a quiet group keeps its former share until its next entry.
+/// Bytes of applied entries that a shard keeps in memory for followers that are behind, in equal
+/// shares for the groups that its node holds: two seconds of a core's fastest appends. A follower
+/// that is further behind gets a snapshot. When the shares shrink, a quiet group keeps its former
+/// share until its next entry.
 pub const LOG_KEPT_BYTES_PER_SHARD: usize = 64 * 1024 * 1024;
-/// The factor by which a shard keeps more entries for groups whose snapshots it sends: the receivers continue from
-/// there.
+/// The factor by which a shard keeps more entries for groups whose snapshots it sends: the
+/// receivers continue from there.
 pub const LOG_KEPT_WHILE_SENDING: usize = 4;
-/// Consecutive snapshots that were too old once a learner had installed them, since the log no longer had the entries
-/// after them. After this number the group waits for the learner.
+/// Consecutive snapshots that were too old once a learner had installed them, since the log no
+/// longer had the entries after them. After this number the group waits for the learner.
 pub const LEARNER_OUTRUN_MAX: u32 = 3;
-/// Milliseconds for which a group may then refuse commands that the log has no room to keep, from the beginning of the
-/// next snapshot. It is at least this long, and twice as long as the previous snapshot took, if that is more.
+/// Milliseconds for which a group may then refuse commands that the log has no room to keep, from
+/// the beginning of the next snapshot. It is at least this long, and twice as long as the previous
+/// snapshot took, if that is more.
 pub const LEARNER_WAIT_MS: u64 = 5_000;
-/// The longest such wait, in milliseconds. If the learner has not caught up by then, the group accepts commands for the
-/// same time before it waits again, and for twice as long after each further wait.
+/// The longest such wait, in milliseconds. If the learner has not caught up by then, the group
+/// accepts commands for the same time before it waits again, and for twice as long after each
+/// further wait.
 pub const LEARNER_WAIT_MAX_MS: u64 = 30_000;
 /// How often that time is doubled, at most.
 pub const LEARNER_PAUSE_DOUBLED_MAX: u32 = 5;
@@ -235,20 +252,23 @@ pub const LEARNER_PAUSE_DOUBLED_MAX: u32 = 5;
 pub const EXPORTS_PER_SHARD: usize = 2;
 /// Bytes of one part of a snapshot, unless a single event is longer.
 pub const SNAPSHOT_PART_BYTES: usize = 256 * 1024;
-/// Bytes of sessions that changed before their turn in a snapshot and wait to be sent. If there would be more, the
-/// snapshot is started again.
+/// Bytes of sessions that changed before their turn in a snapshot and wait to be sent. If there
+/// would be more, the snapshot is started again.
 pub const SNAPSHOT_AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of all session frames in one snapshot: more than any group should have.
 pub const SNAPSHOT_FRAMES_BYTES_MAX: u64 = 1 << 32;
-/// Bytes of one session's frame: its tables of producers and keys, its metadata, and the fields around them.
+/// Bytes of one session's frame: its tables of producers and keys, its metadata, and the fields
+/// around them.
 pub const SESSION_FRAME_BYTES_MAX: usize = 3 * REMEMBERED_BYTES_PER_SESSION + 4 * BODY_BYTES_MAX;
 /// Sessions whose events a replica requests from another one at a time.
 pub const SNAPSHOT_WANTS_MAX: usize = 64;
 /// Blocks that a replica reads for one answer to another replica.
 pub const SNAPSHOT_BLOCKS_MAX: usize = 64;
-/// Requests for events from other replicas that one shard answers at a time. Further ones are ignored.
+/// Requests for events from other replicas that one shard answers at a time. Further ones are
+/// ignored.
 pub const EVENT_REQUESTS_PER_SHARD: usize = 32;
-/// Offers of snapshots that wait in one shard. Further ones are dropped: senders repeat their offers.
+/// Offers of snapshots that wait in one shard. Further ones are dropped: senders repeat their
+/// offers.
 pub const OFFERS_PER_SHARD: usize = 256;
 /// Damaged blocks that wait in one shard to be fetched from another replica.
 pub const REPAIRS_PER_SHARD: usize = 64;
@@ -258,24 +278,26 @@ pub const REPAIR_TIMEOUT_MS: u64 = 1_000;
 pub const SNAPSHOT_RETRY_MS: u64 = 500;
 /// Milliseconds without a message after which either side abandons a snapshot.
 pub const SNAPSHOT_SILENCE_MS: u64 = 5_000;
-/// Leaderships that a shard transfers in a second to balance them. If its node is being drained, it transfers a quarter
-/// of those that it leads, if that is more.
+/// Leaderships that a shard transfers in a second to balance them. If its node is being drained, it
+/// transfers a quarter of those that it leads, if that is more.
 pub const TRANSFERS_PER_SECOND: usize = 16;
-/// Milliseconds before a group is offered again to a node that did not take over its leadership: during each attempt,
-/// no node accepts the group's commands.
+/// Milliseconds before a group is offered again to a node that did not take over its leadership:
+/// during each attempt, no node accepts the group's commands.
 pub const DECLINED_MS: u64 = 5_000;
-/// Seconds before a node that is gone, and no member here, is forgotten: each start with an empty disk creates another
-/// member id.
+/// Seconds before a node that is gone, and no member here, is forgotten: each start with an empty
+/// disk creates another member id.
 pub const NEIGHBOUR_FORGET_SECONDS: u64 = 120;
-/// Membership changes that a shard begins in a second. A group that gets two more members takes three changes. So a
-/// node with the default number of groups that grows into a cluster of three is done in a quarter of a minute.
+/// Membership changes that a shard begins in a second. A group that gets two more members takes
+/// three changes. So a node with the default number of groups that grows into a cluster of three is
+/// done in a quarter of a minute.
 pub const CHANGES_PER_SECOND: usize = 64;
 const _: () = assert!(3 * GROUPS_DEFAULT as usize <= 15 * CHANGES_PER_SECOND);
-/// Seconds between the questions of a quiet replica whether it is still a member, if its node should not hold the
-/// group. In each second a part of the groups asks.
+/// Seconds between the questions of a quiet replica whether it is still a member, if its node
+/// should not hold the group. In each second a part of the groups asks.
 pub const MEMBERSHIP_ASK_SECONDS: u64 = 5;
-/// Election timeouts without a leader after which a replica is presumed removed, if its node should not hold the group.
-/// It is longer than any candidate waits before it stands, however many elections have failed.
+/// Election timeouts without a leader after which a replica is presumed removed, if its node should
+/// not hold the group. It is longer than any candidate waits before it stands, however many
+/// elections have failed.
 pub const PRESUMED_REMOVED_TIMEOUTS: u64 = 10;
 /// Entries that a learner may lack when it becomes a voter.
 pub const LEARNER_LAG_MAX: u64 = 256;
@@ -283,27 +305,31 @@ pub const LEARNER_LAG_MAX: u64 = 256;
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;
 /// Bytes of entries in one append message, unless a single entry is longer.
 pub const APPEND_BYTES_MAX: usize = 256 * 1024;
-/// Clients' requests and replies that wait for one connection to another node. Further ones wait at their source.
+/// Clients' requests and replies that wait for one connection to another node. Further ones wait at
+/// their source.
 pub const CLIENT_QUEUE_MESSAGES: usize = 16 * 1024;
 /// Bytes of those: some of the largest requests. A single message may exceed it.
 pub const CLIENT_QUEUE_BYTES: usize = 4 * RECORD_BYTES_MAX;
-/// Requests of one other node's clients that one core has in progress. Further ones are refused. It equals the number
-/// of messages that may wait for the connection.
+/// Requests of one other node's clients that one core has in progress. Further ones are refused. It
+/// equals the number of messages that may wait for the connection.
 pub const CLIENT_ANSWERS_MAX: usize = CLIENT_QUEUE_MESSAGES;
-/// Bytes of replies to those requests that wait for room on the connection: some of the largest pages. A single reply
-/// may exceed it.
+/// Bytes of replies to those requests that wait for room on the connection: some of the largest
+/// pages. A single reply may exceed it.
 pub const CLIENT_ANSWER_BYTES: usize = 4 * PAGE_BYTES_MAX;
 /// Tails that one core serves for clients of other nodes. Further ones are refused.
 pub const CLIENT_TAILS_MAX: usize = TAILS_PER_SHARD;
-/// Seconds that a node waits for another node's reply to a client's request before it reports the outcome as unknown.
+/// Seconds that a node waits for another node's reply to a client's request before it reports the
+/// outcome as unknown.
 pub const FORWARD_SECONDS: u64 = 5;
-/// Milliseconds that a node waits for that reply before it checks whether another node leads by now: less than an
-/// election takes.
+/// Milliseconds that a node waits for that reply before it checks whether another node leads by
+/// now: less than an election takes.
 pub const FORWARD_SILENCE_MS: u64 = 200;
-/// Appends without a producer, and changes of contexts, that each replica of a group remembers by their numbers, for
-/// nodes that have lost the reply: 40 bytes each. A group whose leader is gone accepts no others meanwhile.
+/// Appends without a producer, and changes of contexts, that each replica of a group remembers by
+/// their numbers, for nodes that have lost the reply: 40 bytes each. A group whose leader is gone
+/// accepts no others meanwhile.
 pub const RECENT_APPENDS_PER_GROUP: usize = 1_024;
-/// Milliseconds before such a node asks for the outcome for the first time. The pause doubles each time.
+/// Milliseconds before such a node asks for the outcome for the first time. The pause doubles each
+/// time.
 pub const FATE_PAUSE_MS_MIN: u64 = 20;
 /// The longest such pause.
 pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
@@ -311,13 +337,14 @@ pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
 pub const LEADER_LOOKUP_MS: u64 = 1_000;
 /// Inputs that a shard handles in one turn, so that a burst does not delay the log or the tails.
 pub const INPUTS_PER_TURN: usize = 1024;
-/// Messages for which an empty queue keeps its memory. Elections in thousands of groups make queues grow by megabytes.
+/// Messages for which an empty queue keeps its memory. Elections in thousands of groups make queues
+/// grow by megabytes.
 pub const QUEUE_SLOTS_KEPT: usize = 1024;
-/// Bytes of committed entries that a shard applies in one turn to groups that are up to date, and as many to groups
-/// that are behind, plus one entry: some milliseconds.
+/// Bytes of committed entries that a shard applies in one turn to groups that are up to date, and
+/// as many to groups that are behind, plus one entry: some milliseconds.
 pub const APPLIED_BYTES_PER_TURN: usize = 1024 * 1024;
-/// The weight of a byte of a title or of metadata in that sum, and of a byte of the fields by which lists find the
-/// session.
+/// The weight of a byte of a title or of metadata in that sum, and of a byte of the fields by which
+/// lists find the session.
 pub const APPLIED_TEXT_WEIGHT: usize = 4;
 /// Sessions, and keys of sessions, that are added to the index for lists in one turn after a start.
 pub const INDEXED_PER_TURN: usize = 32 * 1024;
@@ -330,11 +357,11 @@ pub const PEER_FRAME_BYTES_MAX: usize = RECORD_BYTES_MAX + 1024 * 1024;
 pub const PEER_HANDSHAKE_BYTES_MAX: usize = 4096;
 /// Bytes that wait in TLS to be sent on one connection to another node.
 pub const PEER_TLS_BYTES_MAX: usize = 256 * 1024;
-/// Waiting messages to one node are sent together up to this many bytes. At ten gigabits a second they take a fifth of
-/// a millisecond, which is how long a heartbeat after them waits.
+/// Waiting messages to one node are sent together up to this many bytes. At ten gigabits a second
+/// they take a fifth of a millisecond, which is how long a heartbeat after them waits.
 pub const PEER_BATCH_BYTES: usize = 256 * 1024;
-/// The most nodes that a core dials on average. In a larger cluster cores share connections. Each node is still dialed
-/// by one core, even if that exceeds this number.
+/// The most nodes that a core dials on average. In a larger cluster cores share connections. Each
+/// node is still dialed by one core, even if that exceeds this number.
 pub const PEERS_DIALED_PER_CORE: usize = 8;
 /// Messages that wait for one connection to another node. Further ones are dropped.
 pub const PEER_QUEUE_MESSAGES: usize = 16 * 1024;
@@ -344,16 +371,18 @@ pub const PEER_QUEUE_BYTES: usize = 2 * PEER_FRAME_BYTES_MAX;
 pub const PEER_BYTES_PER_SHARD: usize = 2 * PEER_FRAME_BYTES_MAX;
 /// Messages of other nodes that wait for a shard's next turn. Further ones are dropped.
 pub const PEER_MESSAGES_PER_SHARD: usize = 64 * 1024;
-/// Peer connections in one core that have not authenticated yet. Further ones are closed. The number of authenticated
-/// ones is bounded by the lanes of other nodes' cores.
+/// Peer connections in one core that have not authenticated yet. Further ones are closed. The
+/// number of authenticated ones is bounded by the lanes of other nodes' cores.
 pub const PEER_HANDSHAKES_MAX: usize = 256;
 /// Timeout for the mutual authentication of two nodes, in seconds.
 pub const PEER_HANDSHAKE_SECONDS: u64 = 5;
-/// Timeout for a connection to another node, in milliseconds: a lost packet is sent again after one second.
+/// Timeout for a connection to another node, in milliseconds: a lost packet is sent again after one
+/// second.
 pub const PEER_CONNECT_MS: u64 = 1_500;
 /// Milliseconds between two heartbeats on a connection between nodes.
 pub const PEER_BEAT_MS: u64 = 1_000;
-/// Milliseconds of silence after which such a connection is closed, and of a socket that accepts no bytes.
+/// Milliseconds of silence after which such a connection is closed, and of a socket that accepts no
+/// bytes.
 pub const PEER_SILENCE_MS: u64 = 4 * PEER_BEAT_MS;
 /// Milliseconds before a broken connection is retried. The pause doubles with every retry.
 pub const PEER_BACKOFF_MS_MIN: u64 = 50;
@@ -364,11 +393,13 @@ pub const PEER_BACKOFF_MS_MAX: u64 = 2_000;
 pub const BATCH_EVENTS_MAX: usize = 1000;
 /// Messages that one request appends to a stream, or makes it with.
 pub const STREAM_MESSAGES_MAX: usize = 10_000;
-/// The largest number of a producer's turn, and of its epoch: the largest integer that JavaScript reads exactly.
+/// The largest number of a producer's turn, and of its epoch: the largest integer that JavaScript
+/// reads exactly.
 pub const PRODUCER_NUMBER_MAX: u64 = (1 << 53) - 1;
 /// Streams from which a stream was made, one from the other, that it remembers.
 pub const STREAM_ANCESTORS_MAX: usize = 100;
-/// Seconds that a client waits for a stream's next message before it is answered that there is none.
+/// Seconds that a client waits for a stream's next message before it is answered that there is
+/// none.
 pub const STREAM_POLL_SECONDS: u64 = 4;
 /// Seconds after which a client of a stream's events connects again.
 pub const STREAM_EVENTS_SECONDS: u64 = 60;
@@ -378,8 +409,8 @@ pub const STREAM_HELD_BYTES_MAX: usize = 64 * 1024;
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Streams that clients name in one subscription.
 pub const SUBSCRIPTION_STREAMS_MAX: usize = 1_000;
-/// Streams in which a subscription knows how far messages are acknowledged: those, and others with new messages. Further
-/// ones wait.
+/// Streams in which a subscription knows how far messages are acknowledged: those, and others with
+/// new messages. Further ones wait.
 pub const SUBSCRIPTION_LINKS_MAX: usize = 4 * SUBSCRIPTION_STREAMS_MAX;
 /// Longest path of a stream that a subscription can have, in bytes.
 pub const SUBSCRIPTION_PATH_BYTES_MAX: usize = 1_024;
@@ -403,20 +434,22 @@ pub const WEBHOOK_ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// Producers that a session remembers. Beyond it, the one whose latest event is oldest is removed.
 pub const PRODUCERS_PER_SESSION: usize = 10_000;
-/// Bytes of producer ids that a session remembers, and likewise of its idempotency keys. Beyond it, those whose latest
-/// event is oldest are removed. Ten thousand names of 400 bytes fit.
+/// Bytes of producer ids that a session remembers, and likewise of its idempotency keys. Beyond it,
+/// those whose latest event is oldest are removed. Ten thousand names of 400 bytes fit.
 pub const REMEMBERED_BYTES_PER_SESSION: usize = 4 * 1024 * 1024;
 /// Idempotency keys that a session remembers, for appends without a producer.
 pub const IDEMPOTENCY_KEYS_PER_SESSION: usize = 1_000;
 
 /// Bytes of the id of a context or a conversation.
 pub const CONTEXT_ID_BYTES_MAX: usize = 512;
-/// Messages in a context's window, whatever its policy is. Beyond it the oldest ones leave the window.
+/// Messages in a context's window, whatever its policy is. Beyond it the oldest ones leave the
+/// window.
 pub const WINDOW_ENTRIES_MAX: usize = 16 * 1024;
 /// The same in bytes. A window is read in one reply.
 pub const WINDOW_BYTES_MAX: u64 = 4 * BODY_BYTES_MAX as u64;
-/// The same for the bytes that a window stores beside the log: messages that a client put there, and types of parts.
-/// Together with metadata and policy, each at most as large as a body, they fit a session's frame.
+/// The same for the bytes that a window stores beside the log: messages that a client put there,
+/// and types of parts. Together with metadata and policy, each at most as large as a body, they fit
+/// a session's frame.
 pub const WINDOW_OWN_BYTES_MAX: u64 = 3 * BODY_BYTES_MAX as u64;
 /// Different types of the parts of one message, besides `text`.
 pub const PART_TYPES_MAX: usize = 32;
@@ -433,16 +466,17 @@ pub const MESSAGES_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 pub const TAIL_FETCH_EVENTS: usize = 1_000;
 /// Largest `batch_size` of a tail.
 pub const TAIL_BATCH_MAX: u32 = 1_000;
-/// Bytes that a tail may have sent to a connection before the shard waits for the connection to write them. A single
-/// event that is larger is sent alone, and a block read from disk is sent whole.
+/// Bytes that a tail may have sent to a connection before the shard waits for the connection to
+/// write them. A single event that is larger is sent alone, and a block read from disk is sent
+/// whole.
 pub const TAIL_WINDOW_BYTES: u64 = 256 * 1024;
 /// Seconds that a tail's window may stay full before the tail is closed as too slow.
 pub const TAIL_STALL_SECONDS: u64 = 30;
-/// Milliseconds without a leader after which the tails of a group end: several elections. Other nodes may have its
-/// later events, and a client must not take silence for a lack of events.
+/// Milliseconds without a leader after which the tails of a group end: several elections. Other
+/// nodes may have its later events, and a client must not take silence for a lack of events.
 pub const LEADERLESS_TAIL_MS: u64 = 5_000;
-/// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or some fifty thousand
-/// usual ones.
+/// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or
+/// some fifty thousand usual ones.
 pub const WATCH_WINDOW_BYTES: u64 = 2 * BODY_BYTES_MAX as u64;
 /// Tails and watches open in one shard.
 pub const TAILS_PER_SHARD: usize = 100_000;
@@ -451,13 +485,14 @@ pub const TAILS_PER_SHARD: usize = 100_000;
 pub const LIST_LIMIT_MAX: u32 = 1_000;
 /// Rows on a page if the request names no limit.
 pub const LIST_LIMIT_DEFAULT: u32 = 100;
-/// Names that a list skips in one turn, of sessions that it need not check: about a tenth of a millisecond.
+/// Names that a list skips in one turn, of sessions that it need not check: about a tenth of a
+/// millisecond.
 pub const LIST_NAMES_PER_TURN: usize = 4_096;
 /// The same if an index leads from one name to the next: they are not adjacent in memory.
 pub const LIST_KEYED_PER_TURN: usize = 1_024;
-/// Texts of a session's metadata in the index for lists. A session with more has at least 8 KiB of them, so there
-/// cannot be many such sessions. Each list that filters by texts visits them all, and checks only those whose keys
-/// match.
+/// Texts of a session's metadata in the index for lists. A session with more has at least 8 KiB of
+/// them, so there cannot be many such sessions. Each list that filters by texts visits them all,
+/// and checks only those whose keys match.
 pub const LIST_TEXTS_PER_SESSION: usize = 1_024;
 /// Sessions that a list checks in one turn: about a tenth of a millisecond.
 pub const LIST_SCAN_PER_TURN: usize = 256;
@@ -473,7 +508,8 @@ pub const PAGE_LIMIT_MAX: u32 = 1_000;
 pub const PAGE_LIMIT_DEFAULT: u32 = 100;
 /// Pages of events that wait for the disk in one shard.
 pub const PAGES_PER_SHARD: usize = 256;
-/// Bytes of one page of events. A page ends early rather than exceed it, but has at least one event.
+/// Bytes of one page of events. A page ends early rather than exceed it, but has at least one
+/// event.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Pages and lists that one core compresses at once: each takes 400 KB for that, 26 MB together.
 pub const COMPRESSORS_PER_CORE: usize = 64;
@@ -485,7 +521,8 @@ pub const GROUPS_DEFAULT_MAX: u32 = 4096;
 pub const GROUPS_PER_FOUNDER: u32 = 80;
 /// Most Raft groups in one cluster.
 pub const GROUPS_MAX: u32 = 65_536;
-/// Groups that a shard divides at the same time. Requests for the sessions that move wait meanwhile.
+/// Groups that a shard divides at the same time. Requests for the sessions that move wait
+/// meanwhile.
 pub const DIVISIONS_PER_SHARD: usize = 4;
 /// Messages that a shard keeps for a group until its parent has divided there: one of each member.
 pub const EARLY_MESSAGES_PER_GROUP: usize = 8;
@@ -493,14 +530,14 @@ pub const EARLY_MESSAGES_PER_GROUP: usize = 8;
 pub const GROUPS_PAGE_MAX: u32 = 1_024;
 /// Members that a group can have while they change: all nodes before and after, and learners.
 pub const GROUP_MEMBERS_MAX: usize = 192;
-/// Least memory for the events of one shard, however little the configuration gives the node: with less, every append
-/// would be refused.
+/// Least memory for the events of one shard, however little the configuration gives the node: with
+/// less, every append would be refused.
 pub const EVENT_STORE_BYTES_PER_SHARD_MIN: u64 = 1024 * 1024;
-/// Memory for events per node if the configuration names no size: the 2 GiB of the public API, or less if the machine
-/// has less than `EVENT_STORE_MEMORY_SHARE` times as much memory.
+/// Memory for events per node if the configuration names no size: the 2 GiB of the public API, or
+/// less if the machine has less than `EVENT_STORE_MEMORY_SHARE` times as much memory.
 pub const EVENT_STORE_BYTES_DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
-/// The default share of the machine's memory for events, as a divisor. Sessions, the log's newest entries, requests in
-/// flight and the kernel's cache need the rest.
+/// The default share of the machine's memory for events, as a divisor. Sessions, the log's newest
+/// entries, requests in flight and the kernel's cache need the rest.
 pub const EVENT_STORE_MEMORY_SHARE: u64 = 4;
 /// Least memory for the sessions of one shard beside their events: some thousand of them.
 pub const SESSION_STORE_BYTES_PER_SHARD_MIN: u64 = 1024 * 1024;
@@ -508,31 +545,34 @@ pub const SESSION_STORE_BYTES_PER_SHARD_MIN: u64 = 1024 * 1024;
 pub const SESSION_STORE_MEMORY_SHARE: u64 = 4;
 /// The same in bytes, if the size of the machine's memory is unknown.
 pub const SESSION_STORE_BYTES_DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
-/// Open connections per node if the configuration names no number. If all of them had sent half of the largest head
-/// they would hold 4 GiB; in practice it is a hundredth of that.
+/// Open connections per node if the configuration names no number. If all of them had sent half of
+/// the largest head they would hold 4 GiB; in practice it is a hundredth of that.
 pub const CONNECTIONS_DEFAULT: u32 = 64 * 1024;
 
-/// Bytes of events in one block of a sealed chunk. A single event that is larger fills a block alone.
+/// Bytes of events in one block of a sealed chunk. A single event that is larger fills a block
+/// alone.
 pub const CHUNK_BLOCK_BYTES: usize = 64 * 1024;
 /// Bytes that a checkpoint writes to its buffer in one turn.
 pub const CHECKPOINT_BYTES_PER_TURN: usize = 64 * 1024;
-/// Bytes of one write to a chunk or checkpoint file. Each open file has two buffers that are a quarter larger.
+/// Bytes of one write to a chunk or checkpoint file. Each open file has two buffers that are a
+/// quarter larger.
 pub const FILE_WRITE_BYTES: usize = 256 * 1024;
 /// Bytes that one read of the log takes after the start, unless one record is longer.
 pub const LOG_READ_BYTES: u64 = 1024 * 1024;
-/// Append messages to other nodes that wait in one shard for entries that are only on its disk. Further ones are
-/// dropped and sent again later. At the largest size of an append message, they hold 16 MiB.
+/// Append messages to other nodes that wait in one shard for entries that are only on its disk.
+/// Further ones are dropped and sent again later. At the largest size of an append message, they
+/// hold 16 MiB.
 pub const APPENDS_WAITING_FOR_LOG_MAX: usize = 64;
-/// The share of its memory for events that a shard fills with its log when it is opened, as a divisor. The rest of the
-/// log stays on disk until it is applied.
+/// The share of its memory for events that a shard fills with its log when it is opened, as a
+/// divisor. The rest of the log stays on disk until it is applied.
 pub const OPENED_LOG_SHARE: u64 = 4;
 /// Reads of sealed chunks in flight in one shard.
 pub const READS_IN_FLIGHT_MAX: usize = 32;
 
 /// Events in one object of the archive, by their seqs. Existing buckets depend on it.
 pub const ARCHIVE_OBJECT_EVENTS: u64 = 256;
-/// Bytes of one such object. Events that exceed it go to the next object, so that 256 of the largest do not need 4 GiB
-/// of memory. A single event may exceed it.
+/// Bytes of one such object. Events that exceed it go to the next object, so that 256 of the
+/// largest do not need 4 GiB of memory. A single event may exceed it.
 pub const ARCHIVE_OBJECT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Jobs for the archive that wait or are in progress.
 pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;
@@ -544,9 +584,11 @@ pub const ARCHIVE_WRITES_AT_ONCE: usize = 16;
 pub const ARCHIVE_READS_AT_ONCE: usize = 8;
 /// Comparisons with the archive at a time, beside those reads.
 pub const ARCHIVE_COMPARES_AT_ONCE: usize = 8;
-/// Timeout for a read of the archive, in seconds: less than a client, or another node, waits for the answer.
+/// Timeout for a read of the archive, in seconds: less than a client, or another node, waits for
+/// the answer.
 pub const ARCHIVE_READ_SECONDS: u64 = 4;
-/// Sessions that a core takes from its shards at a time when it archives, and how many of them it writes at a time.
+/// Sessions that a core takes from its shards at a time when it archives, and how many of them it
+/// writes at a time.
 pub const ARCHIVE_SESSIONS_PER_SCAN: u32 = 4_096;
 /// See [`ARCHIVE_SESSIONS_PER_SCAN`].
 pub const ARCHIVE_WRITES_PER_CORE: usize = 16;
@@ -556,8 +598,8 @@ pub const ARCHIVE_EVENTS_PER_SCAN: u64 = 5_000;
 pub const ARCHIVE_READ_EVENTS_MAX: u64 = 5_000;
 /// Reads of the archive in flight in one shard. Further ones wait for their turn.
 pub const ARCHIVE_READS_PER_SHARD: usize = 16;
-/// Blocks that a shard reads, and compares with the archive, at a time during eviction: other readers need the disk
-/// too.
+/// Blocks that a shard reads, and compares with the archive, at a time during eviction: other
+/// readers need the disk too.
 pub const EVICTION_BLOCKS_MAX: usize = 16;
 /// Milliseconds before a shard checks again what it could evict, after a check that found nothing.
 pub const EVICTION_PAUSE_MS: u64 = 10_000;

@@ -1,10 +1,10 @@
-//! The table of all metrics: name, type, unit, labels, help, and the bounds of histogram buckets. Code that records a
-//! metric takes its name from here, so each name occurs once in the project.
+//! The table of all metrics: name, type, unit, labels, help, and the bounds of histogram buckets.
+//! Code that records a metric takes its name from here, so each name occurs once in the project.
 //!
-//! Labels only have values of closed sets, never an id of a session, an event or a client: the number of time series
-//! does not depend on what clients send. `shard` and `core` are numbers from 0. `tenant_id` is `service` for all
-//! tenants together. If the operator has a port of its own, it has the names of the first thousand tenants there; the
-//! others share one name.
+//! Labels only have values of closed sets, never an id of a session, an event or a client: the
+//! number of time series does not depend on what clients send. `shard` and `core` are numbers
+//! from 0. `tenant_id` is `service` for all tenants together. If the operator has a port of its
+//! own, it has the names of the first thousand tenants there; the others share one name.
 
 /// The type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -13,8 +13,8 @@ pub enum Kind {
     Counter,
     /// It goes up and down.
     Gauge,
-    /// It counts samples by size. The numbers are the upper bounds of the buckets, ascending, in the unit of the
-    /// metric.
+    /// It counts samples by size. The numbers are the upper bounds of the buckets, ascending, in
+    /// the unit of the metric.
     Histogram(&'static [f64]),
 }
 

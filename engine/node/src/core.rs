@@ -1,5 +1,5 @@
-//! Runs one core: its shards' drivers, the clients of the file threads, the queues to other cores, its listeners, and
-//! the heartbeat that drives all their clocks.
+//! Runs one core: its shards' drivers, the clients of the file threads, the queues to other cores,
+//! its listeners, and the heartbeat that drives all their clocks.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -69,7 +69,8 @@ impl Plan {
         } = self;
         let (stopper, clock, started) = (self.stopper, self.clock, self.started);
         let hub = Rc::new(Hub::new(core, &homes, stopper.clone(), heard));
-        // Operators may have changed what is configured, so the shards get the operators' targets before they start.
+        // Operators may have changed what is configured, so the shards get the operators' targets
+        // before they start.
         hub.send_targets();
         let weak = Rc::downgrade(&hub);
         hub.clients.on_loss(move |member| {
@@ -172,8 +173,8 @@ impl Watch {
         }
     }
 
-    /// One heartbeat. It also checks everything that is due or waiting, in case a wake-up was lost anywhere. Returns
-    /// the time until the next beat.
+    /// One heartbeat. It also checks everything that is due or waiting, in case a wake-up was lost
+    /// anywhere. Returns the time until the next beat.
     fn beat(&self, late: Duration) -> Duration {
         self.meters.beat(late);
         self.stopper.note_heartbeat(self.core);

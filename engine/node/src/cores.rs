@@ -1,4 +1,5 @@
-//! Starts one executor for each core and waits until all have ended. Its errors say what the machine refuses.
+//! Starts one executor for each core and waits until all have ended. Its errors say what the
+//! machine refuses.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -73,8 +74,8 @@ pub struct Cores {
 }
 
 impl Cores {
-    /// Starts an executor on each core and divides the shards among them. `shards` holds every shard of the placement,
-    /// opened.
+    /// Starts an executor on each core and divides the shards among them. `shards` holds every
+    /// shard of the placement, opened.
     ///
     /// # Errors
     /// What the machine refuses: cores, threads, or writes to the disk.
@@ -107,8 +108,8 @@ impl Cores {
             Cores { executors: Vec::new(), file_threads: Vec::new(), stopper: stopper.clone() };
         let mut starts = Vec::new();
         let heartbeats: Vec<Arc<Heartbeat>> = (0..count).map(|_| Arc::default()).collect();
-        // A core that waits for a stalled disk counts as alive: a supervisor that restarted the server would not help
-        // the disk.
+        // A core that waits for a stalled disk counts as alive: a supervisor that restarted the
+        // server would not help the disk.
         let alive = stopper.clone();
         let on_disk_wait = move |core| alive.note_heartbeat(core);
         watchdog::start(&heartbeats, watchdog::LIMITS, on_disk_wait)
@@ -142,8 +143,8 @@ impl Cores {
         cores.await_starts(&starts)
     }
 
-    /// Waits until every core runs. If one fails to start, the others are asked to stop, and the caller is expected to
-    /// end the process.
+    /// Waits until every core runs. If one fails to start, the others are asked to stop, and the
+    /// caller is expected to end the process.
     fn await_starts(mut self, starts: &[Receiver<()>]) -> Result<Cores, CoresError> {
         let Some(failed) = starts.iter().position(|start| start.recv().is_err()) else {
             return Ok(self);
@@ -181,8 +182,9 @@ impl Cores {
     }
 }
 
-/// How many cores to use. The kernel places their threads: if several programs pinned theirs, they would share the
-/// first CPUs while others are idle. To choose the CPUs, set the CPU affinity of the process.
+/// How many cores to use. The kernel places their threads: if several programs pinned theirs, they
+/// would share the first CPUs while others are idle. To choose the CPUs, set the CPU affinity of
+/// the process.
 ///
 /// # Errors
 /// If the process may not run on as many CPUs.

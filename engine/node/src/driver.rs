@@ -1,5 +1,5 @@
-//! Runs a shard in turns: gather, step, settle, perform. Each shard has one driver; a core can run several beside its
-//! connections.
+//! Runs a shard in turns: gather, step, settle, perform. Each shard has one driver; a core can run
+//! several beside its connections.
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
@@ -28,14 +28,17 @@ use crate::storage::disk::ShardDisk;
 pub(crate) const TICK_BUSY: Duration = Duration::from_millis(10);
 /// Tick interval of a shard without running timers, on a single node.
 pub(crate) const TICK_IDLE: Duration = Duration::from_millis(100);
-/// Tick interval of a shard without running timers, in a cluster, where other nodes wait for pulses. It is one tick of
-/// a group's Raft node.
+/// Tick interval of a shard without running timers, in a cluster, where other nodes wait for
+/// pulses. It is one tick of a group's Raft node.
 pub(crate) const TICK_CLUSTER: Duration = Duration::from_millis(25);
-/// Interval between updates of a ready shard's gauges. Each update visits every group that the node holds.
+/// Interval between updates of a ready shard's gauges. Each update visits every group that the node
+/// holds.
 const SHOW: Duration = Duration::from_millis(500);
-/// The same before the shard is ready and when it is to stop, since callers then wait for the result.
+/// The same before the shard is ready and when it is to stop, since callers then wait for the
+/// result.
 const SHOW_WATCHED: Duration = Duration::from_millis(25);
-/// How long a disk must have free space before that is logged, since new writes may soon fill it again.
+/// How long a disk must have free space before that is logged, since new writes may soon fill it
+/// again.
 const SPACE_STAYS: Duration = Duration::from_secs(5);
 /// If at most this many tasks are runnable, they run before a log write begins.
 const FEW_TASKS: usize = 3;
@@ -93,8 +96,8 @@ impl TickClock {
         })
     }
 
-    /// Marks a tick as due when its interval has passed, or at once if the shard is to stop. Returns whether the shard
-    /// was active since the last heartbeat.
+    /// Marks a tick as due when its interval has passed, or at once if the shard is to stop.
+    /// Returns whether the shard was active since the last heartbeat.
     pub(crate) fn beat(&self, now: Instant, stopping: bool) -> bool {
         let period = if self.busy.get() { TICK_BUSY } else { self.idle };
         if stopping || period <= now.saturating_duration_since(self.last.get()) {
@@ -128,8 +131,8 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Takes turns until the node stops: no listener can bring another request, and those in flight are answered. Then
-    /// waits for the disk.
+    /// Takes turns until the node stops: no listener can bring another request, and those in flight
+    /// are answered. Then waits for the disk.
     pub(crate) async fn run(mut self) {
         rt::spawn_local(bring_credit(Rc::clone(&self.inbox)));
         let meters = ShardMeters::new(self.id);
@@ -168,14 +171,15 @@ impl Driver {
             }
         }
         self.show(&meters, &mut refusals);
-        // The inbox is closed first: other nodes continue to send, and the log would never become idle.
+        // The inbox is closed first: other nodes continue to send, and the log would never become
+        // idle.
         self.inbox.close();
         self.await_disk(&mut inputs).await;
         self.tick_clock.ended.set(true);
     }
 
-    /// Waits for an input. Then lets the runnable tasks add their requests, except tasks that yield to all others, and
-    /// takes one turn's worth.
+    /// Waits for an input. Then lets the runnable tasks add their requests, except tasks that yield
+    /// to all others, and takes one turn's worth.
     async fn gather(&self, inputs: &mut Vec<Input>) {
         if !self.shard.has_work() {
             poll_fn(|cx| {
@@ -210,8 +214,8 @@ impl Driver {
         self.tick_clock.turns.set(self.tick_clock.turns.get().saturating_add(1));
     }
 
-    /// Starts the log write of this turn. If only a few tasks are runnable, they run first and send the turn's replies,
-    /// so that this core can then write the log itself.
+    /// Starts the log write of this turn. If only a few tasks are runnable, they run first and send
+    /// the turn's replies, so that this core can then write the log itself.
     async fn begin_log_write(&self) {
         if !self.disk.has_next() {
             return;
@@ -309,8 +313,9 @@ impl Driver {
         too_late || unanswered == 0
     }
 
-    /// Waits until the disk has completed its writes. The completions are not given to the shard, since it would start
-    /// new writes. Whatever the shard had accepted and not submitted was never acknowledged.
+    /// Waits until the disk has completed its writes. The completions are not given to the shard,
+    /// since it would start new writes. Whatever the shard had accepted and not submitted was never
+    /// acknowledged.
     async fn await_disk(&self, drained: &mut Vec<Input>) {
         self.disk.prioritize();
         while !self.disk.is_idle() {
@@ -324,8 +329,8 @@ impl Driver {
     }
 }
 
-/// Wakes the driver for credit, but only after all other tasks have run. So thousands of tails of one session cost the
-/// shard one turn together, not one turn each.
+/// Wakes the driver for credit, but only after all other tasks have run. So thousands of tails of
+/// one session cost the shard one turn together, not one turn each.
 async fn bring_credit(inbox: Rc<Inbox>) {
     loop {
         poll_fn(|cx| inbox.poll_credit(cx)).await;

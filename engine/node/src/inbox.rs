@@ -69,14 +69,16 @@ enum Stage {
     Closed,
 }
 
-/// The inbox of one shard, on its core. Every input wakes the driver at once, except credit: it is collected first.
+/// The inbox of one shard, on its core. Every input wakes the driver at once, except credit: it is
+/// collected first.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox(RefCell<State>);
 
 #[derive(Debug, Default)]
 struct State {
     completions: VecDeque<Completion>,
-    /// Nodes that have connected or disconnected since the last turn, with the protocol of the connected ones.
+    /// Nodes that have connected or disconnected since the last turn, with the protocol of the
+    /// connected ones.
     links: BTreeMap<MemberId, Option<u16>>,
     /// The operators' targets, if they have changed.
     targets: Option<OperatorTargets>,
@@ -102,8 +104,9 @@ struct State {
 }
 
 impl Inbox {
-    /// Accepts a message from a client's connection, or returns the answer that refuses it: `EventStoreBackpressure` if
-    /// the inbox is full, or that another node may lead the session if the shard has stopped or is about to.
+    /// Accepts a message from a client's connection, or returns the answer that refuses it:
+    /// `EventStoreBackpressure` if the inbox is full, or that another node may lead the session if
+    /// the shard has stopped or is about to.
     pub(crate) fn take(&self, asked: ToShard) -> Result<(), FromShard> {
         match asked {
             ToShard::Credit { tail, bytes } => self.credit(tail, bytes),
@@ -153,7 +156,8 @@ impl Inbox {
         Poll::Ready(())
     }
 
-    /// Accepts another node's message. Returns `false` if there is no room; the message is then dropped.
+    /// Accepts another node's message. Returns `false` if there is no room; the message is then
+    /// dropped.
     pub(crate) fn peer(&self, from: MemberId, message: PeerMessage) -> bool {
         let state = &mut *self.0.borrow_mut();
         let bytes = state.peer_bytes + message.bytes();
@@ -299,14 +303,15 @@ impl Inbox {
         self.0.borrow().admitted_bytes
     }
 
-    /// Refuses new requests from now on, also those that other nodes forward. Admitted requests go on.
+    /// Refuses new requests from now on, also those that other nodes forward. Admitted requests go
+    /// on.
     pub(crate) fn finish(&self) {
         let state = &mut *self.0.borrow_mut();
         state.stage = state.stage.max(Stage::Finishing);
     }
 
-    /// Accepts nothing from now on but the disk's completions, and drops all other inputs: the driver takes no more
-    /// turns.
+    /// Accepts nothing from now on but the disk's completions, and drops all other inputs: the
+    /// driver takes no more turns.
     pub(crate) fn close(&self) {
         let state = &mut *self.0.borrow_mut();
         let completions = std::mem::take(&mut state.completions);
@@ -351,7 +356,8 @@ impl State {
         Ok(())
     }
 
-    /// Queues the close of a tail whose connection is gone. Called at most once for each tail that was opened.
+    /// Queues the close of a tail whose connection is gone. Called at most once for each tail that
+    /// was opened.
     fn close_tail(&mut self, asked: ToShard) {
         if self.stage != Stage::Closed {
             self.arrivals.push_back(asked);

@@ -1,9 +1,9 @@
-//! A node: it runs shards on its cores, keeps their files, and routes each client's request to the shard that answers
-//! it.
+//! A node: it runs shards on its cores, keeps their files, and routes each client's request to the
+//! shard that answers it.
 //!
-//! In reading order: [`cores`] starts a thread for each core, `core` runs one of them, and a `driver` takes the turns
-//! of a shard over its `inbox`. [`routing`] finds the shard for a request, [`storage`] has the files, [`status`] the state
-//! of the node.
+//! In reading order: [`cores`] starts a thread for each core, `core` runs one of them, and a
+//! `driver` takes the turns of a shard over its `inbox`. [`routing`] finds the shard for a request,
+//! [`storage`] has the files, [`status`] the state of the node.
 #![forbid(unsafe_code)]
 
 mod core;

@@ -1,4 +1,5 @@
-//! The settings of a node at its start: how it uses the machine, and the listeners that run beside its shards.
+//! The settings of a node at its start: how it uses the machine, and the listeners that run beside
+//! its shards.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -34,7 +35,8 @@ pub struct Settings {
     pub archive: Option<Arc<dyn Archive>>,
 }
 
-/// Runs beside the shards of each core: listeners and connections. Called once on every core. It returns when its
-/// listeners are closed, soon after [`Gateway::stopped`] resolves. An error stops the node.
+/// Runs beside the shards of each core: listeners and connections. Called once on every core. It
+/// returns when its listeners are closed, soon after [`Gateway::stopped`] resolves. An error stops
+/// the node.
 pub type ListenerTask =
     Arc<dyn Fn(Gateway) -> Pin<Box<dyn Future<Output = Result<(), String>>>> + Send + Sync>;

@@ -1,4 +1,5 @@
-//! The state of a node as it sees itself and others: readiness, progress of the start, and whether it is stopping.
+//! The state of a node as it sees itself and others: readiness, progress of the start, and whether
+//! it is stopping.
 
 pub(crate) mod majority;
 pub(crate) mod meters;

@@ -1,8 +1,10 @@
-//! Files of a node. A `disk` carries out a shard's file operations: the log through a writer of its own, everything else on the
-//! threads of `files`, some of it by `erase`, under the names that [`layout`] defines. [`archive`] reads events that have left the disk.
+//! Files of a node. A `disk` carries out a shard's file operations: the log through a writer of its
+//! own, everything else on the threads of `files`, some of it by `erase`, under the names that
+//! [`layout`] defines. [`archive`] reads events that have left the disk.
 //!
-//! [`data_dir`] locks the directory, and [`manifest`] describes it. [`open`] reads a shard at the start, [`offline`]
-//! reads one without a server, a [`dry_run`] finds out whether a start would succeed, and [`backup`] copies the directory of a running server. A `settings_file` keeps the
+//! [`data_dir`] locks the directory, and [`manifest`] describes it. [`open`] reads a shard at the
+//! start, [`offline`] reads one without a server, a [`dry_run`] finds out whether a start would
+//! succeed, and [`backup`] copies the directory of a running server. A `settings_file` keeps the
 //! settings that operators have changed, and [`log_end`] how far each log reaches.
 
 pub mod archive;

@@ -103,8 +103,8 @@ pub fn read(file: &File, offset: u64, bytes: usize) -> io::Result<AlignedBuffer>
     Ok(buffer)
 }
 
-/// Fills an empty file with zeros that are really written. Later writes then change no metadata, so that their sync is
-/// one flush without a journal commit. The zeros are not yet durable.
+/// Fills an empty file with zeros that are really written. Later writes then change no metadata, so
+/// that their sync is one flush without a journal commit. The zeros are not yet durable.
 ///
 /// # Errors
 /// Those of fallocate and pwrite.
@@ -156,8 +156,8 @@ pub fn device_writes_through(path: &Path) -> io::Result<bool> {
     Ok(writes_through(&read("write_cache")?, &read("fua")?))
 }
 
-/// Decides the same from the kernel's data about the device: it has no volatile write cache, or supports force unit
-/// access (FUA).
+/// Decides the same from the kernel's data about the device: it has no volatile write cache, or
+/// supports force unit access (FUA).
 pub fn writes_through(write_cache: &str, fua: &str) -> bool {
     write_cache.trim() == "write through" || fua.trim() == "1"
 }

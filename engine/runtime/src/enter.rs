@@ -1,5 +1,6 @@
-//! System calls that submit to an io_uring, with retries. Some errors are temporary: the kernel was short of memory
-//! (`EAGAIN`), or completions must be taken first (`EBUSY`). Nothing was submitted then, so a retry is safe.
+//! System calls that submit to an io_uring, with retries. Some errors are temporary: the kernel was
+//! short of memory (`EAGAIN`), or completions must be taken first (`EBUSY`). Nothing was submitted
+//! then, so a retry is safe.
 
 use std::io::{self, ErrorKind};
 use std::thread;
@@ -9,8 +10,8 @@ use rustix::io::Errno;
 
 /// The pause before the first retry. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_micros(50);
-/// After this many tries the error is returned. The pauses add up to 0.8 seconds, less than the time after which other
-/// nodes take over the groups of a stalled log.
+/// After this many tries the error is returned. The pauses add up to 0.8 seconds, less than the
+/// time after which other nodes take over the groups of a stalled log.
 const TRIES_MAX: u32 = 15;
 
 /// Makes the system call, and retries it if it was interrupted or failed with a temporary error.

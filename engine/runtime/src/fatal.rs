@@ -11,14 +11,14 @@ static ENDING: AtomicBool = AtomicBool::new(false);
 /// Called last, before the process ends.
 static LAST: OnceLock<fn()> = OnceLock::new();
 
-/// Sets a function that [`fatal`] calls after it has logged its line and before it ends the process. It should flush
-/// the logger. Only the first call counts.
+/// Sets a function that [`fatal`] calls after it has logged its line and before it ends the
+/// process. It should flush the logger. Only the first call counts.
 pub fn before_exit(last: fn()) {
     let _ = LAST.set(last);
 }
 
-/// Logs one line and ends the process with the status of `end`. Callable from any thread. Drivers that still run on
-/// other cores send no replies from now on.
+/// Logs one line and ends the process with the status of `end`. Callable from any thread. Drivers
+/// that still run on other cores send no replies from now on.
 pub fn fatal(end: Fatal, message: &str) -> ! {
     ENDING.store(true, Ordering::SeqCst);
     tracing::error!(status = end.status(), cause = ?end, "{message}");

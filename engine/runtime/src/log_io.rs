@@ -23,8 +23,8 @@ pub enum SyncStrategy {
     /// A write and then a data sync; io_uring takes both in one submission.
     #[default]
     Link,
-    /// A write that the device itself makes durable (force unit access). Use it only on devices that support this: on
-    /// others its latency collapses as soon as a CPU is shared.
+    /// A write that the device itself makes durable (force unit access). Use it only on devices
+    /// that support this: on others its latency collapses as soon as a CPU is shared.
     Dsync,
 }
 

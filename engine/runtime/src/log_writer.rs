@@ -1,7 +1,9 @@
-//! Writes batches of a log and waits for them, without blocking the core unless the caller asks for that.
+//! Writes batches of a log and waits for them, without blocking the core unless the caller asks for
+//! that.
 //!
-//! Absence: there is no busy polling for the end of a batch. It would notice the end no earlier than the io_uring's
-//! event, and take twice the CPU. A machine that is limited to a share of a CPU would then be paused for milliseconds.
+//! Absence: there is no busy polling for the end of a batch. It would notice the end no earlier
+//! than the io_uring's event, and take twice the CPU. A machine that is limited to a share of a CPU
+//! would then be paused for milliseconds.
 //!
 //! Needs no shard, so a benchmark can use it alone.
 
@@ -92,8 +94,8 @@ impl LogWriter {
         self.io.borrow().busy()
     }
 
-    /// The buffer of the batch in flight, if it has become durable. `None` if it has not, or if another caller already
-    /// got the result.
+    /// The buffer of the batch in flight, if it has become durable. `None` if it has not, or if
+    /// another caller already got the result.
     ///
     /// # Errors
     /// See [`LogError`]; the writer accepts nothing more then.
@@ -118,8 +120,8 @@ impl LogWriter {
         self.settled().await.expect("no other caller took the result")
     }
 
-    /// Waits until the batch in flight is completed. Other callers may take the result with [`LogWriter::look`]
-    /// meanwhile: `None` then.
+    /// Waits until the batch in flight is completed. Other callers may take the result with
+    /// [`LogWriter::look`] meanwhile: `None` then.
     pub async fn settled(&self) -> Option<Result<AlignedBuffer, LogError>> {
         let through = || {
             let result = self.io.borrow_mut().reap();

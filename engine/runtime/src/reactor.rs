@@ -1,16 +1,17 @@
-//! Reports which sockets of a core are ready. Each core has one epoll instance, and also sleeps in it. The io_uring of
-//! a log is registered like a socket: it is readable when it has completions.
+//! Reports which sockets of a core are ready. Each core has one epoll instance, and also sleeps in
+//! it. The io_uring of a log is registered like a socket: it is readable when it has completions.
 //!
-//! Why not glommio's own sockets: with its io_urings the kernel interrupts a thread for every socket that becomes
-//! readable, wherever the thread runs. On a virtual machine such an interrupt from another CPU takes tens of
-//! microseconds; they were a sixth of a saturated core's time. An epoll instance is updated without an interrupt.
+//! Why not glommio's own sockets: with its io_urings the kernel interrupts a thread for every
+//! socket that becomes readable, wherever the thread runs. On a virtual machine such an interrupt
+//! from another CPU takes tens of microseconds; they were a sixth of a saturated core's time. An
+//! epoll instance is updated without an interrupt.
 //!
-//! Sockets are registered once, edge-triggered. A task waits only after "would block" or a short read, so whatever
-//! arrives later is a new edge. A short read can hide one thing only: the end of the stream, if its event came earlier.
-//! That is remembered.
+//! Sockets are registered once, edge-triggered. A task waits only after "would block" or a short
+//! read, so whatever arrives later is a new edge. A short read can hide one thing only: the end of
+//! the stream, if its event came earlier. That is remembered.
 //!
-//! If several sockets that tasks wait for become readable together, the reactor receives from all of them with one call
-//! (`socket_batch`). The tasks then find their bytes in memory.
+//! If several sockets that tasks wait for become readable together, the reactor receives from all
+//! of them with one call (`socket_batch`). The tasks then find their bytes in memory.
 
 use std::cell::{Cell, LazyCell, RefCell};
 use std::os::fd::{AsFd, OwnedFd, RawFd};
@@ -36,8 +37,8 @@ thread_local! {
     static HERE: RefCell<Option<Rc<Reactor>>> = const { RefCell::new(None) };
 }
 
-/// Wakes the tasks of this core whose sockets have become ready. For tasks that keep the core from its sleep for a
-/// while. Makes one system call.
+/// Wakes the tasks of this core whose sockets have become ready. For tasks that keep the core from
+/// its sleep for a while. Makes one system call.
 pub fn look() {
     let here = HERE.with_borrow(Option::clone);
     if let Some(reactor) = here {
@@ -61,7 +62,8 @@ pub(crate) struct Reactor {
     epoll: OwnedFd,
     sources: RefCell<Sources>,
     events: RefCell<Vec<epoll::Event>>,
-    /// The sockets that have become readable in one wait, and may be read ahead. Kept for its memory.
+    /// The sockets that have become readable in one wait, and may be read ahead. Kept for its
+    /// memory.
     readable: RefCell<Vec<(RawFd, Rc<Source>)>>,
     /// Made when it is first needed; `None` without io_uring.
     batch: LazyCell<Option<RefCell<SocketBatch>>>,
@@ -129,8 +131,8 @@ impl Reactor {
         Ok(registration)
     }
 
-    /// Waits for a ready socket, the eventfd, a signal or the timeout, and wakes the tasks whose sockets have become
-    /// ready.
+    /// Waits for a ready socket, the eventfd, a signal or the timeout, and wakes the tasks whose
+    /// sockets have become ready.
     pub(crate) fn wait(&self, timeout: Option<Duration>) {
         let mut events = self.events.take();
         events.clear();
@@ -169,8 +171,8 @@ impl Reactor {
         readable.clear();
     }
 
-    /// Sends to many sockets without waiting. Returns how many bytes each has taken: none if it is full, if it has
-    /// failed, or if a call of its own is quicker.
+    /// Sends to many sockets without waiting. Returns how many bytes each has taken: none if it is
+    /// full, if it has failed, or if a call of its own is quicker.
     pub(crate) fn send(&self, sends: &[(RawFd, &[u8])]) -> Vec<usize> {
         let mut taken = Vec::with_capacity(sends.len());
         for some in sends.chunks(SOCKETS_MAX).filter(|some| BATCH_MIN <= some.len()) {
@@ -206,8 +208,8 @@ impl Registration {
 }
 
 impl Drop for Registration {
-    /// Frees the place for another socket. The kernel unregisters a closed socket by itself. An event that is still
-    /// under way causes a spurious wake-up at worst.
+    /// Frees the place for another socket. The kernel unregisters a closed socket by itself. An
+    /// event that is still under way causes a spurious wake-up at worst.
     fn drop(&mut self) {
         let mut sources = self.reactor.sources.borrow_mut();
         sources.places[self.key] = None;
@@ -312,8 +314,8 @@ impl Way {
         }
     }
 
-    /// Notes a short read or write: the next one would block until a new event comes. Only the end of the stream may
-    /// have been reported before.
+    /// Notes a short read or write: the next one would block until a new event comes. Only the end
+    /// of the stream may have been reported before.
     pub(crate) fn exhausted(&self) {
         self.ready.set(self.ended.get());
     }

@@ -6,10 +6,10 @@
 //! ```
 //!
 //! Rules, each learned from a failure:
-//! - *By name, never by number.* A completion counts only if its user data names this batch and this step. A stray
-//!   completion was once taken for a finished sync.
-//! - *All or nothing.* If the kernel accepts a write without its sync, the two are no longer ordered. That is an error
-//!   even if both would succeed.
+//! - *By name, never by number.* A completion counts only if its user data names this batch and
+//!   this step. A stray completion was once taken for a finished sync.
+//! - *All or nothing.* If the kernel accepts a write without its sync, the two are no longer
+//!   ordered. That is an error even if both would succeed.
 //! - *The buffer outlives its completions*, also when everything is dropped: `drop` waits for them.
 
 use std::fmt;
@@ -31,7 +31,8 @@ const ENTRIES: u32 = 2;
 /// `RWF_DSYNC` of the kernel's interface: a write that is durable when it completes.
 const RWF_DSYNC: i32 = 2;
 
-/// The step that a completion belongs to: the low two bits of its user data. The batch number is above them.
+/// The step that a completion belongs to: the low two bits of its user data. The batch number is
+/// above them.
 #[derive(Clone, Copy)]
 enum Step {
     Write = 1,
@@ -119,13 +120,15 @@ impl Ring {
         }
     }
 
-    /// Submits entries to the kernel, all or none. The buffer and the file that they point to belong to the flight.
+    /// Submits entries to the kernel, all or none. The buffer and the file that they point to
+    /// belong to the flight.
     #[expect(unsafe_code, reason = "the kernel reads memory behind the compiler's back")]
     fn push(&mut self, entries: &[squeue::Entry]) -> Result<(), LogError> {
         assert!(self.flight.is_some(), "entries belong to a flight");
-        // SAFETY: the entries point to the flight's buffer and file. The buffer's heap memory does not move when the
-        // flight does, and nothing writes to it while the flight holds it. The flight is released by `reap` after all
-        // completions that read from it, or by `drop`, which waits for them.
+        // SAFETY: the entries point to the flight's buffer and file. The buffer's heap memory does
+        // not move when the flight does, and nothing writes to it while the flight holds it. The
+        // flight is released by `reap` after all completions that read from it, or by `drop`, which
+        // waits for them.
         let pushed = unsafe { self.ring.submission().push_multiple(entries) };
         assert!(pushed.is_ok(), "the ring has room for one batch");
         let submitted = enter(|| {
@@ -133,8 +136,8 @@ impl Ring {
             self.collect();
             self.ring.submit()
         });
-        // Entries that the kernel did not accept stay in the ring, which gets no more after an error. Accepted entries
-        // will complete.
+        // Entries that the kernel did not accept stay in the ring, which gets no more after an
+        // error. Accepted entries will complete.
         self.results_due += *submitted.as_ref().unwrap_or(&0);
         match submitted {
             Ok(taken) if taken == entries.len() => Ok(()),
@@ -203,7 +206,8 @@ impl Drop for Ring {
         self.collect();
         while 0 < self.results_due {
             if enter(|| self.ring.submit_and_wait(1)).is_err() {
-                // If the buffer were freed, its memory could be reused and its new content land in the log.
+                // If the buffer were freed, its memory could be reused and its new content land in
+                // the log.
                 std::process::abort();
             }
             self.collect();
@@ -212,10 +216,10 @@ impl Drop for Ring {
     }
 }
 
-/// Creates an io_uring whose completions do not interrupt the thread (`IORING_SETUP_COOP_TASKRUN`). By default the
-/// kernel interrupts the thread at each completion, wherever it runs, which takes as long as a request or two. With
-/// this flag completions appear at the thread's next system call, so a loop that checks for them has to make one.
-/// Kernels before 5.19 know only the default.
+/// Creates an io_uring whose completions do not interrupt the thread (`IORING_SETUP_COOP_TASKRUN`).
+/// By default the kernel interrupts the thread at each completion, wherever it runs, which takes as
+/// long as a request or two. With this flag completions appear at the thread's next system call, so
+/// a loop that checks for them has to make one. Kernels before 5.19 know only the default.
 fn quiet(entries: u32) -> io::Result<IoUring> {
     match IoUring::builder().setup_coop_taskrun().build(entries) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => IoUring::new(entries),

@@ -1,9 +1,10 @@
-//! The interface for tasks, timers and sockets, and the only module that names glommio. glommio gives each core its
-//! executor: a thread with a name, a CPU and memory of its own. A maintained fork can replace glommio by a change of
-//! the manifest alone. glommio needs io_uring, so on the plain path an executor is a plain thread.
+//! The interface for tasks, timers and sockets, and the only module that names glommio. glommio
+//! gives each core its executor: a thread with a name, a CPU and memory of its own. A maintained
+//! fork can replace glommio by a change of the manifest alone. glommio needs io_uring, so on the
+//! plain path an executor is a plain thread.
 //!
-//! Absences: an executor has only one glommio task, which runs all others (see `run_queue`). No file is opened through
-//! glommio (see `node::storage::disk`).
+//! Absences: an executor has only one glommio task, which runs all others (see `run_queue`). No
+//! file is opened through glommio (see `node::storage::disk`).
 
 use std::future::{Future, poll_fn};
 use std::io::{self, Read};
@@ -23,10 +24,11 @@ use crate::io_path::{self, IoPath};
 use crate::reactor::{Reactor, Registration};
 use crate::run_queue::{self, Parts};
 
-/// After this time glommio interrupts its queue. It should never happen, since glommio may then fall asleep (see
-/// `run_queue`).
+/// After this time glommio interrupts its queue. It should never happen, since glommio may then
+/// fall asleep (see `run_queue`).
 const PREEMPT: Duration = Duration::from_hours(1);
-/// Memory that glommio locks for reads and writes of its own, three times: there are none, and this is the least it takes.
+/// Memory that glommio locks for reads and writes of its own, three times: there are none, and this
+/// is the least it takes.
 const IO_MEMORY_BYTES: usize = 64 * 1024;
 
 /// Spawns a task on this core, which runs to its end.
@@ -42,8 +44,8 @@ pub async fn sleep(time: Duration) {
     run_queue::sleep_until(Instant::now() + time).await;
 }
 
-/// Lets every runnable task of this core run before the caller goes on, except low-priority ones (see [`give_way`]).
-/// Does not check sockets.
+/// Lets every runnable task of this core run before the caller goes on, except low-priority ones
+/// (see [`give_way`]). Does not check sockets.
 pub async fn yield_now() {
     futures_lite::future::yield_now().await;
 }
@@ -54,9 +56,9 @@ pub async fn yield_to_all() {
     futures_lite::future::yield_now().await;
 }
 
-/// Gives the next poll of the calling task low priority: it waits until no other task can run, or a while has passed.
-/// Tasks that carry events to readers call this in each poll. There may be thousands of them, and appends must not wait
-/// for them.
+/// Gives the next poll of the calling task low priority: it waits until no other task can run, or a
+/// while has passed. Tasks that carry events to readers call this in each poll. There may be
+/// thousands of them, and appends must not wait for them.
 pub fn give_way() {
     run_queue::give_way();
 }
@@ -81,8 +83,8 @@ pub async fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> Opti
     futures_lite::future::or(done, late).await
 }
 
-/// Runs a future, and whatever it spawns, on an executor with a thread of its own, and waits for its end. The thread is
-/// pinned if a CPU is named. For programs and tests that need no node.
+/// Runs a future, and whatever it spawns, on an executor with a thread of its own, and waits for
+/// its end. The thread is pinned if a CPU is named. For programs and tests that need no node.
 ///
 /// # Errors
 /// What the machine refused, as text.

@@ -1,9 +1,10 @@
-//! Runs the tasks of one core: the run queue, the timers and the core's sleep. glommio sees all of them as one task
-//! that never ends.
+//! Runs the tasks of one core: the run queue, the timers and the core's sleep. glommio sees all of
+//! them as one task that never ends.
 //!
-//! glommio's own queue sleeps in three io_urings, which takes a dozen system calls for each wake-up. It can also sleep
-//! beside runnable tasks: if its timer fires before the first of them runs, it takes "interrupted" for "nothing to do".
-//! So a core sleeps here instead, in one call, and only if no task can run:
+//! glommio's own queue sleeps in three io_urings, which takes a dozen system calls for each
+//! wake-up. It can also sleep beside runnable tasks: if its timer fires before the first of them
+//! runs, it takes "interrupted" for "nothing to do". So a core sleeps here instead, in one call,
+//! and only if no task can run:
 //!
 //! ```text
 //!   turn: run tasks, for a SLICE at most --> rest: fire timers
@@ -13,14 +14,15 @@
 //! ```
 //!
 //! # Invariants
-//! - `looks`: timers and sockets are checked after each [`SLICE`], plus at most one poll of one task.
+//! - `looks`: timers and sockets are checked after each [`SLICE`], plus at most one poll of one
+//!   task.
 //! - `no-sleep-beside-work`: a core sleeps only with an empty queue, and not past its next timer.
-//! - `heard`: a wake-up from another thread is never lost. Either the core is awake and takes the woken task before it
-//!   sleeps, or the wake-up ends its sleep.
+//! - `heard`: a wake-up from another thread is never lost. Either the core is awake and takes the
+//!   woken task before it sleeps, or the wake-up ends its sleep.
 //! - `once`: a task is in the queue at most once, however often it is woken.
-//! - `low-priority`: a task of low priority runs when no other can. In addition, one of [`LOW_PRIORITY_SHARE`]
-//!   polls goes to such tasks in any case. So thousands of tails of one session do not delay appends to other
-//!   sessions.
+//! - `low-priority`: a task of low priority runs when no other can. In addition, one of
+//!   [`LOW_PRIORITY_SHARE`] polls goes to such tasks in any case. So thousands of tails of one
+//!   session do not delay appends to other sessions.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -84,7 +86,8 @@ pub(crate) fn poll_began() -> Instant {
     here().poll_began.get()
 }
 
-/// Gives the caller low priority for its next poll only: that one waits until no other task can run.
+/// Gives the caller low priority for its next poll only: that one waits until no other task can
+/// run.
 ///
 /// # Panics
 /// Outside of [`run`].
@@ -114,8 +117,8 @@ impl Parts {
     }
 }
 
-/// Runs the future that `main` returns, and the tasks that it spawns. When the future is done, the other tasks are
-/// dropped.
+/// Runs the future that `main` returns, and the tasks that it spawns. When the future is done, the
+/// other tasks are dropped.
 pub(crate) fn run<G, F, T>(parts: Parts, main: G) -> T
 where
     G: FnOnce() -> F,
@@ -266,7 +269,8 @@ impl RunQueue {
         }
     }
 
-    /// Checks timers, sockets and other threads. If no task can run, sleeps until one of them wakes the core.
+    /// Checks timers, sockets and other threads. If no task can run, sleeps until one of them wakes
+    /// the core.
     fn rest(&self) {
         let now = Instant::now();
         self.timers.fire(now);

@@ -1,10 +1,10 @@
 //! Receives from many sockets, or sends to many, with one system call.
 //!
-//! That spares a call for each socket. It also keeps the kernel's code and the tasks' code from evicting each other from
-//! the CPU's caches between any two requests.
+//! That spares a call for each socket. It also keeps the kernel's code and the tasks' code from
+//! evicting each other from the CPU's caches between any two requests.
 //!
-//! No operation ever waits: one that would block fails at once. So all are complete when the call returns, and the
-//! kernel watches no socket for this io_uring.
+//! No operation ever waits: one that would block fails at once. So all are complete when the call
+//! returns, and the kernel watches no socket for this io_uring.
 
 use std::os::fd::RawFd;
 use std::{fmt, io};
@@ -60,7 +60,8 @@ impl SocketBatch {
         });
         let operations = operations.collect();
         #[expect(unsafe_code, reason = "the kernel writes to the buffers")]
-        // SAFETY: each operation has a buffer of its own, which nothing else touches during the call.
+        // SAFETY: each operation has a buffer of its own, which nothing else touches during the
+        // call.
         let results = unsafe { carry_out(&mut self.ring, operations) };
         let buffers = self.received.chunks_exact(RECEIVE_BYTES);
         results.zip(buffers).map(|(bytes, buffer)| Ok(&buffer[..bytes?]))
@@ -105,7 +106,8 @@ unsafe fn carry_out(
     unsafe { ring.submission().push_multiple(&operations) }.expect("the ring has room for a batch");
     let (mut results, mut due) = ([0; SOCKETS_MAX], operations.len());
     while 0 < due {
-        // The core cannot go on otherwise: operations that stay queued would later use memory that has been freed.
+        // The core cannot go on otherwise: operations that stay queued would later use memory that
+        // has been freed.
         enter(|| ring.submit_and_wait(due)).expect("the kernel takes operations on sockets");
         for completion in ring.completion() {
             let place = usize::try_from(completion.user_data()).expect("a place in the batch");

@@ -1,5 +1,5 @@
-//! TCP sockets of one core. They are non-blocking: an operation is tried first, and if it would block, the task waits
-//! for the `reactor`.
+//! TCP sockets of one core. They are non-blocking: an operation is tried first, and if it would
+//! block, the task waits for the `reactor`.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -25,8 +25,8 @@ const BACKLOG: i32 = 1024;
 /// The index of a network device that does not exist.
 const NO_DEVICE: NonZeroU32 = NonZeroU32::new(i32::MAX.cast_unsigned()).expect("it is not zero");
 
-/// A listening TCP socket of one core. Sockets of several cores may share an address; the kernel distributes
-/// connections among them.
+/// A listening TCP socket of one core. Sockets of several cores may share an address; the kernel
+/// distributes connections among them.
 #[derive(Debug)]
 pub struct TcpListener {
     listener: net::TcpListener,
@@ -65,12 +65,14 @@ impl TcpListener {
         TcpStream::new(accepted.into()).ok()
     }
 
-    /// Stops new connections: the kernel refuses them at once, as if no socket listened, when all sockets that share
-    /// the address have done this. Connections whose handshake has begun are still accepted. Closing the socket instead
-    /// would reset them, though their clients may have sent a request already.
+    /// Stops new connections: the kernel refuses them at once, as if no socket listened, when all
+    /// sockets that share the address have done this. Connections whose handshake has begun are
+    /// still accepted. Closing the socket instead would reset them, though their clients may have
+    /// sent a request already.
     ///
-    /// It works because the kernel checks a listener's device only for the first packet of a connection. Later packets
-    /// belong to the connection, whatever device its listener is bound to by then.
+    /// It works because the kernel checks a listener's device only for the first packet of a
+    /// connection. Later packets belong to the connection, whatever device its listener is bound to
+    /// by then.
     ///
     /// # Errors
     /// If the kernel refuses to bind the socket to a device.
@@ -88,8 +90,8 @@ impl TcpListener {
     }
 }
 
-/// Listens for a node whose cores do not run yet. The socket blocks, and the cores' own sockets may take over the
-/// address at once.
+/// Listens for a node whose cores do not run yet. The socket blocks, and the cores' own sockets may
+/// take over the address at once.
 ///
 /// # Errors
 /// Those of socket, bind and listen.
@@ -97,8 +99,8 @@ pub fn listen_blocking(address: SocketAddr) -> io::Result<net::TcpListener> {
     Ok(listening(address, SocketFlags::CLOEXEC)?.into())
 }
 
-/// Whether this process could listen at an address. Closed connections and listeners of the same user do not count as
-/// obstacles.
+/// Whether this process could listen at an address. Closed connections and listeners of the same
+/// user do not count as obstacles.
 ///
 /// # Errors
 /// Those of socket and bind.
@@ -108,8 +110,8 @@ pub fn try_bind(address: SocketAddr) -> io::Result<()> {
 
 fn bound(address: SocketAddr, flags: SocketFlags) -> io::Result<OwnedFd> {
     let socket = socket_with(family(address), SocketType::STREAM, flags, None)?;
-    // Closed connections hold an address for a minute. `SO_REUSEPORT` ignores our own, `SO_REUSEADDR` those of other
-    // programs.
+    // Closed connections hold an address for a minute. `SO_REUSEPORT` ignores our own,
+    // `SO_REUSEADDR` those of other programs.
     set_socket_reuseaddr(&socket, true)?;
     set_socket_reuseport(&socket, true)?;
     bind(&socket, &address)?;
@@ -137,8 +139,8 @@ pub struct TcpStream {
     reads_ahead: bool,
 }
 
-/// Sends bytes to many connections of this core, with few system calls and without waiting. Returns how many bytes each
-/// has taken. The caller writes the rest as usual, and so learns of errors.
+/// Sends bytes to many connections of this core, with few system calls and without waiting. Returns
+/// how many bytes each has taken. The caller writes the rest as usual, and so learns of errors.
 pub fn send_to_many(sends: &[(&TcpStream, &[u8])]) -> Vec<usize> {
     let sends: Vec<_> = sends.iter().map(|(to, bytes)| (to.stream.as_raw_fd(), *bytes)).collect();
     Reactor::here().send(&sends)
@@ -151,8 +153,8 @@ impl TcpStream {
         Ok(TcpStream { stream, registration, reads_ahead: false })
     }
 
-    /// Lets the core receive from this connection together with others, before its task asks. The connection can then
-    /// no longer be peeked at, or given to another core.
+    /// Lets the core receive from this connection together with others, before its task asks. The
+    /// connection can then no longer be peeked at, or given to another core.
     pub fn read_ahead(&mut self) {
         self.reads_ahead = true;
     }
@@ -173,7 +175,8 @@ impl TcpStream {
     /// Connects to a listening socket. Must be called on an executor.
     ///
     /// # Errors
-    /// Those of socket and connect. Without an answer from the peer, the kernel may need minutes to time out.
+    /// Those of socket and connect. Without an answer from the peer, the kernel may need minutes to
+    /// time out.
     pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = socket_with(family(address), SocketType::STREAM, flags, None)?;

@@ -1,9 +1,9 @@
-//! A thread that watches the heartbeats of the cores. If a heartbeat stops, the core's thread is interrupted, which
-//! wakes a core that sleeps beside runnable tasks. If the core stays silent, the process is ended, so that a supervisor
-//! restarts it.
+//! A thread that watches the heartbeats of the cores. If a heartbeat stops, the core's thread is
+//! interrupted, which wakes a core that sleeps beside runnable tasks. If the core stays silent, the
+//! process is ended, so that a supervisor restarts it.
 //!
-//! A core inside a disk call is not dead: a restart would not help the disk. But its clients get no answers meanwhile,
-//! so that is logged.
+//! A core inside a disk call is not dead: a restart would not help the disk. But its clients get no
+//! answers meanwhile, so that is logged.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -28,7 +28,8 @@ pub struct Limits {
 /// Checks in a row that find a core waiting for its disk before that is logged.
 const DISK_WAITS_MIN: u32 = 4;
 
-/// Ten seconds: far longer than any turn. A core that is blocked for so long by anything but its disk will not recover.
+/// Ten seconds: far longer than any turn. A core that is blocked for so long by anything but its
+/// disk will not recover.
 pub const LIMITS: Limits = Limits { interval: Duration::from_millis(250), checks_max: 40 };
 
 #[derive(Debug, Default)]
@@ -46,8 +47,8 @@ impl Heartbeat {
     }
 }
 
-/// Watches cores until all of them have dropped their heartbeats. Each check calls `on_disk_wait` for each core that
-/// waits for its disk.
+/// Watches cores until all of them have dropped their heartbeats. Each check calls `on_disk_wait`
+/// for each core that waits for its disk.
 ///
 /// # Errors
 /// If the system refuses a signal handler or a thread.
@@ -122,7 +123,8 @@ impl Watched {
     }
 }
 
-/// Whether a thread is in a call that waits for a disk, or stopped by a debugger. `stat` is its `/proc/.../stat`.
+/// Whether a thread is in a call that waits for a disk, or stopped by a debugger. `stat` is its
+/// `/proc/.../stat`.
 pub fn waits_for_disk(stat: &str) -> bool {
     // The name before the state is in parentheses and may contain any character.
     let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
@@ -132,8 +134,8 @@ pub fn waits_for_disk(stat: &str) -> bool {
 /// Interrupts the system call in which the thread waits.
 #[expect(unsafe_code, reason = "no safe call sends a signal to one thread")]
 fn interrupt(thread: Pid) {
-    // SAFETY: the call touches no memory, and the signal has a handler. A thread that has ended meanwhile gets no
-    // signal, since thread ids of this process refer to no other process.
+    // SAFETY: the call touches no memory, and the signal has a handler. A thread that has ended
+    // meanwhile gets no signal, since thread ids of this process refer to no other process.
     unsafe {
         libc::syscall(
             libc::SYS_tgkill,

@@ -1,6 +1,7 @@
-//! Limits the speed of writes that are not urgent: the next segment of a log, and events that leave memory. Each sync
-//! of the log also waits for the other writes that the device has, so at full speed such a file would make appends take
-//! milliseconds. Therefore it is written in small pieces with a pause after each, unless the shard needs it soon.
+//! Limits the speed of writes that are not urgent: the next segment of a log, and events that leave
+//! memory. Each sync of the log also waits for the other writes that the device has, so at full
+//! speed such a file would make appends take milliseconds. Therefore it is written in small pieces
+//! with a pause after each, unless the shard needs it soon.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

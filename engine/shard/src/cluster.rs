@@ -1,5 +1,5 @@
-//! What a shard knows of the cluster from its configuration: this node, the nodes that held each group when the cluster
-//! was founded, and the nodes that should hold it now.
+//! What a shard knows of the cluster from its configuration: this node, the nodes that held each
+//! group when the cluster was founded, and the nodes that should hold it now.
 
 pub mod membership;
 pub mod operator_targets;
@@ -55,7 +55,8 @@ impl Cluster {
         self.founders == [self.own] && self.write.iter().all(|node| node.name == tag(self.own))
     }
 
-    /// The first members of a group. They are the same on every node, whatever its configuration says now.
+    /// The first members of a group. They are the same on every node, whatever its configuration
+    /// says now.
     pub fn first_members(&self, group: GroupId) -> Arc<Membership> {
         let tags: Vec<NameTag> = self.founders.iter().map(|id| tag(*id)).collect();
         let chosen = replicas(group, &tags, self.founding_factor);

@@ -1,5 +1,5 @@
-//! The interface of a shard: causes come in as [`Input`], consequences leave as [`Effect`]. Nothing else crosses it, so
-//! the same shard runs under io_uring and under a simulator.
+//! The interface of a shard: causes come in as [`Input`], consequences leave as [`Effect`]. Nothing
+//! else crosses it, so the same shard runs under io_uring and under a simulator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::base::aligned::AlignedBuffer;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
 
-/// Identifies one segment of the log. The segment's file carries this number, and so does every batch in it. Each
-/// segment put to use takes the next number, also when its file is recycled.
+/// Identifies one segment of the log. The segment's file carries this number, and so does every
+/// batch in it. Each segment put to use takes the next number, also when its file is recycled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentNumber(pub u64);
 
@@ -24,8 +24,8 @@ pub struct SegmentNumber(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchNumber(pub u64);
 
-/// A file of a shard. Numbers grow. A number is used again only if a crash kept the checkpoint or the snapshot of that
-/// number from being published.
+/// A file of a shard. Numbers grow. A number is used again only if a crash kept the checkpoint or
+/// the snapshot of that number from being published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileName {
     /// Events, sorted and immutable.
@@ -58,7 +58,8 @@ pub enum Input {
     Disk(Completion),
     /// A message from another node's shard.
     Peer { from: NodeId, message: PeerMessage },
-    /// A connection from another node was made, or the last one broke: then its process has probably ended.
+    /// A connection from another node was made, or the last one broke: then its process has
+    /// probably ended.
     Link {
         node: NodeId,
         /// The version of the peer protocol on it; `None` if there is no connection.
@@ -68,7 +69,8 @@ pub enum Input {
     Targets(OperatorTargets),
     /// The node's data directory exceeds its bound.
     Evict(EvictionOrder),
-    /// Time has passed. Sent every few milliseconds while anything is in flight, less often when idle.
+    /// Time has passed. Sent every few milliseconds while anything is in flight, less often when
+    /// idle.
     Tick,
 }
 
@@ -94,14 +96,15 @@ pub enum Effect {
     },
 }
 
-/// An operation that a shard asks of its disk. A failed write or sync ends the process, so no completion reports one.
-/// At most one `LogWrite` is in flight.
+/// An operation that a shard asks of its disk. A failed write or sync ends the process, so no
+/// completion reports one. At most one `LogWrite` is in flight.
 #[derive(Debug)]
 pub enum DiskOp {
     /// Writes a sealed batch and makes it durable; answered by [`Completion::LogDurable`].
     LogWrite(LogWrite),
-    /// Prepares a segment file of `SEGMENT_BYTES` written bytes (zeros, or a recycled file's old content) that carries
-    /// `number`, durable under its name; answered by [`Completion::SegmentReady`].
+    /// Prepares a segment file of `SEGMENT_BYTES` written bytes (zeros, or a recycled file's old
+    /// content) that carries `number`, durable under its name; answered by
+    /// [`Completion::SegmentReady`].
     SegmentPrepare {
         /// The number the file will carry.
         number: SegmentNumber,
@@ -110,8 +113,8 @@ pub enum DiskOp {
     },
     /// Removes a segment no longer needed. Not answered.
     SegmentRemove { number: SegmentNumber },
-    /// Writes to a file under its temporary name. A write at offset 0 creates the file. The bytes are not yet durable.
-    /// Answered by [`Completion::FileWritten`].
+    /// Writes to a file under its temporary name. A write at offset 0 creates the file. The bytes
+    /// are not yet durable. Answered by [`Completion::FileWritten`].
     FileWrite {
         file: FileName,
         /// Offset in the file, a multiple of `BLOCK_BYTES`.
@@ -136,16 +139,18 @@ pub enum DiskOp {
     FileRemove { file: FileName },
     /// Reads events that only the archive holds; answered by [`Completion::ArchiveRead`].
     ArchiveRead(ArchiveRead),
-    /// Compares events with those that the archive holds; answered by [`Completion::ArchiveCompared`].
+    /// Compares events with those that the archive holds; answered by
+    /// [`Completion::ArchiveCompared`].
     ArchiveCompare(ArchiveCompare),
     /// Overwrites blocks of deleted sessions; answered by [`Completion::BlocksErased`].
     EraseBlocks(EraseBlocks),
-    /// Has the archiver write nothing more of a deleted session; answered by [`Completion::ArchiveForgot`].
+    /// Has the archiver write nothing more of a deleted session; answered by
+    /// [`Completion::ArchiveForgot`].
     ArchiveForget(ArchiveForget),
 }
 
-/// Blocks in a chunk whose sessions were deleted or have left the node. They are overwritten with zeros, durably, and
-/// their space is freed.
+/// Blocks in a chunk whose sessions were deleted or have left the node. They are overwritten with
+/// zeros, durably, and their space is freed.
 #[derive(Debug)]
 pub struct EraseBlocks {
     /// The chunk. It may be gone by now.
@@ -254,8 +259,9 @@ pub enum Completion {
     },
     /// A file is durable under its name.
     FilePublished { file: FileName },
-    /// The disk has no room for a segment or a file. The shard refuses appends until a retry succeeds. Only preparing a
-    /// segment and writing a file can end so: the log writes to space that is already allocated.
+    /// The disk has no room for a segment or a file. The shard refuses appends until a retry
+    /// succeeds. Only preparing a segment and writing a file can end so: the log writes to space
+    /// that is already allocated.
     NoSpace {
         /// The segment or file that could not be written.
         what: NoSpace,
@@ -395,8 +401,8 @@ pub struct Facts {
     pub snapshots_sent: u64,
     /// Snapshots from other nodes that were installed.
     pub snapshots_installed: u64,
-    /// Times a group began to wait for a learner to catch up. Meanwhile it refuses appends that the log has no room to
-    /// keep.
+    /// Times a group began to wait for a learner to catch up. Meanwhile it refuses appends that the
+    /// log has no room to keep.
     pub learner_waits: u64,
 }
 
@@ -427,8 +433,8 @@ pub struct Gauges {
     /// Bytes that sessions hold beside their events.
     pub session_bytes: u64,
     pub log_segments: u64,
-    /// Groups that this node should hold but is not yet a full member of, that cannot commit, or that are not caught up
-    /// here. If there is no room for the log, all groups held here.
+    /// Groups that this node should hold but is not yet a full member of, that cannot commit, or
+    /// that are not caught up here. If there is no room for the log, all groups held here.
     pub groups_not_ready: u64,
     /// Groups this node is a member of.
     pub groups_hosted: u64,

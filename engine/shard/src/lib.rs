@@ -1,6 +1,7 @@
 //! One shard: the state machine for everything that one core owns.
 //!
-//! A driver passes inputs ([`effect::Input`]) to the shard and carries out its effects ([`effect::Effect`]):
+//! A driver passes inputs ([`effect::Input`]) to the shard and carries out its effects
+//! ([`effect::Effect`]):
 //!
 //! ```text
 //! gather   wait for an input or the next tick, then take what has arrived
@@ -10,8 +11,8 @@
 //! perform  effects become calls on Disk and Clients
 //! ```
 //!
-//! All proposals of a turn share one write and one sync. While that batch is in flight, the next one grows. Nothing
-//! here does IO, reads a clock, draws a random number or starts a thread.
+//! All proposals of a turn share one write and one sync. While that batch is in flight, the next
+//! one grows. Nothing here does IO, reads a clock, draws a random number or starts a thread.
 //!
 //! The modules, lowest first. Each imports only those before it.
 //!

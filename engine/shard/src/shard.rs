@@ -1,5 +1,5 @@
-//! The shard: owns groups, log, sessions and tails. `step` handles one input and changes state. `settle` runs once a
-//! turn and produces the effects of all its inputs.
+//! The shard: owns groups, log, sessions and tails. `step` handles one input and changes state.
+//! `settle` runs once a turn and produces the effects of all its inputs.
 //!
 //! The modules below extend [`Shard`], in the same four parts as its fields: `groups`, `clients`,
 //! `disk` and `peers`.
@@ -56,8 +56,8 @@ use crate::state::encoding::put_session;
 use crate::state::machine::Machine;
 use crate::wal::{LogIdentity, Wal};
 
-/// Snapshot numbers of a run start at the newest batch number, shifted by this many bits. They do not repeat after a
-/// restart: a shard cannot send so many snapshots for each batch that it writes.
+/// Snapshot numbers of a run start at the newest batch number, shifted by this many bits. They do
+/// not repeat after a restart: a shard cannot send so many snapshots for each batch that it writes.
 const EXPORT_NUMBER_BITS: u32 = 20;
 
 /// Ticks that the shard catches up on after a pause. More would only cause needless elections.
@@ -73,7 +73,8 @@ pub struct Options {
     pub shard: ShardId,
     /// Identifies the log among all logs.
     pub log_id: u64,
-    /// Random number of this run of the node. Messages to an earlier run may still be in flight; this tells them apart.
+    /// Random number of this run of the node. Messages to an earlier run may still be in flight;
+    /// this tells them apart.
     pub life: u64,
     /// Bytes of events the shard may hold in memory before it refuses appends.
     pub hot_bytes_max: u64,
@@ -98,8 +99,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// The settings that a server chooses: the shard, the identity of its log and of this run, the memory for events,
-    /// and the node's cluster. All others have their defaults.
+    /// The settings that a server chooses: the shard, the identity of its log and of this run, the
+    /// memory for events, and the node's cluster. All others have their defaults.
     pub fn new(
         placement: Placement,
         shard: ShardId,
@@ -158,7 +159,8 @@ impl Options {
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) options: Options,
-    /// By slot, in ascending order. With each doubling come groups that may not exist on this node yet.
+    /// By slot, in ascending order. With each doubling come groups that may not exist on this node
+    /// yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
     dividing: Dividing,
@@ -203,8 +205,8 @@ pub struct Shard {
 pub(crate) struct OldFiles {
     /// Installed snapshots that no checkpoint covers yet: group and last index of each.
     pub(crate) snapshots: BTreeMap<u64, (GroupId, u64)>,
-    /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is durable: until then,
-    /// a late batch of the previous run may reach the disk and refer to them.
+    /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is
+    /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
     pub(crate) unnamed: Vec<FileName>,
 }
 
@@ -282,8 +284,8 @@ impl Shard {
         }
     }
 
-    /// Produces the effects of all inputs of a turn. A second call in a row adds only the next slice of background
-    /// work.
+    /// Produces the effects of all inputs of a turn. A second call in a row adds only the next
+    /// slice of background work.
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
         self.ask_rounds(now);
@@ -337,8 +339,8 @@ impl Shard {
         }
     }
 
-    /// Whether, as of the last turn, this node votes in every group that it should hold, every group held here can
-    /// commit and is caught up, and there is room for new requests.
+    /// Whether, as of the last turn, this node votes in every group that it should hold, every
+    /// group held here can commit and is caught up, and there is room for new requests.
     pub fn is_ready(&self) -> bool {
         self.active_groups.failing().next().is_none() && !self.log_writes.lacks_room
     }
@@ -406,14 +408,16 @@ impl Shard {
         found.or_else(|| Some((unwritable?.id, Lack::Room)))
     }
 
-    /// The known leader of each group in which this node has a part, and whether this node is a member.
+    /// The known leader of each group in which this node has a part, and whether this node is a
+    /// member.
     pub fn leaders(&self) -> impl Iterator<Item = (GroupId, Option<NodeId>, bool)> {
         let own = self.options.cluster.own;
         self.involved()
             .map(move |group| (group.id, group.node.status().leader, group.is_hosted(own)))
     }
 
-    /// The groups that have divided on this node or were made by a division, with the entries that did so.
+    /// The groups that have divided on this node or were made by a division, with the entries that
+    /// did so.
     pub fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
         self.machine.divisions.lineages()
     }
@@ -433,7 +437,8 @@ impl Shard {
         self.groups[self.slot_of(group)].node.status()
     }
 
-    /// Bytes that the groups take at least: the state of each, and the applied entries that stay in memory.
+    /// Bytes that the groups take at least: the state of each, and the applied entries that stay in
+    /// memory.
     pub fn group_bytes(&self) -> usize {
         let kept = self.groups.iter().map(|group| group.kept_bytes);
         size_of_val(self.groups.as_slice()) + kept.sum::<usize>()
@@ -444,8 +449,9 @@ impl Shard {
         self.groups.iter().map(|group| &**group.node.membership())
     }
 
-    /// A digest of a group's sessions and events, and the last entry applied to them. Replicas that have applied the
-    /// same entries have the same digest. It does not depend on where events are stored.
+    /// A digest of a group's sessions and events, and the last entry applied to them. Replicas that
+    /// have applied the same entries have the same digest. It does not depend on where events are
+    /// stored.
     pub fn digest(&self, group: GroupId) -> (raft::Index, u64) {
         let sessions = &self.machine.sessions;
         let mut slots = self.machine.of_group(group).to_vec();
@@ -468,8 +474,8 @@ impl Shard {
         self.log_writes.segment_retry_at.is_some() || self.flush.retry_at.is_some()
     }
 
-    /// Whether free disk space is so low that appends, reads of the log or the installation of a snapshot may soon have
-    /// to wait.
+    /// Whether free disk space is so low that appends, reads of the log or the installation of a
+    /// snapshot may soon have to wait.
     pub fn is_room_short(&self) -> bool {
         self.options.hot_bytes_max / 4 * 3 <= self.machine.hot_bytes
             || SEGMENTS_PER_CHECKPOINT * 3 / 2 <= self.wal.segments_in_use()

@@ -1,4 +1,5 @@
-//! The write-ahead log of a shard: group commit into one sequence of batches, shared by all its groups.
+//! The write-ahead log of a shard: group commit into one sequence of batches, shared by all its
+//! groups.
 //!
 //! ```text
 //!  accept --> building --> closed ... --> in flight --> durable
@@ -8,17 +9,19 @@
 //!
 //! Invariants, by name:
 //!
-//! *One in flight.* Batch N + 1 is submitted only after N is durable. So anything with a number beyond N proves that N
-//! was durable, and `recover` can tell a torn write from damage.
+//! *One in flight.* Batch N + 1 is submitted only after N is durable. So anything with a number
+//! beyond N proves that N was durable, and `recover` can tell a torn write from damage.
 //!
-//! *Fresh start.* After every open the log continues in a new segment. No batch is ever added to a file of an earlier
-//! process. So a late write of a killed process can only add to the end of a segment whose successor says where it
-//! ended.
+//! *Fresh start.* After every open the log continues in a new segment. No batch is ever added to a
+//! file of an earlier process. So a late write of a killed process can only add to the end of a
+//! segment whose successor says where it ended.
 //!
-//! *Repeated hard states.* The first batch of each segment ends with the hard state of every group. So a segment can be
-//! released as soon as a checkpoint covers its entries, whatever votes it holds.
+//! *Repeated hard states.* The first batch of each segment ends with the hard state of every group.
+//! So a segment can be released as soon as a checkpoint covers its entries, whatever votes it
+//! holds.
 //!
-//! *Mark.* When the log is idle, a batch without records is written to prove that the batch before it is durable.
+//! *Mark.* When the log is idle, a batch without records is written to prove that the batch before
+//! it is durable.
 
 pub mod end;
 pub mod format;
@@ -44,8 +47,8 @@ use crate::wal::segments::Segments;
 /// Buffers kept for reuse: one is filled while another is in flight.
 const BUFFERS_KEPT: usize = 2;
 
-/// The largest batch. It has one record that exceeds every bound except its own, or many small ones, and the repeated
-/// hard states of the largest possible number of groups.
+/// The largest batch. It has one record that exceeds every bound except its own, or many small
+/// ones, and the repeated hard states of the largest possible number of groups.
 const BATCH_BYTES_MAX: usize = BATCH_BYTES
     + format::record_bytes(RECORD_BYTES_MAX)
     + GROUPS_MAX as usize * format::record_bytes(size_of::<u64>());
@@ -130,7 +133,8 @@ impl Wal {
         self.accept(group, RecordKind::HardState { term, vote })
     }
 
-    /// Accepts a record and returns its batch: the record is durable once that batch is. Its bytes are copied.
+    /// Accepts a record and returns its batch: the record is durable once that batch is. Its bytes
+    /// are copied.
     ///
     /// # Panics
     /// If the payload exceeds `RECORD_BYTES_MAX` or does not fit a segment.
@@ -200,8 +204,8 @@ impl Wal {
         self.durable
     }
 
-    /// The next batch to write. `None` while a batch is in flight, if no records wait, or if no segment has room. The
-    /// records then stay for a later call.
+    /// The next batch to write. `None` while a batch is in flight, if no records wait, or if no
+    /// segment has room. The records then stay for a later call.
     pub fn seal(&mut self) -> Option<LogWrite> {
         if self.in_flight().is_some() || !self.pending() {
             return None;
@@ -209,13 +213,15 @@ impl Wal {
         self.submit()
     }
 
-    /// Whether no later batch proves yet that the newest durable batch is durable, and none is about to.
+    /// Whether no later batch proves yet that the newest durable batch is durable, and none is
+    /// about to.
     pub fn wants_mark(&self) -> bool {
         !self.proven && self.in_flight().is_none() && !self.pending()
     }
 
-    /// A batch without records that proves the newest durable one, if that needs proof. It delays the next batch by one
-    /// sync, so it should be written only when the log has been idle for a while.
+    /// A batch without records that proves the newest durable one, if that needs proof. It delays
+    /// the next batch by one sync, so it should be written only when the log has been idle for a
+    /// while.
     pub fn mark(&mut self) -> Option<LogWrite> {
         if !self.wants_mark() {
             return None;
@@ -264,14 +270,15 @@ impl Wal {
         Some(LogWrite { segment, offset, buffer, batch })
     }
 
-    /// From now on, old segments are removed in place of being recycled, up to the one that is returned: their content
-    /// must not stay in files. Also returns the operations for those that wait to be recycled.
+    /// From now on, old segments are removed in place of being recycled, up to the one that is
+    /// returned: their content must not stay in files. Also returns the operations for those that
+    /// wait to be recycled.
     pub fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
         self.segments.renew()
     }
 
-    /// A batch without records that begins the next segment. `None` while a batch is in flight or records wait: those
-    /// fill the segment in time, or can be moved on later.
+    /// A batch without records that begins the next segment. `None` while a batch is in flight or
+    /// records wait: those fill the segment in time, or can be moved on later.
     pub fn begin_segment(&mut self) -> Option<LogWrite> {
         if self.in_flight().is_some() || self.pending() || !self.segments.can_rotate() {
             return None;
@@ -314,20 +321,22 @@ impl Wal {
         self.segments.in_use()
     }
 
-    /// Whether there is a spare segment, or one can still be made. If not, new appends are refused, so that the rest of
-    /// the current segment is left for votes.
+    /// Whether there is a spare segment, or one can still be made. If not, new appends are refused,
+    /// so that the rest of the current segment is left for votes.
     pub fn has_room(&self) -> bool {
         self.segments.has_room()
     }
 
-    /// Whether anything could be written since the log was opened: the disk first has to make a segment.
+    /// Whether anything could be written since the log was opened: the disk first has to make a
+    /// segment.
     pub fn has_begun(&self) -> bool {
         self.segments.has_begun()
     }
 
-    /// The disk operation that prepares the next spare segment in time, if one is needed. After a failure it is
-    /// returned again, so the caller decides when to retry. `frees` means that accepted records will allow old segments
-    /// to be released once they are durable: a full log accepts those all the same.
+    /// The disk operation that prepares the next spare segment in time, if one is needed. After a
+    /// failure it is returned again, so the caller decides when to retry. `frees` means that
+    /// accepted records will allow old segments to be released once they are durable: a full log
+    /// accepts those all the same.
     pub fn segments_wanted(&mut self, frees: bool) -> Option<DiskOp> {
         self.segments.wanted(frees)
     }
@@ -342,8 +351,8 @@ impl Wal {
         self.segments.failed(number);
     }
 
-    /// Where a scan must begin once a checkpoint covers each group's entries up to `covered(group)`. The checkpoint
-    /// stores this floor.
+    /// Where a scan must begin once a checkpoint covers each group's entries up to
+    /// `covered(group)`. The checkpoint stores this floor.
     ///
     /// # Panics
     /// If no batch is durable: a checkpoint could not cover anything.
@@ -358,7 +367,8 @@ impl Wal {
         floor.is_some_and(|floor| self.segments.oldest() < Some(floor.segment))
     }
 
-    /// The groups that would keep the oldest segment if a checkpoint covered each group up to `covered(group)`.
+    /// The groups that would keep the oldest segment if a checkpoint covered each group up to
+    /// `covered(group)`.
     pub fn pinning(&self, covered: impl Fn(GroupId) -> u64) -> Vec<GroupId> {
         self.segments.pinning(covered)
     }
@@ -368,15 +378,15 @@ impl Wal {
         self.segments.current()
     }
 
-    /// Notes that all entries of a group that no checkpoint covers were rewritten since `from` was the current segment,
-    /// and are durable.
+    /// Notes that all entries of a group that no checkpoint covers were rewritten since `from` was
+    /// the current segment, and are durable.
     pub fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
         self.segments.note_rewritten(group, from);
     }
 
-    /// Releases the segments before `floor`. This must be the floor stored in a checkpoint that is already durable:
-    /// recovery needs every segment from there on, and a newly computed floor could be later than the stored one.
-    /// Returns the operations for the disk.
+    /// Releases the segments before `floor`. This must be the floor stored in a checkpoint that is
+    /// already durable: recovery needs every segment from there on, and a newly computed floor
+    /// could be later than the stored one. Returns the operations for the disk.
     pub fn release(&mut self, floor: LogFloor) -> Vec<DiskOp> {
         assert!(floor.batch <= self.durable, "the floor is durable");
         self.segments.release(floor)

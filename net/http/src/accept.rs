@@ -388,8 +388,8 @@ async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: 
                 Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended::Broken)),
                 Poll::Ready(Ok(())) if is_done => return Poll::Ready(Ok(())),
                 Poll::Ready(Ok(())) if socket.take_full() => {}
-                // A response that was written in this turn carried `connection: close` and ended the
-                // protocol. So a connection that is idle here was idle before this turn.
+                // A response that was written in this turn carried `connection: close` and ended
+                // the protocol. So a connection that is idle here was idle before this turn.
                 Poll::Ready(Ok(())) | Poll::Pending if !told && may_leave() => {
                     told = true;
                     is_unused = link.is_idle();

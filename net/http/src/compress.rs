@@ -1,5 +1,6 @@
-//! Long answers are compressed for clients that accept gzip. That happens while they are sent, one part in each turn
-//! of the connection: a page of 8 MB neither holds up the other clients of its core nor is held twice.
+//! Long answers are compressed for clients that accept gzip. That happens while they are sent, one
+//! part in each turn of the connection: a page of 8 MB neither holds up the other clients of its
+//! core nor is held twice.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -18,7 +19,8 @@ use crate::headers::items;
 use crate::link::Link;
 use crate::reply::{Body, Reply, StreamedBody};
 
-/// Shorter answers are sent as they are: with them most of the time would go into making a compressor.
+/// Shorter answers are sent as they are: with them most of the time would go into making a
+/// compressor.
 pub(crate) const COMPRESSED_BYTES_MIN: u64 = 8 * 1024;
 /// What is compressed in one turn of a connection: about half a millisecond's work.
 pub(crate) const PART_BYTES: usize = 64 * 1024;
@@ -35,7 +37,8 @@ impl Compressors {
     }
 }
 
-/// Has an answer compressed if it is long, the client accepts that, and the core has a compressor left.
+/// Has an answer compressed if it is long, the client accepts that, and the core has a compressor
+/// left.
 pub(crate) fn compressed<B>(
     request: &Request<B>,
     mut reply: Reply,
@@ -63,8 +66,8 @@ pub(crate) fn compressed<B>(
     reply
 }
 
-/// Whether a client accepts gzip and does not prefer the answer as it is: RFC 9110, section 12.5.3. One that says
-/// nothing may be unable to read it.
+/// Whether a client accepts gzip and does not prefer the answer as it is: RFC 9110, section 12.5.3.
+/// One that says nothing may be unable to read it.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
     let (mut gzip, mut identity, mut any) = (None, None, None);
     for listed in items(headers, ACCEPT_ENCODING) {

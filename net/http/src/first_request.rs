@@ -1,5 +1,6 @@
-//! Moves a connection whose first request is an append to the core that hosts the session. The session
-//! is looked up before the first request is read, while the connection can still change cores.
+//! Moves a connection whose first request is an append to the core that hosts the session. The
+//! session is looked up before the first request is read, while the connection can still change
+//! cores.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};

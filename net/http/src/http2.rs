@@ -1,10 +1,10 @@
-//! HTTP/2, which clients choose in the TLS handshake or by their first bytes ([`preface`]). The crate
-//! `h2` implements the protocol. This module drives it
-//! for one connection and starts a task for each stream; `stream` answers one request there, with the handlers of
-//! HTTP/1.1 and a [`Link`] of its own. A stream counts as a connection, since it costs as much memory.
+//! HTTP/2, which clients choose in the TLS handshake or by their first bytes ([`preface`]). The
+//! crate `h2` implements the protocol. This module drives it for one connection and starts a task
+//! for each stream; `stream` answers one request there, with the handlers of HTTP/1.1 and a
+//! [`Link`] of its own. A stream counts as a connection, since it costs as much memory.
 //!
-//! Absences: no WebSocket over HTTP/2 (RFC 8441), since browsers open a connection with HTTP/1.1 for each. No timer:
-//! the sweep over the links finds idle connections and stalled streams.
+//! Absences: no WebSocket over HTTP/2 (RFC 8441), since browsers open a connection with HTTP/1.1
+//! for each. No timer: the sweep over the links finds idle connections and stalled streams.
 
 pub mod preface;
 mod stream;
@@ -35,8 +35,8 @@ use crate::socket::Socket;
 const HEADER_OVERHEAD_BYTES: usize = 32;
 /// The largest head by that measure: whatever head fits over HTTP/1.1 does here.
 const MEASURED_HEAD_BYTES_MAX: usize = HEAD_BYTES_MAX + HEADERS_MAX * HEADER_OVERHEAD_BYTES;
-/// The most bytes that a connection reads in one turn of its task: others wait meanwhile, and a client can send without
-/// end what needs no answer.
+/// The most bytes that a connection reads in one turn of its task: others wait meanwhile, and a
+/// client can send without end what needs no answer.
 const TURN_BYTES: usize = 256 * 1024;
 
 /// Serves HTTP/2 until the client disconnects or is idle, or the server stops.
@@ -94,7 +94,8 @@ pub(crate) async fn serve(
         } else if connection.server.ends_unused.get() && !protocol.has_streams() {
             return Poll::Ready(Ended::Unused);
         } else {
-            // Pings and settings do not keep a connection open, nor does an answer that its client never takes.
+            // Pings and settings do not keep a connection open, nor does an answer that its client
+            // never takes.
             link.is_idle_since(*idle_since.get_or_insert_with(|| link.now()));
         }
         Poll::Pending
@@ -144,13 +145,14 @@ fn settings() -> Builder {
         .max_header_list_size(u32::try_from(head_bytes_max).expect("a head is small"))
         // Requests that are reset before this task has seen them.
         .max_pending_accept_reset_streams(HTTP2_STREAMS_MAX as usize)
-        // Streams that the server resets, since the client breaks the protocol or its request is refused early.
+        // Streams that the server resets, since the client breaks the protocol or its request is
+        // refused early.
         .max_local_error_reset_streams(Some(HTTP2_RESETS_MAX as usize));
     settings
 }
 
-/// Counts the requests that a client has reset before it was answered. Each was begun for nothing, and the bound on
-/// streams does not hold them back.
+/// Counts the requests that a client has reset before it was answered. Each was begun for nothing,
+/// and the bound on streams does not hold them back.
 struct Resets {
     link: Rc<Link>,
     since: Cell<Instant>,

@@ -122,8 +122,8 @@ impl Link {
         }
     }
 
-    /// Whether a part of some long work may be done now. One may in each turn of the connection's task: hyper asks for
-    /// more of a body several times within one.
+    /// Whether a part of some long work may be done now. One may in each turn of the connection's
+    /// task: hyper asks for more of a body several times within one.
     pub(crate) fn may_work(&self) -> bool {
         !self.has_worked.replace(true)
     }
@@ -204,8 +204,8 @@ impl Link {
         self.phase.set(Phase::Idle(self.now()));
     }
 
-    /// The connection carries streams of HTTP/2, each with a link of its own. One that stalls ends before the connection
-    /// does.
+    /// The connection carries streams of HTTP/2, each with a link of its own. One that stalls ends
+    /// before the connection does.
     pub(crate) fn carries_streams(&self) {
         self.write_seconds.set(TAIL_WRITE_SECONDS);
     }

@@ -10,8 +10,8 @@ use hyper::HeaderMap;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::CONTENT_LENGTH;
 
-/// Frames of HTTP/2 that have arrived are joined up to this many bytes: events that come together are appended with one
-/// write of the log.
+/// Frames of HTTP/2 that have arrived are joined up to this many bytes: events that come together
+/// are appended with one write of the log.
 const JOINED_BYTES: usize = 16 * 1024;
 
 pub type Request = hyper::Request<RequestBody>;
@@ -30,7 +30,8 @@ pub enum RequestBody {
 impl RequestBody {
     /// The body of a stream of HTTP/2.
     pub(crate) fn of_stream(stream: RecvStream, headers: &HeaderMap) -> RequestBody {
-        // The protocol's library refuses a length that is no number, and one that the body does not have.
+        // The protocol's library refuses a length that is no number, and one that the body does not
+        // have.
         let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok());
         let announced = announced.and_then(|value| value.parse().ok()).unwrap_or(0);
         RequestBody::Http2 { stream, announced }

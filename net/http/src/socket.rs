@@ -216,7 +216,8 @@ impl Socket {
         self.0.flusher.set(Flusher::Outbox);
     }
 
-    /// Sends the buffered bytes of many sockets together, as far as that is possible. Each must still be flushed.
+    /// Sends the buffered bytes of many sockets together, as far as that is possible. Each must
+    /// still be flushed.
     pub(crate) fn send_together<'a>(sockets: impl Iterator<Item = &'a Socket>) {
         let mut parts: Vec<_> = sockets
             .filter(|it| it.has_short_response())

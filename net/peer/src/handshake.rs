@@ -114,7 +114,8 @@ refusals! {
     Unfounded = 9, "it does not belong to a cluster yet";
     /// Its certificate is for another name.
     Certificate = 10, "its certificate holds neither its name nor its host";
-    /// Its clients are authenticated in another way, so this node cannot accept their requests from it.
+    /// Its clients are authenticated in another way, so this node cannot accept their requests from
+    /// it.
     AuthMode = 11, "its STARCITE_AUTH_MODE is another: no requests of clients go between the two";
 }
 
@@ -145,7 +146,8 @@ pub(crate) enum Failure {
     Secret,
     /// The other node does not accept this one.
     Refused(Refusal),
-    /// The same for a node without a cluster, since the other's cluster began with this other number of groups.
+    /// The same for a node without a cluster, since the other's cluster began with this other
+    /// number of groups.
     FoundedWith(u32),
     /// This node does not accept the other one, which knows the secret.
     Refuses(Refusal),

@@ -1,7 +1,7 @@
 //! The connections between nodes. Each core has one connection per other node and lane, which it
 //! shares with other cores in a large cluster. It sends over it the messages of its shards and the
-//! requests of its clients; only heartbeats come back on it. Each core also accepts connections that
-//! the kernel assigns to it, and passes the messages on to their recipients.
+//! requests of its clients; only heartbeats come back on it. Each core also accepts connections
+//! that the kernel assigns to it, and passes the messages on to their recipients.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

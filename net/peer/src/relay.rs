@@ -16,7 +16,8 @@ use super::sharing::{EncodedBatch, SharedConnection};
 /// Cores that dial the same node connect within this time of each other.
 const WAIT: Duration = Duration::from_millis(2 * PEER_BACKOFF_MS_MIN);
 
-/// Uses the connection of the core `dialer` until it ends. Returns after a while if no core has one.
+/// Uses the connection of the core `dialer` until it ends. Returns after a while if no core has
+/// one.
 pub(crate) async fn relay(core: &Core, name: &NodeName, lane: Lane, dialer: usize) {
     let opened = |dialer| core.common.dialed.opened(name, lane, core.gateway.core(), dialer);
     let Some(any) = within(WAIT, opened(None)).await else { return };

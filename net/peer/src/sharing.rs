@@ -1,8 +1,9 @@
-//! Connections that several cores share. If each core dialed each node, a node of a large cluster would have thousands
-//! of connections, each with its beats and its small batches. So only some cores dial a node there. The others encode
-//! their batches and hand them to a core that dials.
+//! Connections that several cores share. If each core dialed each node, a node of a large cluster
+//! would have thousands of connections, each with its beats and its small batches. So only some
+//! cores dial a node there. The others encode their batches and hand them to a core that dials.
 //!
-//! A core stays with one connection until that ends. So its messages keep their order, and it notices every loss.
+//! A core stays with one connection until that ends. So its messages keep their order, and it
+//! notices every loss.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -15,7 +16,8 @@ use model::limits::PEERS_DIALED_PER_CORE;
 
 use super::frame::Lane;
 
-/// The core that dials `node` for `core`, if there are `others` nodes to dial. That core dials it for itself too.
+/// The core that dials `node` for `core`, if there are `others` nodes to dial. That core dials it
+/// for itself too.
 pub(crate) fn dialing_core(core: usize, cores: usize, node: NameTag, others: usize) -> usize {
     let dialers = (PEERS_DIALED_PER_CORE * cores / others.max(1)).clamp(1, cores);
     let first = node.0 as usize % cores;
@@ -105,7 +107,8 @@ struct State {
 }
 
 impl SharedConnection {
-    /// Hands over a batch, once the core's earlier one was taken. If the connection ends, it never resolves.
+    /// Hands over a batch, once the core's earlier one was taken. If the connection ends, it never
+    /// resolves.
     pub(crate) async fn send(&self, batch: EncodedBatch) {
         let (core, mut batch) = (batch.core, Some(batch));
         poll_fn(|cx| {

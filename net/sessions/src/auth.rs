@@ -223,7 +223,8 @@ impl Caller {
                 // Boxed, so that an append keeps no room for it.
                 Box::pin(expiry::change(self, gateway, fence, change)).await
             }
-            // The id of an existing session is refused with `session_exists`, also if another client created the session.
+            // The id of an existing session is refused with `session_exists`, also if another
+            // client created the session.
             What::Do(Command::CreateSession(_)) => gateway.call(ask).await,
             What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
         }

@@ -1,7 +1,7 @@
-//! Changes of sessions, for all topics `lifecycle` and all streams of changes of a core. One watch per
-//! group serves them all. The watches are opened for the first listener and closed after the last one,
-//! or when one of them may have missed a change. In that case all listeners end, and their clients come
-//! back.
+//! Changes of sessions, for all topics `lifecycle` and all streams of changes of a core. One watch
+//! per group serves them all. The watches are opened for the first listener and closed after the
+//! last one, or when one of them may have missed a change. In that case all listeners end, and
+//! their clients come back.
 
 pub(crate) mod payloads;
 pub mod ready;
@@ -162,8 +162,8 @@ impl Changes {
         self.add(gateway, audience, None)
     }
 
-    /// Has a part of the server hear each change, also of sessions that no client sees. It must not listen or stop
-    /// listening meanwhile.
+    /// Has a part of the server hear each change, also of sessions that no client sees. It must not
+    /// listen or stop listening meanwhile.
     pub fn tap(&self, gateway: &Gateway, hear: impl Fn(&SessionChange) + 'static) -> Listener {
         self.add(gateway, Audience::default(), Some(Tap(Box::new(hear))))
     }
@@ -230,8 +230,8 @@ impl Drop for Listener {
 }
 
 impl State {
-    /// Adds a change to the queues of the listeners that may get it. A listener whose queue is full loses its
-    /// subscription.
+    /// Adds a change to the queues of the listeners that may get it. A listener whose queue is full
+    /// loses its subscription.
     fn publish(&mut self, change: &SessionChange) {
         let Principal { tenant_id, id, .. } = change.creator();
         let creator = Interest::Creator(tenant_id.clone(), id.clone());
@@ -289,7 +289,8 @@ async fn read(gateway: Gateway, state: Rc<RefCell<State>>, watch: fn(HashRange) 
         let doublings = gateway.doublings().ordered;
         let mut reader = Reader::new(&gateway, watch);
         poll_fn(|cx| reader.poll(cx, &state)).await;
-        // Open watches go on when their groups divide. The others need the new groups, and no listener has begun yet.
+        // Open watches go on when their groups divide. The others need the new groups, and no
+        // listener has begun yet.
         let mut state = state.borrow_mut();
         if state.stage != Stage::Opening || doublings == gateway.doublings().ordered {
             break;

@@ -27,8 +27,8 @@ pub struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// Asks a shard, and waits for its answer no longer than [`ANSWER_SECONDS`]: by then the outcome
-    /// is unknown.
+    /// Asks a shard, and waits for its answer no longer than [`ANSWER_SECONDS`]: by then the
+    /// outcome is unknown.
     pub async fn ask(&self, ask: impl Into<Ask>) -> Result<Reply, Problem> {
         let ask = ask.into();
         let (shared, link) = (self.shared, &self.connection.link);

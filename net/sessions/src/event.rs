@@ -105,8 +105,8 @@ impl StreamProducer {
     }
 }
 
-/// The stored fields of an event of a stream, its fingerprint, and the size of its payload. The fingerprint has a meaning
-/// only with a producer.
+/// The stored fields of an event of a stream, its fingerprint, and the size of its payload. The
+/// fingerprint has a meaning only with a producer.
 ///
 /// # Errors
 /// Those of [`append`].
@@ -388,7 +388,8 @@ impl<'a> Fields<'a> {
         pieces.concat().into()
     }
 
-    /// The digest by which a retry is recognized. If none can be, it is never compared, so nothing is computed.
+    /// The digest by which a retry is recognized. If none can be, it is never compared, so nothing
+    /// is computed.
     ///
     /// # Errors
     /// `InvalidJson` if a field nests too deeply.

@@ -1,4 +1,5 @@
-//! A page of a session's events as a client asks for it: behind a cursor, before a place, or at the end.
+//! A page of a session's events as a client asks for it: behind a cursor, before a place, or at the
+//! end.
 
 use http::Problem;
 use model::api::{Event, EventsBefore, EventsPage, Reply};
@@ -106,7 +107,8 @@ impl Page {
 }
 
 impl PageRequest {
-    /// The cursor behind which the last `count` events follow that a view shows. Fewer follow where they are too far back.
+    /// The cursor behind which the last `count` events follow that a view shows. Fewer follow where
+    /// they are too far back.
     ///
     /// # Errors
     /// The shard's refusal.
@@ -252,7 +254,8 @@ pub struct Newest {
     last_seq: Seq,
 }
 
-/// The newest events before a place. Where they are more than a page may hold, the oldest are left out.
+/// The newest events before a place. Where they are more than a page may hold, the oldest are left
+/// out.
 pub async fn newest(
     client: &impl AsksShards,
     life: &Life,
@@ -268,14 +271,16 @@ pub async fn newest(
         if wanted <= end || events.len() == limit as usize {
             return Ok(Newest { events, end, last_seq });
         }
-        // The session may have grown while the shard read the page. Once the end is named, that makes no difference.
+        // The session may have grown while the shard read the page. Once the end is named, that
+        // makes no difference.
         let named = Some(wanted.next());
         if before != named {
             before = named;
             continue;
         }
-        // The shard ends a page that is too large before its end. As many as it had may fit there too. If they do not,
-        // a quarter fewer each time keeps the search short, whatever the events' sizes are.
+        // The shard ends a page that is too large before its end. As many as it had may fit there
+        // too. If they do not, a quarter fewer each time keeps the search short, whatever the
+        // events' sizes are.
         let fit = u32::try_from(events.len()).unwrap_or(limit);
         limit = fit.min(limit - limit.div_ceil(4)).max(1);
     }

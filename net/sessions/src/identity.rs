@@ -75,9 +75,9 @@ impl Identity {
         Identity::new(Principal::service())
     }
 
-    /// A client's metadata with the stamp added, and the run to which its event belongs. The client's own text is kept as
-    /// it is, unless it has fields with these names: then the stamp's fields overwrite those in it, and the run replaces
-    /// what is there.
+    /// A client's metadata with the stamp added, and the run to which its event belongs. The
+    /// client's own text is kept as it is, unless it has fields with these names: then the stamp's
+    /// fields overwrite those in it, and the run replaces what is there.
     ///
     /// # Errors
     /// `InvalidJson` if a name in it contains an unpaired surrogate.

@@ -120,8 +120,8 @@ impl<'a> JsonFields<'a> {
         })
     }
 
-    /// The fields of each object in a list that has passed [`JsonFields::parse`]. `None` for any other text, and if there
-    /// are more than `most`.
+    /// The fields of each object in a list that has passed [`JsonFields::parse`]. `None` for any
+    /// other text, and if there are more than `most`.
     pub(crate) fn list(text: &'a str, most: usize) -> Option<Vec<JsonFields<'a>>> {
         let mut objects = Vec::new();
         scan(text, WRITTEN_DEPTH_MAX, |scanner| {
@@ -137,8 +137,8 @@ impl<'a> JsonFields<'a> {
     }
 }
 
-/// The elements of a list that has passed [`JsonFields::parse`]. `None` for any other text, and if there are more than
-/// `most`: a body has room for millions.
+/// The elements of a list that has passed [`JsonFields::parse`]. `None` for any other text, and if
+/// there are more than `most`: a body has room for millions.
 pub fn elements(text: &str, most: usize) -> Option<Vec<&str>> {
     let mut elements = Vec::new();
     scan(text, WRITTEN_DEPTH_MAX, |scanner| {

@@ -173,8 +173,8 @@ pub fn from_to(least: u32, most: u64) -> Value {
     schema
 }
 
-/// A number with its least and its most. Only the text has its default: some clients send a `default`
-/// always, also beside a parameter that excludes this one.
+/// A number with its least and its most. Only the text has its default: some clients send a
+/// `default` always, also beside a parameter that excludes this one.
 pub fn count(name: &str, description: &str, least: u32, most: u64, default: u32) -> Value {
     let description = format!("{description}; {default} if absent");
     parameter(name, &description, &from_to(least, most))

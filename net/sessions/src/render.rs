@@ -169,7 +169,8 @@ pub fn deleted(deletion: &Deletion) -> Bytes {
     out.into()
 }
 
-/// What became of a deleted session, and which forks have some of its events. `name` gives the names of nodes.
+/// What became of a deleted session, and which forks have some of its events. `name` gives the
+/// names of nodes.
 pub fn deletion(
     deletion: &Deletion,
     forks: &[SessionId],

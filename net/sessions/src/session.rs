@@ -1,4 +1,5 @@
-//! From a request to what a shard is asked about sessions: create, patch, list, and pages of events.
+//! From a request to what a shard is asked about sessions: create, patch, list, and pages of
+//! events.
 
 mod filters;
 
@@ -36,8 +37,8 @@ pub const ID_BYTES: usize = 12;
 /// Builds a create. `random` names the session if the client does not.
 ///
 /// # Errors
-/// `InvalidEvent` for id or title, `InvalidSessionId` for one that no client may use, `InvalidMetadata`,
-/// or `InvalidJson`.
+/// `InvalidEvent` for id or title, `InvalidSessionId` for one that no client may use,
+/// `InvalidMetadata`, or `InvalidJson`.
 pub(crate) fn create(
     members: &JsonFields<'_>,
     identity: &Identity,
@@ -161,7 +162,8 @@ pub fn patch(
     Ok(Patch { session, title, metadata, expected_version, at: 0 })
 }
 
-/// When a session shall expire: `None` if the request does not say, `Some(None)` for never. `now` is the present time.
+/// When a session shall expire: `None` if the request does not say, `Some(None)` for never. `now`
+/// is the present time.
 ///
 /// # Errors
 /// `InvalidParameter`, or `InvalidJson`.

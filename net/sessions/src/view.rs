@@ -1,5 +1,5 @@
-//! Which of a session's events a reader wants, and how: those of some types, with neighbours joined that differ in one
-//! text, or their payloads alone.
+//! Which of a session's events a reader wants, and how: those of some types, with neighbours joined
+//! that differ in one text, or their payloads alone.
 
 mod join;
 mod run_event;
@@ -166,8 +166,8 @@ impl View {
         Event { json, ..event }
     }
 
-    /// What a tail shows of events that follow each other, and how many bytes of them it does not. Those that are replayed
-    /// are joined.
+    /// What a tail shows of events that follow each other, and how many bytes of them it does not.
+    /// Those that are replayed are joined.
     pub fn shown(&self, events: Vec<Event>, is_replay: bool) -> (Vec<Event>, u64) {
         if self.is_plain() {
             return (events, 0);

@@ -1,5 +1,6 @@
-//! Changes and activity of the sessions that lists show to a client, as server-sent events named by their
-//! `kind`. They have no ids, since nothing is replayed: a client lists the sessions after each `open`.
+//! Changes and activity of the sessions that lists show to a client, as server-sent events named by
+//! their `kind`. They have no ids, since nothing is replayed: a client lists the sessions after
+//! each `open`.
 
 use std::future::poll_fn;
 use std::pin::pin;

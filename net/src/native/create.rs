@@ -134,7 +134,8 @@ fn key(json: &str) -> Result<String, Problem> {
     key.ok_or_else(|| Problem::field(Code::InvalidParameter, "idempotency_key", Some(json), rule))
 }
 
-/// What stands for the random bytes of an id. Repeated requests of later versions must get the same.
+/// What stands for the random bytes of an id. Repeated requests of later versions must get the
+/// same.
 fn id_bytes(creator: &Principal, key: &str) -> [u8; ID_BYTES] {
     let mut hasher = blake3::Hasher::new_derive_key("starcite id of an idempotency key");
     for part in [&*creator.tenant_id, &creator.kind, &creator.id, key] {

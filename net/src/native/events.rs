@@ -25,8 +25,8 @@ enum Payloads {
     Batch(Vec<usize>),
 }
 
-/// Reads a request to append an event, or a list of events. No field outlives this: room for it would be moved about with
-/// every append.
+/// Reads a request to append an event, or a list of events. No field outlives this: room for it
+/// would be moved about with every append.
 fn read(
     client: &Client<'_>,
     session: SessionId,

@@ -11,14 +11,15 @@ use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
 use sessions::view::RunEvent;
 use sessions::{AsksShards, Client, events_page};
 
-/// Sessions that are read at the same time, so that one list leaves other clients room for their pages.
+/// Sessions that are read at the same time, so that one list leaves other clients room for their
+/// pages.
 const AT_ONCE: usize = 4;
 /// Events of a session that are looked at.
 const LOOKED_AT: u32 = 16;
 
-/// The newest event of each session, as far as there is one among its last ones that is not about a run. Ends early once
-/// the events fill an answer: the sessions behind are on the next page. Those that cannot be read in time are shown
-/// without their events.
+/// The newest event of each session, as far as there is one among its last ones that is not about a
+/// run. Ends early once the events fill an answer: the sessions behind are on the next page. Those
+/// that cannot be read in time are shown without their events.
 pub(crate) async fn read(client: &Client<'_>, rows: &[SessionRow]) -> Vec<Option<Bytes>> {
     let Client { connection, shared, caller } = client;
     let shards = (&shared.gateway, &**caller);

@@ -1,4 +1,5 @@
-//! Splits the body of a request that goes on into events as it arrives: lines of JSON, or server-sent events.
+//! Splits the body of a request that goes on into events as it arrives: lines of JSON, or
+//! server-sent events.
 //!
 //! Only what carries no content is skipped: blank lines, comments, ids, retry times and
 //! keep-alives. Other text that is no event ends the stream with a refusal.

@@ -117,8 +117,8 @@ pub(crate) fn for_events_alone(mut parameter: Value) -> Value {
     parameter
 }
 
-/// Metadata to filter by, as `metadata.KEY=TEXT`. The server takes `metadata[KEY]=TEXT` too, but clients for
-/// Java do not compile if an object with any keys has the style `deepObject`.
+/// Metadata to filter by, as `metadata.KEY=TEXT`. The server takes `metadata[KEY]=TEXT` too, but
+/// clients for Java do not compile if an object with any keys has the style `deepObject`.
 fn filters() -> Value {
     let schema = json!({
         "type": "object",

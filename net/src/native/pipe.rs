@@ -1,5 +1,5 @@
-//! Appends events from a body that goes on, as soon as they have arrived. Those that arrive together, or within a
-//! millisecond where there are many, are appended together.
+//! Appends events from a body that goes on, as soon as they have arrived. Those that arrive
+//! together, or within a millisecond where there are many, are appended together.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -30,8 +30,8 @@ use sessions::{Client, event, input, life, render, session, unexpected};
 
 use crate::native::lines::{Format, Piece, Splitter, with_quote};
 
-/// The pause after which a silent worker is told at once that it shall stop. Until then it learns that from the answer to
-/// its next event.
+/// The pause after which a silent worker is told at once that it shall stop. Until then it learns
+/// that from the answer to its next event.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The least time between two renewals of a run by bytes that are no event.
 const RENEWAL: Duration = Duration::from_millis(300);
@@ -141,8 +141,8 @@ fn poll_next(body: &mut RequestBody, cx: &mut Context<'_>) -> Poll<Next> {
     })
 }
 
-/// What the connection has read already. hyper hands over one part in each turn of the connection's task, so this waits for
-/// one turn.
+/// What the connection has read already. hyper hands over one part in each turn of the connection's
+/// task, so this waits for one turn.
 async fn waiting(body: &mut RequestBody) -> Option<Next> {
     let mut has_waited = false;
     poll_fn(|cx| match poll_next(body, cx) {
@@ -284,7 +284,8 @@ impl Upload<'_> {
         }
     }
 
-    /// Waits for the next part of the body. `watch` follows the session while the body brings nothing.
+    /// Waits for the next part of the body. `watch` follows the session while the body brings
+    /// nothing.
     async fn next(
         &self,
         body: &mut RequestBody,

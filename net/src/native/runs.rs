@@ -152,8 +152,8 @@ pub(super) async fn change(
     })
 }
 
-/// Sends a change. A run whose beginning may have been lost is begun again with another number, since a session does not
-/// remember all of them. By the key it knows that both are one request.
+/// Sends a change. A run whose beginning may have been lost is begun again with another number,
+/// since a session does not remember all of them. By the key it knows that both are one request.
 async fn ask(client: &Client<'_>, mut change: ChangeRun) -> Result<api::Reply, Problem> {
     let began = client.connection.link.now();
     loop {
@@ -250,8 +250,8 @@ pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Handled 
     })
 }
 
-/// Follows the payloads of the active run, from its first one on. Where no run is active, and none is asked for that has
-/// ended, the answer is empty: browsers then do not come back.
+/// Follows the payloads of the active run, from its first one on. Where no run is active, and none
+/// is asked for that has ended, the answer is empty: browsers then do not come back.
 pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
     let params = input::query(request)?;
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;

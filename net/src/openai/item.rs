@@ -1,7 +1,9 @@
-//! Items of a conversation. An item is stored as the client sent it. What OpenAI's API adds to an item is added when it is
-//! read, since clients hand their items to a model, whose API refuses others.
+//! Items of a conversation. An item is stored as the client sent it. What OpenAI's API adds to an
+//! item is added when it is read, since clients hand their items to a model, whose API refuses
+//! others.
 //!
-//! An id that the server makes says where the item is: `msg_`, the 16 digits of its request, and its seq.
+//! An id that the server makes says where the item is: `msg_`, the 16 digits of its request, and
+//! its seq.
 
 use std::borrow::Cow;
 
@@ -27,7 +29,8 @@ const REQUEST_DIGITS: usize = 16;
 pub(super) struct Item {
     pub(super) seq: Seq,
     pub(super) id: String,
-    /// An id that says where it is. Lists name it as their end, so that the next page is found at once.
+    /// An id that says where it is. Lists name it as their end, so that the next page is found at
+    /// once.
     pub(super) place: String,
     pub(super) json: String,
 }
@@ -108,7 +111,8 @@ impl Item {
 
     /// Whether an id is that of this item.
     pub(super) fn is(&self, id: &str) -> bool {
-        // Its place may have another beginning: lists name items by it that have an id of their own.
+        // Its place may have another beginning: lists name items by it that have an id of their
+        // own.
         self.id == id || seq_in(id).is_some() && self.place == id
     }
 

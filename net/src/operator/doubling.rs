@@ -1,5 +1,5 @@
-//! Doubles the groups of the cluster. An operator's command has each group divide. Once all have, a node records that,
-//! and the new groups move to their own nodes.
+//! Doubles the groups of the cluster. An operator's command has each group divide. Once all have, a
+//! node records that, and the new groups move to their own nodes.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use super::commands::{decided, say};
 /// The pause between two checks whether all groups have divided.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Has each group divide. `from` is the number of groups that the operator has seen: a command that is repeated, or
-/// comes while groups are dividing, does not double them again.
+/// Has each group divide. `from` is the number of groups that the operator has seen: a command that
+/// is repeated, or comes while groups are dividing, does not double them again.
 ///
 /// # Errors
 /// If there would be too many groups, or a node is not known to be able to divide them.
@@ -81,8 +81,8 @@ impl Operator {
     }
 }
 
-/// Records the end of each doubling, until the node stops. One node is enough for that: the one that leads the group of
-/// the operators' commands.
+/// Records the end of each doubling, until the node stops. One node is enough for that: the one
+/// that leads the group of the operators' commands.
 pub(crate) async fn complete_doublings(gateway: Gateway) {
     let without_end = async {
         loop {

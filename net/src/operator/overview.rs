@@ -78,7 +78,8 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
     })
 }
 
-/// Which copy of its data directory a node started on and has yet to bring up to date; `None` for the original.
+/// Which copy of its data directory a node started on and has yet to bring up to date; `None` for
+/// the original.
 fn started_on(provenance: Provenance) -> Option<&'static str> {
     match provenance {
         Provenance::Original => None,
@@ -176,7 +177,8 @@ fn lost_with_a_zone(rows: &[Option<GroupRow>], data: &[DataNode]) -> usize {
     rows.iter().flatten().filter(needs_one).count()
 }
 
-/// How many deleted sessions some node or archive may still have something of. Each is counted by all members of its group.
+/// How many deleted sessions some node or archive may still have something of. Each is counted by
+/// all members of its group.
 fn deletions_pending(nodes: &[Value], factor: u32) -> u64 {
     let counts = nodes.iter().filter_map(|node| node["report"]["deletions_pending"].as_u64());
     let holders = u64::from(factor).min(nodes.len() as u64).max(1);

@@ -1,5 +1,5 @@
-//! The web pages, which load nothing from other servers, and the client for JavaScript. They contain no data; their scripts
-//! request that.
+//! The web pages, which load nothing from other servers, and the client for JavaScript. They
+//! contain no data; their scripts request that.
 
 use std::sync::LazyLock;
 
@@ -19,7 +19,8 @@ const CHAT_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 );
-/// The server's address in the chat's script, which is that of the tutorial. Here the page comes from the server itself.
+/// The server's address in the chat's script, which is that of the tutorial. Here the page comes
+/// from the server itself.
 const SERVER: &str = "http://127.0.0.1:4000";
 
 /// The operators' page, which needs their token.
@@ -44,8 +45,8 @@ impl Page {
         Page { text, policy: HeaderValue::from_str(&policy).expect("it is ASCII") }
     }
 
-    /// The response. Its connection is closed after it: it counts towards the same limit as those of
-    /// health checks.
+    /// The response. Its connection is closed after it: it counts towards the same limit as those
+    /// of health checks.
     pub(crate) fn reply(&self) -> Reply {
         let mut reply = html(self.text, self.policy.clone());
         reply::end_connection(&mut reply);

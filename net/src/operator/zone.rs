@@ -1,4 +1,5 @@
-//! Records where this node stands. All nodes place the copies of a group by the recorded zones, and so alike.
+//! Records where this node stands. All nodes place the copies of a group by the recorded zones, and
+//! so alike.
 
 use std::time::Duration;
 

@@ -22,8 +22,8 @@ pub(super) struct LifecycleTopic {
 }
 
 impl LifecycleTopic {
-    /// Subscribes to the changes; with `"activity": true` in the payload also to the activity of those
-    /// sessions that lists show to the caller.
+    /// Subscribes to the changes; with `"activity": true` in the payload also to the activity of
+    /// those sessions that lists show to the caller.
     ///
     /// # Errors
     /// Why the caller may not subscribe. Without activity it must be a service whose token is not

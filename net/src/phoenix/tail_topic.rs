@@ -22,7 +22,8 @@ use sessions::{Caller, Shared, View, life, render};
 use crate::phoenix::inbox::Inbox;
 use crate::phoenix::{Payload, TopicOutput};
 
-/// Between two messages that tell a client how far the topic is, where it shows nothing of what comes.
+/// Between two messages that tell a client how far the topic is, where it shows nothing of what
+/// comes.
 const CURSOR: Duration = Duration::from_secs(10);
 /// A tail that ends sooner than this is not opened again for the client.
 const LASTING: Duration = Duration::from_secs(1);
@@ -89,7 +90,8 @@ pub(super) struct SessionTopic {
     cursor: Seq,
     /// The last one that the client knows, and when it was sent.
     cursor_sent: (Seq, Instant),
-    /// Whether the client must still be sent the cursor at which the topic begins, since it has named no cursor.
+    /// Whether the client must still be sent the cursor at which the topic begins, since it has
+    /// named no cursor.
     owes_cursor: bool,
     /// Whether the client knows that it has joined.
     is_joined: bool,

@@ -159,7 +159,8 @@ fn answer(append: &StreamReply, offsets: Offsets, turn: Option<&Turn>, only_clos
             tell(head::EXPECTED_SEQ, number.map_or(0, |number| number + 1));
             tell(head::RECEIVED_SEQ, turn.number);
         }
-        // Clients take any 409 for a gap, and wait for requests that never come, unless nothing is missing.
+        // Clients take any 409 for a gap, and wait for requests that never come, unless nothing is
+        // missing.
         (StreamOutcome::Closed | StreamOutcome::OtherType | StreamOutcome::OutOfOrder, _) => {
             tell(head::EXPECTED_SEQ, turn.number);
             tell(head::RECEIVED_SEQ, turn.number);

@@ -174,7 +174,8 @@ impl Stream<'_> {
         Ok(reply)
     }
 
-    /// Waits until the path of a stream is free whose time is over: the clocks of most nodes decide that.
+    /// Waits until the path of a stream is free whose time is over: the clocks of most nodes decide
+    /// that.
     async fn wait_for_end(&self) -> Result<(), Problem> {
         for _ in 0..ENDS_LOOKED_AT {
             rt::sleep(ENDS_PAUSE).await;

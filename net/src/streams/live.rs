@@ -1,5 +1,5 @@
-//! A stream as server-sent events, in this protocol's form: messages in `data` events, each followed by a `control` event that
-//! says how far they go.
+//! A stream as server-sent events, in this protocol's form: messages in `data` events, each
+//! followed by a `control` event that says how far they go.
 
 mod whole_text;
 

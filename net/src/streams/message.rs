@@ -1,5 +1,5 @@
-//! Messages as events, and events as messages. An event's payload is an object. Any other value, and bytes, are wrapped in
-//! one, and the event says how.
+//! Messages as events, and events as messages. An event's payload is an object. Any other value,
+//! and bytes, are wrapped in one, and the event says how.
 
 use std::borrow::Cow;
 

@@ -50,7 +50,8 @@ impl Position {
     /// # Errors
     /// `ResumeInvalidated` if it is stale.
     pub(crate) fn within(self, row: &SessionRow) -> Result<Option<Seq>, Problem> {
-        // A fork has the offsets of its sources up to where it begins. It does not know their lives.
+        // A fork has the offsets of its sources up to where it begins. It does not know their
+        // lives.
         let stream_fork = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
         let inherited =
             stream_fork.map(|fork| fork.seq).or(row.forked_from.as_ref().map(|it| it.seq));
@@ -106,7 +107,8 @@ pub(crate) fn parse(text: &str) -> Result<Offset, Problem> {
     }
 }
 
-/// The cursor that lets caches answer clients together which wait for the same. It is later than the client's own.
+/// The cursor that lets caches answer clients together which wait for the same. It is later than
+/// the client's own.
 pub(crate) fn next_cursor(given: Option<&str>) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = now.saturating_sub(EPOCH_SECONDS) / PERIOD_SECONDS;

@@ -110,7 +110,8 @@ impl Stream<'_> {
         }
     }
 
-    /// A read puts off the end of a stream that expires when it is idle. The session is told now and then.
+    /// A read puts off the end of a stream that expires when it is idle. The session is told now
+    /// and then.
     async fn put_off_expiry(&self, row: &SessionRow) {
         let (Some(ttl), Some(end)) = (row.ttl_seconds, row.expires_at) else { return };
         if left(end) < Duration::from_secs(ttl.into()) * 9 / 10 {
@@ -185,7 +186,8 @@ impl Stream<'_> {
         Ok(reply)
     }
 
-    /// Waits until something follows the offset, or the stream has ended. Returns whether that may be.
+    /// Waits until something follows the offset, or the stream has ended. Returns whether that may
+    /// be.
     async fn wait(&self, life: &Life, from: Seq) -> Result<bool, Problem> {
         let link = &self.client.connection.link;
         let Some(mut tail) = self.follow(life, from).await? else { return Ok(true) };

@@ -1,5 +1,6 @@
-//! Which addresses are on the public Internet. Reserved and special-purpose addresses are not, so that a client cannot make
-//! this server call a machine, or a metadata service, that only the server reaches.
+//! Which addresses are on the public Internet. Reserved and special-purpose addresses are not, so
+//! that a client cannot make this server call a machine, or a metadata service, that only the
+//! server reaches.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

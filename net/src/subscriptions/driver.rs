@@ -1,11 +1,14 @@
-//! Drives the subscriptions whose groups this node leads: one task for each node, on its first core. It hears of each
-//! stream with new messages, and starts a task for each subscription that has something to do (`duty`).
+//! Drives the subscriptions whose groups this node leads: one task for each node, on its first
+//! core. It hears of each stream with new messages, and starts a task for each subscription that
+//! has something to do (`duty`).
 //!
-//! It knows nothing that it could not find out again. After a start, and once this node leads another group, it looks at the
-//! streams of the subscriptions there. Two nodes may both believe for a moment that they lead. Only one of them can begin a
-//! wake, since that is stored before anybody is told.
+//! It knows nothing that it could not find out again. After a start, and once this node leads
+//! another group, it looks at the streams of the subscriptions there. Two nodes may both believe
+//! for a moment that they lead. Only one of them can begin a wake, since that is stored before
+//! anybody is told.
 //!
-//! On a node without subscriptions it asks the node's own shards once a second whether there are any, and watches nothing.
+//! On a node without subscriptions it asks the node's own shards once a second whether there are
+//! any, and watches nothing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,7 +35,8 @@ use super::webhook::WebhookClient;
 
 /// Between looks for subscriptions that this node does not know of.
 const PAUSE: Duration = Duration::from_secs(1);
-/// After this time subscriptions are read again: no change tells that one was moved to another tenant.
+/// After this time subscriptions are read again: no change tells that one was moved to another
+/// tenant.
 const READ_AGAIN: Duration = Duration::from_secs(60);
 /// How long sessions are watched after the last subscription is gone.
 const QUIET: Duration = Duration::from_secs(30);
@@ -68,7 +72,8 @@ pub(super) struct Driver {
     pub(super) has_others: Cell<bool>,
     /// Webhooks that are being called.
     pub(super) calls: Cell<usize>,
-    /// Subscriptions that look through all streams. One at a time does, so that clients' lists are not held up.
+    /// Subscriptions that look through all streams. One at a time does, so that clients' lists are
+    /// not held up.
     pub(super) scans: Cell<usize>,
     pub(super) bell: Bell,
 }

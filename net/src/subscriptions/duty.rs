@@ -1,4 +1,5 @@
-//! What a node does for one subscription: it looks for new messages, begins a wake, and tells a worker.
+//! What a node does for one subscription: it looks for new messages, begins a wake, and tells a
+//! worker.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -40,7 +41,8 @@ const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Between looks whether another webhook can be called.
 const TURN: Duration = Duration::from_millis(50);
-/// Streams without a link whose new messages are remembered. Beyond that all streams are looked at again.
+/// Streams without a link whose new messages are remembered. Beyond that all streams are looked at
+/// again.
 const FRESH_MAX: usize = 2 * SUBSCRIPTION_LINKS_MAX;
 /// Streams that get a link at a time.
 const FOUND_MAX: usize = 1_000;
@@ -50,7 +52,8 @@ const FAILURES_TOLD: u32 = 3;
 /// A subscription that this node drives.
 pub(super) struct Driven {
     record: RefCell<Record>,
-    /// Streams without a link that may have new messages, each with a time before the first of these.
+    /// Streams without a link that may have new messages, each with a time before the first of
+    /// these.
     fresh: RefCell<BTreeMap<Box<str>, u64>>,
     /// Whether `fresh` lacks none.
     is_complete: Cell<bool>,
@@ -311,7 +314,8 @@ impl Driver {
         self.apply(driven, &Event::Look { found, settled }).await
     }
 
-    /// Notes the streams that match the pattern and have messages since the time up to which all are acknowledged.
+    /// Notes the streams that match the pattern and have messages since the time up to which all
+    /// are acknowledged.
     async fn scan(&self, driven: &Driven, record: &Record) -> Result<(), Problem> {
         let subscription = &record.subscription;
         let Some(text) = &subscription.settings.pattern else { return Ok(()) };
@@ -421,8 +425,8 @@ impl Driver {
         Ok(self.client.call(call).await)
     }
 
-    /// Appends a message about a wake to the stream for that. The stream takes one message for each generation, however
-    /// often it is sent.
+    /// Appends a message about a wake to the stream for that. The stream takes one message for each
+    /// generation, however often it is sent.
     async fn announce(
         &self,
         record: &Record,

@@ -1,5 +1,6 @@
-//! The cluster's key, with which it signs calls of webhooks and makes the tokens of workers. It is made with the first
-//! subscription, and lies in a session that no client sees. So all nodes have the same one, also after a restart.
+//! The cluster's key, with which it signs calls of webhooks and makes the tokens of workers. It is
+//! made with the first subscription, and lies in a session that no client sees. So all nodes have
+//! the same one, also after a restart.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -99,7 +100,8 @@ impl Signer {
         format!("{}.{}.{mac}", wake.generation, wake.id)
     }
 
-    /// The wake for which a worker of a subscription got its token; `None` if this server has not made the token.
+    /// The wake for which a worker of a subscription got its token; `None` if this server has not
+    /// made the token.
     pub(super) fn read_token(&self, token: &str, subscription: &str) -> Option<WakeName> {
         let mut parts = token.splitn(3, '.');
         let generation = parts.next()?.parse().ok()?;

@@ -1,13 +1,15 @@
-//! What a subscription knows, and how it changes. Everything here is a plain function of its inputs: the time and random
-//! bytes come from outside. The state is stored as JSON after each change.
+//! What a subscription knows, and how it changes. Everything here is a plain function of its
+//! inputs: the time and random bytes come from outside. The state is stored as JSON after each
+//! change.
 //!
-//! A subscription waits until one of its streams has messages that are not acknowledged. Then a *wake* begins, and a worker
-//! is told of it. From the time on when a worker has the wake, it has a lease. The wake ends when the worker is done, gives it
-//! back, or lets the lease end. Each wake has the next *generation*, and a worker that names an older one is refused.
+//! A subscription waits until one of its streams has messages that are not acknowledged. Then a
+//! *wake* begins, and a worker is told of it. From the time on when a worker has the wake, it has a
+//! lease. The wake ends when the worker is done, gives it back, or lets the lease end. Each wake
+//! has the next *generation*, and a worker that names an older one is refused.
 //!
-//! A stream that matches the pattern needs a link only while it has messages that are not acknowledged, or has had some
-//! lately. All messages up to the time `since` count as acknowledged in streams without a link. So the number of streams
-//! that match is not bounded.
+//! A stream that matches the pattern needs a link only while it has messages that are not
+//! acknowledged, or has had some lately. All messages up to the time `since` count as acknowledged
+//! in streams without a link. So the number of streams that match is not bounded.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +57,8 @@ pub(super) struct Subscription {
     pub(super) tenant: Option<Box<str>>,
     /// The URL below which its client reaches streams.
     pub(super) root: Box<str>,
-    /// Messages up to this time, in microseconds since 1970, are acknowledged in streams without a link.
+    /// Messages up to this time, in microseconds since 1970, are acknowledged in streams without a
+    /// link.
     pub(super) since: u64,
     pub(super) links: BTreeMap<Box<str>, Link>,
     pub(super) generation: u64,
@@ -72,9 +75,11 @@ pub(super) struct Subscription {
 pub(super) struct Link {
     /// The last message that is.
     pub(super) acked: u64,
-    /// When the stream was created that this is about; 0 if there was none. A later one of that name begins anew.
+    /// When the stream was created that this is about; 0 if there was none. A later one of that
+    /// name begins anew.
     pub(super) created_at: u64,
-    /// Its last message when the present wake began, if it had any that was not acknowledged; else 0.
+    /// Its last message when the present wake began, if it had any that was not acknowledged;
+    /// else 0.
     pub(super) woken: u64,
     /// Whether a client has named the stream.
     pub(super) explicit: bool,
@@ -200,7 +205,8 @@ impl Subscription {
         self.links.contains_key(path) || self.matches(path)
     }
 
-    /// Whether a stream matches the pattern. The one that tells of wakes never does: each wake would cause another.
+    /// Whether a stream matches the pattern. The one that tells of wakes never does: each wake
+    /// would cause another.
     pub(super) fn matches(&self, path: &str) -> bool {
         let is_own = matches!(&self.settings.delivery, Delivery::Pull(stream) if **stream == *path);
         !is_own && self.settings.pattern.as_ref().is_some_and(|pattern| matches(pattern, path))
@@ -340,8 +346,8 @@ impl Subscription {
         }
     }
 
-    /// Drops some links without new messages, those of the quietest streams first. Messages there that came after `since`
-    /// may be told of again: better that than never to tell of others.
+    /// Drops some links without new messages, those of the quietest streams first. Messages there
+    /// that came after `since` may be told of again: better that than never to tell of others.
     fn make_room(&mut self, tails: &Tails, count: usize) {
         if count == 0 {
             return;

@@ -1,5 +1,6 @@
-//! Keeps each subscription in the metadata of a session of its own, which no client sees. A change is stored only if the
-//! subscription has not changed since it was read, so any node can answer any request.
+//! Keeps each subscription in the metadata of a session of its own, which no client sees. A change
+//! is stored only if the subscription has not changed since it was read, so any node can answer any
+//! request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -218,7 +219,8 @@ impl Store {
             Ok(Reply::Session(_)) => Ok(None),
             Ok(_) => Err(unexpected()),
             Err(problem) if problem.code() == Code::ExpectedVersionConflict => Ok(None),
-            // It may have been stored all the same. No two changes are equal, since each wake has an id of its own.
+            // It may have been stored all the same. No two changes are equal, since each wake has
+            // an id of its own.
             Err(problem) if problem.code() == Code::RaftTimeout => {
                 let present = self.read(&read.id).await?;
                 let is_it = present.subscription == stored.subscription;
@@ -240,8 +242,8 @@ impl Store {
         .await
     }
 
-    /// Links for streams that have had none: all messages up to the subscription's `since` are acknowledged, except those
-    /// after the time that is known of a stream.
+    /// Links for streams that have had none: all messages up to the subscription's `since` are
+    /// acknowledged, except those after the time that is known of a stream.
     pub(super) async fn find(
         &self,
         subscription: &Subscription,

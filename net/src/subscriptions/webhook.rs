@@ -1,5 +1,6 @@
-//! Calls webhooks. Clients choose the URLs, so each address is checked before it is connected to: a name may lead to any
-//! machine, and to another one each time. A redirect is not followed, and no proxy is used.
+//! Calls webhooks. Clients choose the URLs, so each address is checked before it is connected to: a
+//! name may lead to any machine, and to another one each time. A redirect is not followed, and no
+//! proxy is used.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
@@ -24,7 +25,8 @@ use super::address::is_public;
 pub(super) struct Guard(pub(super) Arc<WebhookAllow>);
 
 impl Guard {
-    /// Checks the URL of a webhook, as far as that is possible without a look at what its name leads to.
+    /// Checks the URL of a webhook, as far as that is possible without a look at what its name
+    /// leads to.
     ///
     /// # Errors
     /// Why it must not be called.
@@ -89,7 +91,8 @@ fn is_numeric(part: &str) -> bool {
         || digits.is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// Whether an address is one of this machine's own. Nothing is sent: the system only chooses a way there.
+/// Whether an address is one of this machine's own. Nothing is sent: the system only chooses a way
+/// there.
 fn is_own(address: SocketAddr) -> bool {
     let any: IpAddr = if address.is_ipv4() { [0; 4].into() } else { [0_u8; 16].into() };
     let way = UdpSocket::bind((any, 0)).and_then(|socket| {
@@ -99,7 +102,8 @@ fn is_own(address: SocketAddr) -> bool {
     way.is_ok_and(|own| own.ip() == address.ip())
 }
 
-/// Finds the addresses of a host, and leaves out those that must not be called. The client connects to what is left.
+/// Finds the addresses of a host, and leaves out those that must not be called. The client connects
+/// to what is left.
 #[derive(Debug)]
 struct GuardedResolver(Guard);
 
@@ -116,7 +120,8 @@ impl Resolver for GuardedResolver {
             admitted.push(*address);
         }
         if admitted.is_empty() {
-            // Clients read this. What the name of an internal machine leads to is none of their business.
+            // Clients read this. What the name of an internal machine leads to is none of their
+            // business.
             let (host, setting) = (uri.host().unwrap_or_default(), WEBHOOK_ALLOW.name);
             let why = format!("{host} has no public address, and {setting} does not name it");
             tracing::debug!(host, ?found, "a webhook is not called");

@@ -23,8 +23,8 @@ impl ClientStream {
         }
     }
 
-    /// Whether a readable socket has brought an answer, or the end of the connection. With TLS it may also have brought
-    /// messages of that protocol alone.
+    /// Whether a readable socket has brought an answer, or the end of the connection. With TLS it
+    /// may also have brought messages of that protocol alone.
     ///
     /// # Errors
     /// Those of the connection.

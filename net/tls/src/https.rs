@@ -1,12 +1,13 @@
-//! HTTPS clients of the server itself, and whose certificates they trust. They block, so they run on threads of their own.
+//! HTTPS clients of the server itself, and whose certificates they trust. They block, so they run
+//! on threads of their own.
 
 use std::sync::Arc;
 
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-/// A client for each set of authorities: those of this machine or of `SSL_CERT_FILE`, if there are any, and those that
-/// browsers trust.
+/// A client for each set of authorities: those of this machine or of `SSL_CERT_FILE`, if there are
+/// any, and those that browsers trust.
 pub fn agents(agent: impl Fn(TlsConfig) -> Agent) -> Vec<Agent> {
     let named = rustls_native_certs::load_native_certs().certs;
     let named: Vec<Certificate<'static>> =
@@ -17,7 +18,8 @@ pub fn agents(agent: impl Fn(TlsConfig) -> Agent) -> Vec<Agent> {
     trusted.map(|trusted| agent(TlsConfig::builder().root_certs(trusted).build())).collect()
 }
 
-/// Makes a call with the first client that trusts the server's certificate. The others have sent nothing.
+/// Makes a call with the first client that trusts the server's certificate. The others have sent
+/// nothing.
 ///
 /// # Errors
 /// Why there is no answer.

@@ -92,7 +92,8 @@ fn look(kept: &Weak<impl Renewable>) {
             Ok(true) => tracing::info!("certificates reloaded: new connections use them"),
             Ok(false) => complaint = None,
             Err(why) => {
-                // The files may be half-written: the old certificates stay, and the next check retries.
+                // The files may be half-written: the old certificates stay, and the next check
+                // retries.
                 if complaint.as_ref() != Some(&why) {
                     tracing::warn!("cannot reload certificates, keeping the old ones: {why}");
                 }

@@ -182,7 +182,8 @@ fn the_log_of_a_node_that_cannot_be_elected_is_ignored() {
     assert!(!node.is_rejoining());
 }
 
-/// How many requests a node sends in so many election timeouts, if each is answered with a longer log.
+/// How many requests a node sends in so many election timeouts, if each is answered with a longer
+/// log.
 fn requests_in(node: &mut Node, timeouts: u32) -> usize {
     let mut requests = 0;
     for _ in 0..timeouts * ELECTION_TICKS {

@@ -412,7 +412,8 @@ impl Interpreter {
         panic!("no rest after {ROUNDS_MAX} rounds");
     }
 
-    /// Delivers what one node has been sent by the others, takes its Ready, makes its writes durable.
+    /// Delivers what one node has been sent by the others, takes its Ready, makes its writes
+    /// durable.
     fn settle(&mut self, id: NodeId, among: &[NodeId]) {
         let mut lines = std::mem::take(&mut self.output);
         for from in among {

@@ -68,8 +68,8 @@ pub fn python_requirements(file: &Path) -> PathBuf {
     })
 }
 
-/// The command that installs Python packages in a directory. Python compiles the few modules that tests import when they
-/// do, which takes a fraction of the time for all modules.
+/// The command that installs Python packages in a directory. Python compiles the few modules that
+/// tests import when they do, which takes a fraction of the time for all modules.
 fn pip(place: &Path) -> Command {
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]);

@@ -14,7 +14,8 @@ const COUNT: u32 = 2_700;
 /// If none is free.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // A server takes a while to bind its port. The UDP port of that number keeps tests in other processes away.
+    // A server takes a while to bind its port. The UDP port of that number keeps tests in other
+    // processes away.
     static CLAIMS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let base = std::process::id() % 27 * 100;
     for _ in 0..COUNT {

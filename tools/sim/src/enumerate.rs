@@ -11,8 +11,8 @@
 //! opening   the shipped recovery from files to a shard; `puppet` a shard whose leader is simulated
 //! ```
 //!
-//! There are no clocks and no chance. Random numbers only choose the contents of a script, and some of the ways to tear
-//! a large write, if there are too many.
+//! There are no clocks and no chance. Random numbers only choose the contents of a script, and some
+//! of the ways to tear a large write, if there are too many.
 
 mod crash;
 mod failing;
@@ -198,8 +198,8 @@ fn failures_of(script: Script, share: Share) -> Report {
     report
 }
 
-/// Damages every part of the files of two nodes: one was stopped before a later batch or a mark proved its newest
-/// batch, the other was idle.
+/// Damages every part of the files of two nodes: one was stopped before a later batch or a mark
+/// proved its newest batch, the other was idle.
 pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let player = play(Script::new(seed, ROT_APPENDS), NoWatch);
     let mut report = Report { findings: player.trio.findings.clone(), ..Report::default() };

@@ -1,6 +1,6 @@
-//! A deterministic simulator. It runs whole clusters in one thread, with the shipped code of the shards and faults that
-//! are worse than real ones: networks lose and duplicate messages, disks tear writes and lie about syncs, clocks drift,
-//! and processes die. A seed determines everything.
+//! A deterministic simulator. It runs whole clusters in one thread, with the shipped code of the
+//! shards and faults that are worse than real ones: networks lose and duplicate messages, disks
+//! tear writes and lie about syncs, clocks drift, and processes die. A seed determines everything.
 //!
 //! Each folder imports only from the folders below it:
 //!

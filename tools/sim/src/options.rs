@@ -1,5 +1,5 @@
-//! The options of a run. The seed determines all of them; single ones can be changed on the command line. Each seed
-//! enables only a part of the faults, so that those happen often and together.
+//! The options of a run. The seed determines all of them; single ones can be changed on the command
+//! line. Each seed enables only a part of the faults, so that those happen often and together.
 
 pub(crate) mod command;
 pub(crate) mod scenes;
@@ -80,8 +80,8 @@ pub(crate) struct Options {
     pub(crate) arrival: u64,
     /// Average microseconds between two faults.
     pub(crate) calm: u64,
-    /// Microseconds before the end of the faults at which clients stop sending, until all replicas are equal; `None` if
-    /// they never stop.
+    /// Microseconds before the end of the faults at which clients stop sending, until all replicas
+    /// are equal; `None` if they never stop.
     pub(crate) hush: Option<u64>,
     /// Duration of the safety phase in microseconds.
     pub(crate) safety: u64,
@@ -185,7 +185,8 @@ impl Options {
         0 < self.erasers || self.forks || self.contexts || self.imports || self.reuse
     }
 
-    /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives its old run.
+    /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives
+    /// its old run.
     fn leave_out(&mut self, part: &str) {
         type Part = (&'static str, fn(&mut Options));
         let parts: [Part; _] = [
@@ -212,7 +213,8 @@ impl Options {
         options
     }
 
-    /// Adds an archive. Sessions grow beyond many objects, and disks can hold only a small part of them.
+    /// Adds an archive. Sessions grow beyond many objects, and disks can hold only a small part of
+    /// them.
     fn archive(&mut self) {
         let mut dice = Dice::new(self.seed, Concern::Archiving);
         self.archive = Some(Archiving {

@@ -1,4 +1,5 @@
-//! Runs seeds, several at a time. Each world has a thread of its own and is independent of the others.
+//! Runs seeds, several at a time. Each world has a thread of its own and is independent of the
+//! others.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;

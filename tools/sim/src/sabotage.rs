@@ -1,5 +1,5 @@
-//! Tests the simulator: every deliberate bug must be found within the seeds of a plan. A seed counts only if it passes
-//! without the bug.
+//! Tests the simulator: every deliberate bug must be found within the seeds of a plan. A seed
+//! counts only if it passes without the bug.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;

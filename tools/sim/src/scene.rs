@@ -1,5 +1,6 @@
-//! Scenes of a large cluster: a hundred nodes in three zones, 4,096 groups and a hundred thousand sessions, unless
-//! options say otherwise. A scene has the checkers of every run, and measures what the cluster does meanwhile.
+//! Scenes of a large cluster: a hundred nodes in three zones, 4,096 groups and a hundred thousand
+//! sessions, unless options say otherwise. A scene has the checkers of every run, and measures what
+//! the cluster does meanwhile.
 //!
 //! ```text
 //! script    what happens to the cluster

@@ -462,8 +462,9 @@ impl World {
         let times = self.network.send((node, place), lane, now, &mut self.counters);
         if let Some(stage) = &mut self.stage {
             stage.meter.count(&message, self.nodes[place].is_up());
-            // In a scene a pulse waits for the receiver's next turn, a tick at most, as if the network had delayed it.
-            // Events and turns of their own would take most of the time of a run.
+            // In a scene a pulse waits for the receiver's next turn, a tick at most, as if the
+            // network had delayed it. Events and turns of their own would take most of the time of
+            // a run.
             if let (PeerMessage::Pulse(_), [Some(_), _]) = (&message, times) {
                 for running in self.nodes[place].process.iter_mut().flat_map(|it| &mut it.shards) {
                     running.inbox.push_back(Input::Peer { from: sender, message: message.clone() });

@@ -2,11 +2,11 @@
 //! `cargo xtask fix` and `cargo xtask docs` change files.
 //!
 //! In reading order: [`tier`] chooses the tests, [`suites`] builds and lists them, [`runner`] runs
-//! them, [`report`] and [`record`] keep the results, [`released`] and [`sabotage`] build what `full`
-//! needs. [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code rules,
-//! [`source`] separates code from strings and comments, [`manifest`] reads the dependencies between
-//! crates, [`tree`] reads the files, [`documents`] generates documents from tables, [`drill`] runs
-//! long drills, [`package`] builds the packages.
+//! them, [`report`] and [`record`] keep the results, [`released`] and [`sabotage`] build what
+//! `full` needs. [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code
+//! rules, [`source`] separates code from strings and comments, [`manifest`] reads the dependencies
+//! between crates, [`tree`] reads the files, [`documents`] generates documents from tables,
+//! [`drill`] runs long drills, [`package`] builds the packages.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,

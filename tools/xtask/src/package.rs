@@ -46,8 +46,8 @@ enum Source<'a> {
     Given(&'a str),
 }
 
-/// Builds the server with profile-guided optimization and packs it. `--plain` omits that optimization,
-/// and `--binary` uses an existing binary. The word `tar` omits the Debian package.
+/// Builds the server with profile-guided optimization and packs it. `--plain` omits that
+/// optimization, and `--binary` uses an existing binary. The word `tar` omits the Debian package.
 ///
 /// # Errors
 /// If a step fails.

@@ -11,8 +11,8 @@ use super::{ArchivedCommand, Command};
 const FORMAT_NEWEST: u16 = 4;
 
 impl Command {
-    /// Encodes the format number and the archive into `bytes`, which is cleared first: a caller reuses one buffer for
-    /// all its commands.
+    /// Encodes the format number and the archive into `bytes`, which is cleared first: a caller
+    /// reuses one buffer for all its commands.
     pub fn encode(&self, bytes: &mut AlignedVec) {
         bytes.clear();
         bytes.extend_from_slice(&self.format().to_le_bytes());
@@ -29,8 +29,8 @@ impl Command {
     }
 }
 
-/// Decodes a command in place. The bytes have passed their checksum already, so an error means that another program or
-/// another version has written them.
+/// Decodes a command in place. The bytes have passed their checksum already, so an error means that
+/// another program or another version has written them.
 ///
 /// # Errors
 /// A text that names which of the two it is.

@@ -1,7 +1,7 @@
 //! Settings of the archive: where committed events are copied to, and how it is accessed.
 //!
-//! A variable names the kind of archive. If it is not set, a bucket means S3, and an enabled archiver means PostgreSQL.
-//! Earlier versions had only these variables, and did the same.
+//! A variable names the kind of archive. If it is not set, a bucket means S3, and an enabled
+//! archiver means PostgreSQL. Earlier versions had only these variables, and did the same.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -43,8 +43,8 @@ pub struct ArchiveSettings {
     pub linger_ms: u64,
     /// The cache for events that were read from the archive.
     pub read_cache: ReadCacheSettings,
-    /// Size of the data directory in bytes above which archived events are evicted; `None` for a share of its file
-    /// system.
+    /// Size of the data directory in bytes above which archived events are evicted; `None` for a
+    /// share of its file system.
     pub disk_max_bytes: Option<u64>,
     /// Newest events of each session that are never evicted.
     pub kept_events: u64,
@@ -288,7 +288,8 @@ impl Reader<'_> {
     }
 }
 
-/// Variables that only the S3 archive uses. Amazon's own are not listed, since they may be meant for other programs.
+/// Variables that only the S3 archive uses. Amazon's own are not listed, since they may be meant
+/// for other programs.
 const S3_VARIABLES: &[Variable] = &[
     S3_BUCKET,
     S3_REGION,
@@ -389,7 +390,8 @@ impl<'a> Needed<'a> {
     }
 }
 
-/// Checks `http(s)://host[:port]`. The error does not repeat the value, which may have a password in it.
+/// Checks `http(s)://host[:port]`. The error does not repeat the value, which may have a password
+/// in it.
 fn endpoint(value: &str) -> Result<Box<str>, Problem> {
     let value = value.trim().trim_end_matches('/');
     let host = value.strip_prefix("http://").or_else(|| value.strip_prefix("https://"));

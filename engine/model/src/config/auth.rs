@@ -12,7 +12,8 @@ const LEEWAY_SECONDS_MAX: u64 = 3_600;
 const REFRESH_MS_DEFAULT: u64 = 60_000;
 /// A day. Keys that the issuer has revoked must not be accepted for longer.
 const REFRESH_MS_MAX: u64 = 86_400_000;
-/// Least bytes of the secret for signing tokens: with one token, an attacker can test guesses of the secret offline.
+/// Least bytes of the secret for signing tokens: with one token, an attacker can test guesses of
+/// the secret offline.
 const SIGNING_SECRET_BYTES_MIN: usize = 32;
 /// Secrets that are published in this repository.
 const PUBLISHED_SECRETS: [&str; 1] = ["integration-tests-integration-tests"];

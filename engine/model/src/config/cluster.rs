@@ -1,8 +1,8 @@
 //! Settings of the cluster: its nodes, which of them hold data, and which one this node is.
 //!
-//! A node's name is the part of its entry before the `@`, if no two nodes have the same one. Otherwise it is the whole
-//! entry without its port. Nodes that are found by DNS have no configured names: there a name is a base name, `@` and
-//! the node's address.
+//! A node's name is the part of its entry before the `@`, if no two nodes have the same one.
+//! Otherwise it is the whole entry without its port. Nodes that are found by DNS have no configured
+//! names: there a name is a base name, `@` and the node's address.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -35,10 +35,11 @@ pub struct ClusterConfig {
     pub own: NodeName,
     /// Where this node stands, if that is configured.
     pub zone: Option<Box<str>>,
-    /// The configured nodes, this one included, in the order of their names. `discovery` may find others.
+    /// The configured nodes, this one included, in the order of their names. `discovery` may find
+    /// others.
     pub nodes: Vec<NodeEntry>,
-    /// The nodes that hold data, in the order of their names; never empty. If this node is not among them, it is a
-    /// router.
+    /// The nodes that hold data, in the order of their names; never empty. If this node is not
+    /// among them, it is a router.
     pub write: Vec<NodeName>,
     /// The replication factor: the number of nodes that hold a group, in `[1, write.len()]`.
     pub factor: u32,
@@ -77,7 +78,8 @@ pub struct Discovery {
     /// Milliseconds between two queries.
     pub poll_ms: u64,
     pub port: u16,
-    /// Whether the cluster is founded by the nodes that are found, since none are configured to hold data.
+    /// Whether the cluster is founded by the nodes that are found, since none are configured to
+    /// hold data.
     pub founds: bool,
 }
 
@@ -175,8 +177,8 @@ impl ClusterConfig {
         host(place).filter(|host| matches!(host, Host::Address(_)))
     }
 
-    /// The same cluster, if it was founded by nodes that were found: these hold data unless operators change that,
-    /// whatever other nodes are found later.
+    /// The same cluster, if it was founded by nodes that were found: these hold data unless
+    /// operators change that, whatever other nodes are found later.
     pub fn begun_with(self, founders: &[NodeName]) -> ClusterConfig {
         let Some(discovery) = self.discovery.clone().filter(|discovery| discovery.founds) else {
             return self;
@@ -193,8 +195,8 @@ impl ClusterConfig {
         ClusterConfig { nodes, write, ..self }
     }
 
-    /// The node that an operator names as `name@host[:port]`, with a name in the form that this cluster uses. A
-    /// configured node can be named by its name alone.
+    /// The node that an operator names as `name@host[:port]`, with a name in the form that this
+    /// cluster uses. A configured node can be named by its name alone.
     pub fn new_member(&self, text: &str) -> Option<NodeEntry> {
         let configured = |name: &str| self.nodes.iter().find(|node| node.name.as_str() == name);
         if let Some(node) = configured(text) {
@@ -232,8 +234,8 @@ pub struct Unnamed {
 }
 
 impl Unnamed {
-    /// Reads the settings of such a node from the environment; `None` if the environment names the node, or has no DNS
-    /// name.
+    /// Reads the settings of such a node from the environment; `None` if the environment names the
+    /// node, or has no DNS name.
     pub fn read(environment: &Environment) -> Option<Unnamed> {
         let reader = Reader(environment);
         let is_named = [NODE_NAME, RELEASE_NODE].iter().any(|name| reader.get(name).is_some());
@@ -471,8 +473,8 @@ impl Reader<'_> {
         Ok(factor)
     }
 
-    /// The port of entries without a port: the one that this node listens on, since the nodes of a cluster mostly have
-    /// the same settings.
+    /// The port of entries without a port: the one that this node listens on, since the nodes of a
+    /// cluster mostly have the same settings.
     fn entry_port(&self) -> Result<u16, Problem> {
         Ok(self.bounded(&PEER_PORT, 1, u16::MAX)?.unwrap_or(PEER_PORT_DEFAULT))
     }
@@ -588,7 +590,8 @@ fn reference(variable: &Variable, text: &str) -> Result<Reference, Problem> {
         Some((name, place)) => (name, Some(place)),
         None => (text, None),
     };
-    // An IPv6 address without brackets is accepted here, since there is no port to separate from it.
+    // An IPv6 address without brackets is accepted here, since there is no port to separate from
+    // it.
     let read = |place: &str| match place.parse::<IpAddr>() {
         Ok(address) => Some(Host::Address(address)),
         Err(_) => split_port(place).and_then(|(place, _)| host(place)),

@@ -5,7 +5,8 @@ use super::parse::integer;
 use super::variables::*;
 use super::{Problem, Reader};
 
-/// Default for the WebSockets of the older APIs that a node serves at a time, as their guide documents it.
+/// Default for the WebSockets of the older APIs that a node serves at a time, as their guide
+/// documents it.
 const SOCKETS_DEFAULT: u64 = 512;
 /// Default for the tokens of a file: about what models count for a picture.
 const FILE_TOKENS_DEFAULT: u32 = 1_000;

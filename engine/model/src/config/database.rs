@@ -1,6 +1,7 @@
 //! Parses PostgreSQL connection strings as its own clients do: URLs, and lists of `name=value`.
 //!
-//! An error names the option and what would be right. It never repeats a value that could be part of a password.
+//! An error names the option and what would be right. It never repeats a value that could be part
+//! of a password.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -34,7 +35,8 @@ pub struct Database {
     pub connect_seconds: Option<u64>,
     /// TCP keepalive for silent connections; `None` to disable it.
     pub keepalive: Option<Keepalive>,
-    /// Milliseconds that sent data may stay unacknowledged (`TCP_USER_TIMEOUT`); `None` for the system's default.
+    /// Milliseconds that sent data may stay unacknowledged (`TCP_USER_TIMEOUT`); `None` for the
+    /// system's default.
     pub receipt_ms: Option<u64>,
     pub tls: DatabaseTls,
     /// Whether the password is bound to the server's certificate.
@@ -44,7 +46,8 @@ pub struct Database {
 /// One server of several.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DatabaseServer {
-    /// Its name or address, as in its certificate. If it begins with a slash, it is the directory of a Unix socket.
+    /// Its name or address, as in its certificate. If it begins with a slash, it is the directory
+    /// of a Unix socket.
     pub host: Box<str>,
     /// Its address, so that the name need not be resolved.
     pub address: Option<IpAddr>,
@@ -176,8 +179,8 @@ const OF_OTHERS: &[&str] = &[
     "uselibpqcompat",
 ];
 
-/// Options of PostgreSQL's own clients that have no effect here, whatever their value is: text is always UTF-8, nothing
-/// is compressed, and Kerberos is not supported.
+/// Options of PostgreSQL's own clients that have no effect here, whatever their value is: text is
+/// always UTF-8, nothing is compressed, and Kerberos is not supported.
 const WITHOUT_EFFECT: &[&str] = &[
     "client_encoding",
     "gssdelegation",
@@ -300,7 +303,8 @@ fn decoded(text: &str) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|_| "it has bytes that are not UTF-8".to_owned())
 }
 
-/// Parses `host=... dbname=...`, separated by blanks. A value may be in single quotes, and `\` escapes a character.
+/// Parses `host=... dbname=...`, separated by blanks. A value may be in single quotes, and `\`
+/// escapes a character.
 fn pairs_of_words(text: &str) -> Result<Vec<Pair>, String> {
     let (mut pairs, mut rest) = (Vec::new(), text.trim());
     while !rest.is_empty() {

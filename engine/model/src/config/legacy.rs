@@ -1,5 +1,5 @@
-//! Translates the names that settings had in earlier versions. They keep their meaning. A setting that cannot be
-//! supported any more stops the start if ignoring it could lose data.
+//! Translates the names that settings had in earlier versions. They keep their meaning. A setting
+//! that cannot be supported any more stops the start if ignoring it could lose data.
 
 use super::variables::*;
 use super::{DATA_DIR_DEFAULT, Environment, Problem};
@@ -8,8 +8,8 @@ const OLD_DATA_DIRS: [&str; 2] = ["FASTPACA_RAFT_DATA_DIR", "FLEETLM_RAFT_DATA_D
 const OLD_NAME: &str = "FASTPACA_NODE_NAME";
 const OLD_SEED: &str = "FASTPACA_CLUSTER_SEED";
 
-/// An older name, and the present names for the same setting. It is used for the first of them unless one of them is
-/// set.
+/// An older name, and the present names for the same setting. It is used for the first of them
+/// unless one of them is set.
 const RENAMED: &[(&str, &[Variable])] = &[
     (OLD_NAME, &[NODE_NAME, RELEASE_NODE]),
     ("FASTPACA_ARCHIVER_BATCH_SIZE", &[ARCHIVE_DB_WRITE_BATCH_SIZE]),
@@ -21,9 +21,9 @@ const RENAMED: &[(&str, &[Variable])] = &[
     ),
 ];
 
-/// Replaces older names by the present ones. Returns notices for the operator. `has_data` returns whether a directory
-/// has a server's data: version 0.1.0 ignored the older names, and its data in the default directory, under the default
-/// name, must be found again.
+/// Replaces older names by the present ones. Returns notices for the operator. `has_data` returns
+/// whether a directory has a server's data: version 0.1.0 ignored the older names, and its data in
+/// the default directory, under the default name, must be found again.
 ///
 /// # Errors
 /// A setting that cannot be supported: a seed without a node.
@@ -79,8 +79,8 @@ pub fn translate(
     Ok(notices)
 }
 
-/// The present setting for a list of `host:port`. A single name has the addresses of all nodes; of several names, each
-/// is one node. The ports are ignored, since they were those for clients.
+/// The present setting for a list of `host:port`. A single name has the addresses of all nodes; of
+/// several names, each is one node. The ports are ignored, since they were those for clients.
 fn seeded(seed: &str) -> Result<(Variable, String), Problem> {
     let without_port = |entry: &str| match entry.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host.to_owned(),

@@ -29,7 +29,8 @@ impl Reader<'_> {
         Ok(memory.map_or(SESSION_STORE_BYTES_DEFAULT, |memory| memory / SESSION_STORE_MEMORY_SHARE))
     }
 
-    /// Warnings for budgets that exceed the available memory, one line each: most often the unit is missing.
+    /// Warnings for budgets that exceed the available memory, one line each: most often the unit is
+    /// missing.
     pub(super) fn memory_warnings(&self, memory: Option<u64>) -> Vec<String> {
         let warning = |variable: &Variable| {
             let (value, memory) = (self.get(variable)?, memory?);

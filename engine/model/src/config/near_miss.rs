@@ -1,5 +1,5 @@
-//! Detects misspelled names of settings. A server that silently ignored one might store its data elsewhere, or not join
-//! its cluster.
+//! Detects misspelled names of settings. A server that silently ignored one might store its data
+//! elsewhere, or not join its cluster.
 
 use super::OWN_PREFIXES;
 use super::variables::{AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS, used, variables};

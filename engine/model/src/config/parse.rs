@@ -32,8 +32,8 @@ where
     }
 }
 
-/// Parses a size in bytes: digits and a unit in powers of 1024, in upper or lower case. Without a unit, the number is
-/// in megabytes.
+/// Parses a size in bytes: digits and a unit in powers of 1024, in upper or lower case. Without a
+/// unit, the number is in megabytes.
 ///
 /// # Errors
 /// `invalid size for NAME: "..."`, also for zero and for a size beyond 64 bits.

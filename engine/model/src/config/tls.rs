@@ -17,7 +17,8 @@ pub struct ServerTlsFiles {
 /// PEM files for mutual TLS between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The node's certificate, and the intermediate certificates up to one that the authorities signed.
+    /// The node's certificate, and the intermediate certificates up to one that the authorities
+    /// signed.
     pub certificate: PathBuf,
     /// The certificate's key.
     pub key: PathBuf,

@@ -1,5 +1,5 @@
-//! The table of all environment variables. The parser, the flags of the command line and the reference in the
-//! documentation use it.
+//! The table of all environment variables. The parser, the flags of the command line and the
+//! reference in the documentation use it.
 
 /// An environment variable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,8 @@ pub struct OtherName {
     pub setting: Variable,
 }
 
-/// A variable of another implementation, or of another command. Its value must be valid, and does nothing.
+/// A variable of another implementation, or of another command. Its value must be valid, and does
+/// nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WithoutEffect {
     /// The variable; its meaning says why it has no effect.
@@ -69,7 +70,8 @@ pub enum Notice {
     Debug,
 }
 
-/// Every variable that the server knows: each setting, followed by its other names, and then those without effect.
+/// Every variable that the server knows: each setting, followed by its other names, and then those
+/// without effect.
 pub fn variables() -> impl Iterator<Item = &'static Variable> {
     used().chain(WITHOUT_EFFECT.iter().map(|row| &row.variable))
 }

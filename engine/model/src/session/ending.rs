@@ -1,7 +1,8 @@
 //! The end of a session: closing, deletion and erasure.
 //!
-//! An id can be used again once its session is deleted. Each session with that id is another *life* of it, with a number
-//! that no other life of the id has. Whatever outlasts a request names the life, never the id alone.
+//! An id can be used again once its session is deleted. Each session with that id is another *life*
+//! of it, with a number that no other life of the id has. Whatever outlasts a request names the
+//! life, never the id alone.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -47,7 +48,8 @@ pub struct Close {
 pub struct Delete {
     /// The session.
     pub session: SessionId,
-    /// Only the session that was created then, in wall-clock microseconds; `None` for the present one.
+    /// Only the session that was created then, in wall-clock microseconds; `None` for the present
+    /// one.
     pub created_at: Option<u64>,
     /// The life of the id, which the proposing leader looks up.
     pub life: u64,
@@ -119,7 +121,8 @@ pub enum Holder {
     Archive(ArchiveId),
 }
 
-/// The command that marks sessions of one group as archived. Nodes of 0.1.0 know marks of first lives alone.
+/// The command that marks sessions of one group as archived. Nodes of 0.1.0 know marks of first
+/// lives alone.
 pub fn mark_archived(archive: ArchiveId, marks: Vec<LifeMark>) -> Command {
     if marks.iter().any(|mark| mark.life != 0) {
         return Command::MarkLives(Box::new(MarkLives { archive: archive.0, marks }));

@@ -1,7 +1,9 @@
-//! The expiry of sessions: each may end by itself, some time after its last event or at a fixed time.
+//! The expiry of sessions: each may end by itself, some time after its last event or at a fixed
+//! time.
 //!
-//! At that time its group's leader marks the session as expired: requests no longer find it, and its id can be reused. An
-//! hour later it is deleted, unless most members' clocks disagree with the leader's.
+//! At that time its group's leader marks the session as expired: requests no longer find it, and
+//! its id can be reused. An hour later it is deleted, unless most members' clocks disagree with the
+//! leader's.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -35,7 +37,8 @@ pub struct PatchExpiry {
     pub expiry: Option<Expiry>,
 }
 
-/// Marks a session as expired, or ends that state. Does nothing if the session has changed since its leader looked.
+/// Marks a session as expired, or ends that state. Does nothing if the session has changed since
+/// its leader looked.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Expire {
     /// The session.

@@ -9,8 +9,8 @@ use crate::ids::{Micros, Seq, SessionId};
 use crate::limits::FORK_SECONDS;
 use crate::stream::StreamSettings;
 
-/// What the ids of keepers begin with. A keeper is a session of the server that holds the events which forks shared with
-/// a deleted session.
+/// What the ids of keepers begin with. A keeper is a session of the server that holds the events
+/// which forks shared with a deleted session.
 pub const KEEPER_PREFIX: &str = "\u{1}starcite.keeper/";
 
 /// What the ids of bridges begin with. A bridge is a session of the server without events. It names
@@ -39,8 +39,8 @@ pub struct Fork {
     pub expiry: Option<Expiry>,
 }
 
-/// The next step in the deletion of a session that shares events: copies some of them to a keeper. Once the keeper has
-/// all that forks show, the forks read from it, and the session is deleted.
+/// The next step in the deletion of a session that shares events: copies some of them to a keeper.
+/// Once the keeper has all that forks show, the forks read from it, and the session is deleted.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct KeepShared {
     pub session: SessionId,

@@ -1,4 +1,5 @@
-//! Imported sessions, from an export or a backup: the replicated commands that create them with their original history.
+//! Imported sessions, from an export or a backup: the replicated commands that create them with
+//! their original history.
 
 mod restore;
 mod run_event;
@@ -22,8 +23,8 @@ pub use run_event::RunEvent;
 /// Largest accepted value of a seq, a version or a counter. It leaves room to count on.
 const NUMBER_MAX: u64 = u64::MAX / 4;
 
-/// A part of an imported session. The first part creates the session, and the last one opens it for appends. Until then
-/// a part may be sent again.
+/// A part of an imported session. The first part creates the session, and the last one opens it for
+/// appends. Until then a part may be sent again.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Import {
     pub session: SessionId,
@@ -75,8 +76,8 @@ pub struct ImportedExtras {
 }
 
 impl ImportWith {
-    /// The command for a part of an import. The session gets its extras with the last part. Nodes of 0.1.0
-    /// know the others.
+    /// The command for a part of an import. The session gets its extras with the last part. Nodes
+    /// of 0.1.0 know the others.
     pub fn into_command(self) -> Command {
         if self.part.is_last && self.extras != ImportedExtras::default() {
             return Command::ImportWith(Box::new(self));
@@ -214,8 +215,9 @@ impl Import {
             + window.sum::<usize>()
     }
 
-    /// Checks that a state machine can apply it. It comes from a file that any program may have written. Once it is
-    /// replicated, every replica must apply it and none can refuse it as invalid.
+    /// Checks that a state machine can apply it. It comes from a file that any program may have
+    /// written. Once it is replicated, every replica must apply it and none can refuse it as
+    /// invalid.
     ///
     /// # Errors
     /// Which part is invalid.
@@ -318,7 +320,8 @@ fn is_json(text: &str) -> bool {
     serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
-/// Whether a text is an object that can be parsed again. Half of a surrogate pair is valid JSON, but not valid text.
+/// Whether a text is an object that can be parsed again. Half of a surrogate pair is valid JSON,
+/// but not valid text.
 fn is_object(text: &str) -> bool {
     text.starts_with('{')
         && is_json(text)

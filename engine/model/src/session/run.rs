@@ -1,7 +1,8 @@
-//! Runs: one worker writes one answer into a session. Others can follow it, ask it to stop, or take over. A session has at
-//! most one active run.
+//! Runs: one worker writes one answer into a session. Others can follow it, ask it to stop, or take
+//! over. A session has at most one active run.
 //!
-//! What events show of a run is kept as JSON text, made where the request came in. Shards only put such texts together.
+//! What events show of a run is kept as JSON text, made where the request came in. Shards only put
+//! such texts together.
 
 use std::borrow::Cow;
 
@@ -105,7 +106,8 @@ pub struct StartRun {
     pub key: Option<Box<str>>,
     /// Whether it ends another run that is active.
     pub takes_over: bool,
-    /// The event that is appended if the run is lost: type and payload as members of a JSON object, without braces.
+    /// The event that is appended if the run is lost: type and payload as members of a JSON object,
+    /// without braces.
     pub on_lost: Option<Box<str>>,
 }
 
@@ -204,7 +206,8 @@ pub enum Appends {
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Lines {
     pub session: SessionId,
-    /// The producer by which lines are recognized when the stream is sent again. It has no other stream.
+    /// The producer by which lines are recognized when the stream is sent again. It has no other
+    /// stream.
     pub producer: Option<Box<str>>,
     /// The number of the first line, from 1.
     pub first: u64,

@@ -1,5 +1,6 @@
-//! Streams: sessions as clients of the Durable Streams protocol see them. A stream has a content type, and messages that may
-//! be any JSON value or bytes. Its producers have epochs, so that a new process fences off the one before.
+//! Streams: sessions as clients of the Durable Streams protocol see them. A stream has a content
+//! type, and messages that may be any JSON value or bytes. Its producers have epochs, so that a new
+//! process fences off the one before.
 
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -38,14 +39,16 @@ impl StreamSettings {
     }
 }
 
-/// Appends messages to a stream, and may close it. Without either it only puts off the stream's expiry.
+/// Appends messages to a stream, and may close it. Without either it only puts off the stream's
+/// expiry.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct StreamAppend {
     /// The session.
     pub session: SessionId,
     /// The messages' content type; `None` if there are none.
     pub content_type: Option<Box<str>>,
-    /// Type, payload and encoding of each message's event, as members of a JSON object without braces.
+    /// Type, payload and encoding of each message's event, as members of a JSON object without
+    /// braces.
     pub messages: Vec<Box<str>>,
     /// The other members that clients write, the same for all.
     pub common: Box<str>,
@@ -53,7 +56,8 @@ pub struct StreamAppend {
     pub producer: Option<Turn>,
     /// The header `Stream-Seq`: a text that must be greater than that of the last append with one.
     pub stream_seq: Option<Box<str>>,
-    /// If there is no producer, a random number as in [`Append::fingerprint`](crate::command::Append::fingerprint).
+    /// If there is no producer, a random number as in
+    /// [`Append::fingerprint`](crate::command::Append::fingerprint).
     pub number: [u8; 16],
     /// The time, in wall-clock microseconds.
     pub at: u64,

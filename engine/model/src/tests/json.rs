@@ -1,4 +1,5 @@
-//! The depth check against one that looks at every byte, and what is done with metadata against a parser.
+//! The depth check against one that looks at every byte, and what is done with metadata against a
+//! parser.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Finds out whether an append was carried out when its answer was lost; the same for changes of contexts and
-//! conversations. The gateway asks the current leader, until the client's timeout.
+//! Finds out whether an append was carried out when its answer was lost; the same for changes of
+//! contexts and conversations. The gateway asks the current leader, until the client's timeout.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -111,7 +111,8 @@ fn sent(ask: &Ask) -> Option<SentAppend> {
     Some(SentAppend { session, dedupe, fingerprint })
 }
 
-/// The receipt of the first of so many events, as the lost answer had it. Other clients may have appended since.
+/// The receipt of the first of so many events, as the lost answer had it. Other clients may have
+/// appended since.
 fn as_answered(first: Appended, events: usize) -> Appended {
     let last_seq = Seq(first.seq.0 + events.max(1) as u64 - 1);
     Appended { last_seq, archived_seq: first.archived_seq.min(last_seq), ..first }
@@ -161,8 +162,8 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
 }
 
 impl Gateway {
-    /// Resolves a reply that leaves it unknown whether the request was carried out. If a leader finds the request's
-    /// effect, the client gets the regular answer.
+    /// Resolves a reply that leaves it unknown whether the request was carried out. If a leader
+    /// finds the request's effect, the client gets the regular answer.
     pub(crate) async fn settle(&self, ask: &Ask, reply: Reply, began: Instant) -> Reply {
         let is_lost =
             matches!(&reply, Reply::Refused(refusal) if refusal.code == Code::RaftTimeout);

@@ -1,5 +1,6 @@
-//! Forwards requests and tails to other nodes, and their answers back. When a connection is lost, everything that waits
-//! for an answer from it is informed, so that silence is never taken for an answer.
+//! Forwards requests and tails to other nodes, and their answers back. When a connection is lost,
+//! everything that waits for an answer from it is informed, so that silence is never taken for an
+//! answer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ use shard::effect::{FromShard, ToShard};
 
 use crate::routing::queue::{Message, Queue, Receiver};
 
-/// A message between two nodes about a client of one of them. Tickets and tail ids are those of the client's node.
+/// A message between two nodes about a client of one of them. Tickets and tail ids are those of the
+/// client's node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientMessage {
     /// From a client of the sending node: a request, a new tail, or a report of written bytes.
@@ -46,8 +48,8 @@ impl Message for ClientMessage {
 /// The connection's end of a queue to another node.
 pub type ClientQueue = Receiver<ClientMessage>;
 
-/// One core's queues to other nodes, and the calls that wait for answers from them. Cheap to clone; never leaves its
-/// core.
+/// One core's queues to other nodes, and the calls that wait for answers from them. Cheap to clone;
+/// never leaves its core.
 #[derive(Debug, Clone)]
 pub struct ClientQueues(Rc<Queues>);
 
@@ -94,8 +96,8 @@ impl ClientQueues {
         *self.0.on_loss.borrow_mut() = Some(OnLoss(Box::new(then)));
     }
 
-    /// Opens the queue of a new connection to a node. An earlier connection gets no more messages, and those that it
-    /// has may be lost.
+    /// Opens the queue of a new connection to a node. An earlier connection gets no more messages,
+    /// and those that it has may be lost.
     pub fn open(&self, member: MemberId) -> ClientQueue {
         let queue = Rc::new(Queue::default());
         let before = self.0.open.borrow_mut().remove(&member);
@@ -128,7 +130,8 @@ impl ClientQueues {
         self.0.open.borrow().keys().copied().collect()
     }
 
-    /// Queues a message. Returns `false` if there is no connection or no room; the message is then not sent.
+    /// Queues a message. Returns `false` if there is no connection or no room; the message is then
+    /// not sent.
     pub(crate) fn push(&self, to: MemberId, message: ClientMessage) -> bool {
         let queue = self.0.open.borrow().get(&to).map(Rc::clone);
         queue.is_some_and(|queue| queue.push(message).is_ok())
@@ -173,8 +176,8 @@ impl ClientQueues {
         self.0.calls.borrow_mut().remove(&number);
     }
 
-    /// Completes a call with its answer, or with `None` if there will be none. If the call has ended, the answer is
-    /// dropped.
+    /// Completes a call with its answer, or with `None` if there will be none. If the call has
+    /// ended, the answer is dropped.
     fn resolve(&self, number: u64, reply: Option<Box<Reply>>) {
         if let Some(waiting) = self.0.calls.borrow_mut().get_mut(&number)
             && let CallState::Pending(waker) = &mut waiting.state

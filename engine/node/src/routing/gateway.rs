@@ -1,5 +1,5 @@
-//! Connections send their requests here. The gateway routes each one to the shard that hosts its session, on any core
-//! of any node, and returns the reply or a tail.
+//! Connections send their requests here. The gateway routes each one to the shard that hosts its
+//! session, on any core of any node, and returns the reply or a tail.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -26,15 +26,17 @@ use crate::routing::pending::TailQueue;
 use crate::status::node_status::Readiness;
 use crate::status::stop::Stopper;
 
-/// Timeout for another node's answer when a third node can be asked instead, or can say whether the request was carried
-/// out.
+/// Timeout for another node's answer when a third node can be asked instead, or can say whether the
+/// request was carried out.
 const FORWARD: Duration = Duration::from_secs(FORWARD_SECONDS);
-/// Timeout for another node's answer when there is no such alternative: as long as the client waits.
+/// Timeout for another node's answer when there is no such alternative: as long as the client
+/// waits.
 const ANSWER: Duration = Duration::from_secs(ANSWER_SECONDS);
 /// Pause before a retry while it is unknown which version the other nodes run.
 const NEWS_PAUSE: Duration = Duration::from_millis(20);
 
-/// A core's access to every shard of the node, and to other nodes. Cheap to clone; never leaves its core.
+/// A core's access to every shard of the node, and to other nodes. Cheap to clone; never leaves its
+/// core.
 #[derive(Debug, Clone)]
 pub struct Gateway(Rc<Hub>);
 
@@ -63,8 +65,9 @@ impl Gateway {
         self.0.outboxes().len()
     }
 
-    /// Sends a request to a member of its session's group, a command to the leader, and waits for the answer. An overloaded shard
-    /// or core refuses at once with `EventStoreBackpressure`. Dropping the future does not cancel the request.
+    /// Sends a request to a member of its session's group, a command to the leader, and waits for
+    /// the answer. An overloaded shard or core refuses at once with `EventStoreBackpressure`.
+    /// Dropping the future does not cancel the request.
     pub async fn call(&self, ask: impl Into<Ask>) -> Reply {
         let ask = ask.into();
         if self.0.stopper.status().is_divided() && !ask.is_read() {
@@ -77,8 +80,8 @@ impl Gateway {
                 reply => reply,
             };
         }
-        // Boxed because calls between nodes need a large future, which a single node would otherwise move in memory
-        // with each append.
+        // Boxed because calls between nodes need a large future, which a single node would
+        // otherwise move in memory with each append.
         Box::pin(self.call_anywhere(ask)).await
     }
 
@@ -123,8 +126,8 @@ impl Gateway {
                 Step::End(code) => return Refusal::from(code).into(),
             };
             let outcome = match tried {
-                // The node has lost its leadership and does not know whether the request was carried out. The next
-                // leader does.
+                // The node has lost its leadership and does not know whether the request was
+                // carried out. The next leader does.
                 Ok(Reply::Refused(refusal))
                     if refusal.code == Code::RaftTimeout && safety == RetrySafety::Idempotent =>
                 {
@@ -144,7 +147,8 @@ impl Gateway {
                     StepOutcome::Elsewhere(leader)
                 }
                 Ok(reply) => {
-                    // Any replica may answer a read, and any node may refuse. Only a leader carries out commands.
+                    // Any replica may answer a read, and any node may refuse. Only a leader carries
+                    // out commands.
                     let is_led = !ask.is_read() && !matches!(reply, Reply::Refused(_));
                     if let (Step::There(node), true) = (step, is_led) {
                         self.0.leaders.note(group, node);
@@ -159,8 +163,8 @@ impl Gateway {
         }
     }
 
-    /// Whether a node may only seem to run an older version because it has not connected yet. Connections take a moment
-    /// after a start.
+    /// Whether a node may only seem to run an older version because it has not connected yet.
+    /// Connections take a moment after a start.
     pub(crate) fn awaits_news(&self, began: Instant, protocol: u16) -> bool {
         micros_since(began) < TIMEOUT_WITHOUT_QUORUM_MICROS && !self.0.heard.any_lacks(protocol)
     }
@@ -190,7 +194,8 @@ impl Gateway {
         self.call_member(member, ask).await
     }
 
-    /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of [`PEER_PROTOCOLS`].
+    /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of
+    /// [`PEER_PROTOCOLS`].
     fn speaks(&self, member: MemberId, protocol: u16) -> bool {
         protocol <= PEER_PROTOCOLS.0
             || self.0.heard.protocol(member).is_some_and(|known| protocol <= known)
@@ -243,7 +248,8 @@ impl Gateway {
         answer.flatten().ok_or(StepOutcome::Unknown)
     }
 
-    /// The `nth` node that is not a replica of a group. Those of its ancestors come first: it began there.
+    /// The `nth` node that is not a replica of a group. Those of its ancestors come first: it began
+    /// there.
     fn nth_without_replica(&self, group: GroupId, nth: usize) -> Option<NameTag> {
         let mut nodes: Vec<NameTag> =
             self.0.clients.members().into_iter().map(MemberId::tag).collect();
@@ -264,8 +270,8 @@ impl Gateway {
         (Instant::now(), route)
     }
 
-    /// Subscribes to a session, or to changes of sessions, at a node that can serve the tail. Returns once the tail is
-    /// open.
+    /// Subscribes to a session, or to changes of sessions, at a node that can serve the tail.
+    /// Returns once the tail is open.
     ///
     /// # Errors
     /// The reason why the tail was refused.
@@ -369,8 +375,8 @@ impl Gateway {
         if tail.hub.clients.push(member, ClientMessage::ToShard(asked)) {
             return Ok(Some(tail));
         }
-        // The other node never received the open, so it must not receive a close: closes are bounded by the number of
-        // opens.
+        // The other node never received the open, so it must not receive a close: closes are
+        // bounded by the number of opens.
         tail.queue.release();
         Ok(None)
     }
@@ -385,8 +391,8 @@ impl Gateway {
         &self.0.clients
     }
 
-    /// Delivers another node's message to its shard, or to all shards. If a queue is full, the message is dropped and
-    /// counted.
+    /// Delivers another node's message to its shard, or to all shards. If a queue is full, the
+    /// message is dropped and counted.
     ///
     /// # Errors
     /// If the message names a group that cannot exist.
@@ -408,7 +414,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// Delivers another node's message about a client: a request of its client, or an answer for one of ours.
+    /// Delivers another node's message about a client: a request of its client, or an answer for
+    /// one of ours.
     pub fn receive_client(&self, from: MemberId, message: ClientMessage) {
         match message {
             ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => self.serve(from, ticket, ask),
@@ -435,7 +442,8 @@ impl Gateway {
         }
     }
 
-    /// Reports to all shards of the node which protocol another node speaks, or that no connection from it is up.
+    /// Reports to all shards of the node which protocol another node speaks, or that no connection
+    /// from it is up.
     pub fn link(&self, member: MemberId, protocol: Option<u16>) {
         self.0.heard.set(member, protocol);
         let others = self.0.outboxes().iter().enumerate().filter(|(core, _)| *core != self.0.core);
@@ -518,8 +526,8 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// The next message; `None` after the last one. Events have no gap that was not announced: if another node leaves
-    /// some out, the tail is closed as lost.
+    /// The next message; `None` after the last one. Events have no gap that was not announced: if
+    /// another node leaves some out, the tail is closed as lost.
     pub async fn next(&mut self) -> Option<TailMessage> {
         loop {
             let next = std::future::poll_fn(|cx| {
@@ -541,8 +549,8 @@ impl Tail {
         }
     }
 
-    /// Reports that events or changes were written to the connection. This frees as many bytes of the tail's window.
-    /// `bytes` is the sum of their [`TailMessage::window_bytes`].
+    /// Reports that events or changes were written to the connection. This frees as many bytes of
+    /// the tail's window. `bytes` is the sum of their [`TailMessage::window_bytes`].
     pub fn written(&mut self, bytes: u64) {
         if bytes == 0 || self.queue.ended() {
             return;

@@ -1,5 +1,5 @@
-//! Requests that go to many shards at once: lists of sessions, the state of groups, what an archive lacks, and orders
-//! to free disk space.
+//! Requests that go to many shards at once: lists of sessions, the state of groups, what an archive
+//! lacks, and orders to free disk space.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -24,9 +24,9 @@ const LIST_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const GROUPS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Gateway {
-    /// Asks all shards of all nodes for the rows of the groups that they lead, and merges them: [`Reply::Sessions`]
-    /// with the wanted number of rows at most, in id order, or the first refusal. A deposed leader may need an election
-    /// timeout to notice, so a list can be that old.
+    /// Asks all shards of all nodes for the rows of the groups that they lead, and merges them:
+    /// [`Reply::Sessions`] with the wanted number of rows at most, in id order, or the first
+    /// refusal. A deposed leader may need an election timeout to notice, so a list can be that old.
     pub(crate) async fn list(&self, list: List) -> Reply {
         let began = Instant::now();
         loop {
@@ -72,8 +72,8 @@ impl Gateway {
         self.parts_here(&list).await.map_or_else(|refusal| refusal, Parts::page)
     }
 
-    /// The state of all groups after some doublings, in the order of their numbers, as their leaders report it; `None` for a group without a
-    /// known leader.
+    /// The state of all groups after some doublings, in the order of their numbers, as their
+    /// leaders report it; `None` for a group without a known leader.
     pub async fn groups(&self, doublings: u8) -> Vec<Option<GroupRow>> {
         let groups = self.hub().placement.groups_after(doublings);
         let mut rows = Vec::new();
@@ -147,8 +147,8 @@ impl Gateway {
         all
     }
 
-    /// Records how far sessions are archived. Returns `false` if that must be retried later: another node leads a group
-    /// by now, or some of its members are too old to know such marks.
+    /// Records how far sessions are archived. Returns `false` if that must be retried later:
+    /// another node leads a group by now, or some of its members are too old to know such marks.
     pub async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
         let mut by_group: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
         for mark in marks {

@@ -1,5 +1,5 @@
-//! What the connections and drivers of one core share: where each shard runs, which caller waits for which reply, and
-//! the queues to other cores and nodes.
+//! What the connections and drivers of one core share: where each shard runs, which caller waits
+//! for which reply, and the queues to other cores and nodes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,7 +31,8 @@ use crate::routing::served::Served;
 use crate::status::meters::QueueMeters;
 use crate::status::stop::Stopper;
 
-/// The bits of a ticket or tail id that number it within its core. The bits above are the core's index.
+/// The bits of a ticket or tail id that number it within its core. The bits above are the core's
+/// index.
 const CORE_SHIFT: u32 = 48;
 
 /// State that the connections and drivers of one core share.
@@ -146,8 +147,8 @@ impl Hub {
         &self.outboxes
     }
 
-    /// Delivers a shard's answer to the connection that waits for it, on any core. If the tail is gone, the answer is
-    /// dropped.
+    /// Delivers a shard's answer to the connection that waits for it, on any core. If the tail is
+    /// gone, the answer is dropped.
     pub(crate) fn answer(&self, answer: FromShard) {
         match (self.mine(label_of(&answer)), answer) {
             (Ok(number), FromShard::Reply { reply, .. }) => {
@@ -163,12 +164,14 @@ impl Hub {
         }
     }
 
-    /// Delivers an answer from another node's shard. Its replies carry the numbers that this node gave its calls.
+    /// Delivers an answer from another node's shard. Its replies carry the numbers that this node
+    /// gave its calls.
     pub(crate) fn answer_from_node(&self, answer: FromShard) {
         match (self.mine(label_of(&answer)), answer) {
             (Ok(number), FromShard::Reply { reply, .. }) => self.clients.answered(number, reply),
             (Ok(_), answer) => self.answer(answer),
-            // The label names a core of this process. If the other node made it up, there is no such core.
+            // The label names a core of this process. If the other node made it up, there is no
+            // such core.
             (Err(core), answer) => {
                 if let Some(outbox) = self.outboxes.get(core) {
                     outbox.post(Mail::FromNode(answer));
@@ -195,7 +198,8 @@ impl Hub {
         }
     }
 
-    /// Sends a connection's request to a shard of this node, on any core. A refusal is delivered like any other answer.
+    /// Sends a connection's request to a shard of this node, on any core. A refusal is delivered
+    /// like any other answer.
     pub(crate) fn ask(&self, shard: ShardId, asked: ToShard) {
         let refused = match self.route(shard) {
             ShardPlace::Here(inbox) => inbox.take(asked).map_err(|it| (it, &self.meters.inbox)),
@@ -226,15 +230,15 @@ impl Hub {
         }
     }
 
-    /// Tells the shards of this core whether a node is connected. Such reports may come late and in any order, so this
-    /// sends the current state, not the state at the time of the report.
+    /// Tells the shards of this core whether a node is connected. Such reports may come late and in
+    /// any order, so this sends the current state, not the state at the time of the report.
     pub(crate) fn link(&self, member: MemberId) {
         let protocol = self.heard.protocol(member);
         self.inboxes.iter().flatten().for_each(|inbox| inbox.link(member, protocol));
     }
 
-    /// How often the groups were doubled, as far as this core knows. Each shard finds a session's group by itself, so an
-    /// outdated number only costs a detour.
+    /// How often the groups were doubled, as far as this core knows. Each shard finds a session's
+    /// group by itself, so an outdated number only costs a detour.
     pub(crate) fn doublings(&self) -> Doublings {
         self.doublings.get()
     }
@@ -244,8 +248,8 @@ impl Hub {
         self.placement.group_of_slot(hash_slot, self.doublings().ordered)
     }
 
-    /// The nodes that should hold a group, the preferred leader first. A new group stays on the nodes of its parent until
-    /// all groups have divided.
+    /// The nodes that should hold a group, the preferred leader first. A new group stays on the
+    /// nodes of its parent until all groups have divided.
     pub(crate) fn replicas(&self, group: GroupId) -> Vec<NameTag> {
         let placed_as = self.placement.ancestor(group, self.doublings().complete);
         replicas(placed_as, &self.write.borrow(), self.cluster.factor)
@@ -317,8 +321,8 @@ impl Hub {
         self.meters.clients.increment(1);
     }
 
-    /// Handles the loss of a connection with a node. Its answers may have been for any core: on all of them, calls to
-    /// that node fail, and its tails end, since they may have a gap.
+    /// Handles the loss of a connection with a node. Its answers may have been for any core: on all
+    /// of them, calls to that node fail, and its tails end, since they may have a gap.
     pub(crate) fn lost_node(&self, member: MemberId) {
         let others = self.outboxes.iter().enumerate().filter(|(core, _)| *core != self.core);
         others.for_each(|(_, outbox)| outbox.post(Mail::Lost { member }));
@@ -341,7 +345,8 @@ impl Hub {
         over.into_iter().for_each(|tail| self.close_served(member, tail));
     }
 
-    /// The number behind a label of this core, or else the index of the core that the label belongs to.
+    /// The number behind a label of this core, or else the index of the core that the label belongs
+    /// to.
     fn mine(&self, label: u64) -> Result<u64, usize> {
         let core = usize::try_from(label >> CORE_SHIFT).expect("a core number of 16 bits");
         if core == self.core { Ok(label & ((1 << CORE_SHIFT) - 1)) } else { Err(core) }
@@ -362,8 +367,8 @@ fn label_of(answer: &FromShard) -> u64 {
     }
 }
 
-/// The first number that a core gives its calls to other nodes. It is random, and so far from the numbers of an earlier
-/// process of this node, whose answers may still arrive.
+/// The first number that a core gives its calls to other nodes. It is random, and so far from the
+/// numbers of an earlier process of this node, whose answers may still arrive.
 fn first_number() -> u64 {
     random_number() >> (u64::BITS - CORE_SHIFT + 1)
 }

@@ -1,5 +1,5 @@
-//! Handles an append that another node does not answer. If the session would recognize a retry, and a third node
-//! reports a new leader of the group, the append is sent to that leader.
+//! Handles an append that another node does not answer. If the session would recognize a retry, and
+//! a third node reports a new leader of the group, the append is sent to that leader.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -16,15 +16,16 @@ use shard::timing::Timing;
 
 use crate::routing::gateway::Gateway;
 
-/// How long a node may be silent before the gateway checks whether it still leads, and the interval between two checks
-/// of one group.
+/// How long a node may be silent before the gateway checks whether it still leads, and the interval
+/// between two checks of one group.
 const SILENCE: Duration = Duration::from_millis(FORWARD_SILENCE_MS);
 const _: () = assert!(FORWARD_SILENCE_MS * 1_000 < Timing::DEFAULT.election_micros());
 /// Timeout for a node's answer whether it leads.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(LEADER_LOOKUP_MS);
 
 impl Gateway {
-    /// Sends an append that is safe to retry to another node, and waits until it answers or another node leads.
+    /// Sends an append that is safe to retry to another node, and waits until it answers or another
+    /// node leads.
     pub(crate) async fn call_until_replaced(
         &self,
         group: GroupId,
@@ -45,8 +46,8 @@ impl Gateway {
         }
     }
 
-    /// Finds the new leader of a group whose former leader is silent. One request does the lookup; the others that wait
-    /// use its result at their next check.
+    /// Finds the new leader of a group whose former leader is silent. One request does the lookup;
+    /// the others that wait use its result at their next check.
     async fn find_leader(&self, group: GroupId, silent: NameTag) -> Option<MemberId> {
         let hub = self.hub();
         let now = Instant::now();

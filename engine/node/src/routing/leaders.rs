@@ -1,5 +1,5 @@
-//! Which nodes lead groups, as far as this core knows. It may be outdated; a node that does not lead says so when it is
-//! asked.
+//! Which nodes lead groups, as far as this core knows. It may be outdated; a node that does not
+//! lead says so when it is asked.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

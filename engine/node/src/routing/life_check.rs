@@ -11,8 +11,8 @@ use shard::route::StepOutcome;
 use crate::routing::gateway::Gateway;
 
 impl Gateway {
-    /// Checks the life of a request in place of a node that cannot do so. A query is checked after its
-    /// reply, which is exact: a life that has ended does not come back. A command is checked
+    /// Checks the life of a request in place of a node that cannot do so. A query is checked after
+    /// its reply, which is exact: a life that has ended does not come back. A command is checked
     /// before it is sent, so it can reach a successor that is created within one round trip.
     pub(super) async fn call_and_check_life(
         &self,

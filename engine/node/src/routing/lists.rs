@@ -8,8 +8,8 @@ use model::doubling::HashRange;
 use model::ids::{GroupId, Placement};
 use model::limits::PAGE_BYTES_MAX;
 
-/// The parts of one page. Each session counts once, however many nodes claim to lead its group, before or after a
-/// division.
+/// The parts of one page. Each session counts once, however many nodes claim to lead its group,
+/// before or after a division.
 #[derive(Debug)]
 pub(crate) struct Parts {
     placement: Placement,
@@ -19,8 +19,8 @@ pub(crate) struct Parts {
     /// The groups that are covered, after as many doublings as any part has named.
     covered: BTreeSet<GroupId>,
     doublings: u8,
-    /// The last session that every part has spoken of, in the order of the list. A part that has more says nothing of
-    /// those behind its last row.
+    /// The last session that every part has spoken of, in the order of the list. A part that has
+    /// more says nothing of those behind its last row.
     known_to: Option<SessionRow>,
 }
 

@@ -1,9 +1,9 @@
-//! Messages between cores. Each ordered pair of cores has one channel. A core queues its mail locally, and one task for
-//! each pair sends what a turn has queued as one batch.
+//! Messages between cores. Each ordered pair of cores has one channel. A core queues its mail
+//! locally, and one task for each pair sends what a turn has queued as one batch.
 //!
-//! Why it cannot deadlock: the receiving task waits for nothing but the channel. It delivers each message at once, to a
-//! bounded inbox (which may refuse it), to a pending reply, or to a tail. So every channel drains, whatever happens in
-//! the other direction.
+//! Why it cannot deadlock: the receiving task waits for nothing but the channel. It delivers each
+//! message at once, to a bounded inbox (which may refuse it), to a pending reply, or to a tail. So
+//! every channel drains, whatever happens in the other direction.
 //!
 //! Why the queues are bounded:
 //!
@@ -117,8 +117,8 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Queues a request or a new tail, or returns the answer that refuses it: the queue is full, or the other core is
-    /// gone.
+    /// Queues a request or a new tail, or returns the answer that refuses it: the queue is full, or
+    /// the other core is gone.
     pub(crate) fn ask(&self, shard: ShardId, asked: ToShard) -> Result<(), FromShard> {
         assert!(asked.is_refusable(), "what belongs to a tail is never refused");
         let bytes = self.ask_bytes.get() + asked.bytes();
@@ -135,7 +135,8 @@ impl Outbox {
         Err(rejected.answer(&asked))
     }
 
-    /// Queues another node's message. Returns `false` if there is no room; the message is then dropped.
+    /// Queues another node's message. Returns `false` if there is no room; the message is then
+    /// dropped.
     pub(crate) fn forward(&self, shard: ShardId, from: MemberId, message: PeerMessage) -> bool {
         let bytes = self.peer_bytes.get() + message.bytes();
         if self.closed.get()
@@ -210,8 +211,8 @@ impl Mail {
     }
 }
 
-/// Starts the tasks that carry messages from and to one core. `outboxes` is indexed by core. `deliver` handles each
-/// message that arrives, without waiting.
+/// Starts the tasks that carry messages from and to one core. `outboxes` is indexed by core.
+/// `deliver` handles each message that arrives, without waiting.
 pub(crate) fn start(ends: Ends, outboxes: &[Rc<Outbox>], deliver: Rc<dyn Fn(Mail)>) {
     for (core, sender) in ends.outgoing {
         rt::spawn_local(carry(sender, Rc::clone(&outboxes[core])));

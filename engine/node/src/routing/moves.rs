@@ -1,5 +1,6 @@
-//! Moves clients' connections between cores. An append is quickest on the core of its session: otherwise two cores have
-//! to wake each other. So a connection whose first request is an append moves to that core, unless that core already has too many.
+//! Moves clients' connections between cores. An append is quickest on the core of its session:
+//! otherwise two cores have to wake each other. So a connection whose first request is an append
+//! moves to that core, unless that core already has too many.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -32,8 +33,9 @@ impl ClientCounts {
         self.0[core].fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether a core accepts another connection. It may have `most` at most, and no more than its equal share plus an
-    /// eighth and two. Otherwise all clients of one busy session would leave the other cores idle.
+    /// Whether a core accepts another connection. It may have `most` at most, and no more than its
+    /// equal share plus an eighth and two. Otherwise all clients of one busy session would leave
+    /// the other cores idle.
     pub(crate) fn has_room(&self, core: usize, most: usize) -> bool {
         let all: usize = self.0.iter().map(|clients| clients.load(Ordering::Relaxed)).sum();
         let share = all / self.0.len();
@@ -78,8 +80,9 @@ impl Gateway {
         self.hub().client_counts.leave(self.core());
     }
 
-    /// Moves a client's connection to the core that hosts a session. The connection is returned if it stays here: this
-    /// is that core, the other core has too many connections (`most` at most), or the server is stopping.
+    /// Moves a client's connection to the core that hosts a session. The connection is returned if
+    /// it stays here: this is that core, the other core has too many connections (`most` at most),
+    /// or the server is stopping.
     pub fn move_to(
         &self,
         session: &SessionId,

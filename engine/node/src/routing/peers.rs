@@ -1,8 +1,8 @@
-//! The queues from shards to other nodes, one bounded queue for each open connection, and the list of connected nodes.
-//! The connections themselves belong to the listeners.
+//! The queues from shards to other nodes, one bounded queue for each open connection, and the list
+//! of connected nodes. The connections themselves belong to the listeners.
 //!
-//! Nothing here waits for another node. Without a connection, or with a full queue, a message is dropped, and its
-//! sender retries.
+//! Nothing here waits for another node. Without a connection, or with a full queue, a message is
+//! dropped, and its sender retries.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use model::api::{Reply, TailEnd, TailMessage};
 
-/// Requests of one core that have no reply yet, by slot. A slot is reused only after its reply has come, even if the
-/// caller is gone. So a late reply cannot reach another caller.
+/// Requests of one core that have no reply yet, by slot. A slot is reused only after its reply has
+/// come, even if the caller is gone. So a late reply cannot reach another caller.
 #[derive(Debug, Default)]
 pub(crate) struct Pending(RefCell<Slots>);
 
@@ -81,8 +81,8 @@ impl Pending {
     }
 }
 
-/// Messages of one tail that its connection has not taken yet. Bounded by the tail's window, plus the messages that open
-/// and end the tail.
+/// Messages of one tail that its connection has not taken yet. Bounded by the tail's window, plus
+/// the messages that open and end the tail.
 #[derive(Debug, Default)]
 pub(crate) struct TailQueue(RefCell<TailState>);
 
@@ -92,7 +92,8 @@ struct TailState {
     waker: Option<Waker>,
     /// Whether the last message has been queued.
     ended: bool,
-    /// Whether the serving side knows that the tail is over. It does not if the tail was cut on this side.
+    /// Whether the serving side knows that the tail is over. It does not if the tail was cut on
+    /// this side.
     released: bool,
 }
 
@@ -124,8 +125,8 @@ impl TailQueue {
         self.end();
     }
 
-    /// Notes that the serving side was informed of the tail's end, or never knew the tail. Returns whether that is new,
-    /// since it is informed only once.
+    /// Notes that the serving side was informed of the tail's end, or never knew the tail. Returns
+    /// whether that is new, since it is informed only once.
     pub(crate) fn release(&self) -> bool {
         !std::mem::replace(&mut self.0.borrow_mut().released, true)
     }
@@ -158,8 +159,8 @@ impl TailState {
     }
 }
 
-/// Tasks that wait for one event that is never reset. A waiter that is dropped removes its waker, so one task may wait
-/// any number of times.
+/// Tasks that wait for one event that is never reset. A waiter that is dropped removes its waker,
+/// so one task may wait any number of times.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters(RefCell<Places>);
 

@@ -1,5 +1,5 @@
-//! A queue of messages for one connection with another node, bounded in messages and in bytes. Both ends are on one
-//! core.
+//! A queue of messages for one connection with another node, bounded in messages and in bytes. Both
+//! ends are on one core.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -133,7 +133,8 @@ impl<M: Message> Receiver<M> {
         .await;
     }
 
-    /// Moves waiting messages to `batch`, in order, up to `bytes_max` bytes but at least one message.
+    /// Moves waiting messages to `batch`, in order, up to `bytes_max` bytes but at least one
+    /// message.
     pub fn take(&self, bytes_max: usize, batch: &mut Vec<M>) {
         let mut messages = self.queue.messages.borrow_mut();
         let mut taken = 0;

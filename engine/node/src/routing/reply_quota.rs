@@ -1,5 +1,5 @@
-//! Bounds the answers that a core still has to send to other nodes. Each node has its own limit, so a node that sends
-//! many requests and reads few answers delays only itself.
+//! Bounds the answers that a core still has to send to other nodes. Each node has its own limit, so
+//! a node that sends many requests and reads few answers delays only itself.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,7 +23,8 @@ struct Owed {
 }
 
 impl ReplyQuota {
-    /// Reserves an answer to a node until the returned value is dropped; `None` if the node has too many.
+    /// Reserves an answer to a node until the returned value is dropped; `None` if the node has too
+    /// many.
     pub(crate) fn owe(&self, to: MemberId) -> Option<OwedReply> {
         let mut debts = self.0.borrow_mut();
         let debt = debts.entry(to).or_default();
@@ -53,8 +54,8 @@ impl OwedReply {
     /// Counts the bytes of a reply until it is sent.
     ///
     /// # Errors
-    /// The code to send instead if too many bytes wait already. A read can be retried; for any other request it is then
-    /// unknown whether it was carried out.
+    /// The code to send instead if too many bytes wait already. A read can be retried; for any
+    /// other request it is then unknown whether it was carried out.
     pub(crate) fn settle(&mut self, found: Reply, is_read: bool) -> Result<Reply, Code> {
         assert!(self.bytes == 0, "an answer is found once");
         let mut debts = self.quota.0.borrow_mut();

@@ -1,5 +1,5 @@
-//! Collects the nodes' status reports, for operators. A report is requested as a page of events, so that nodes of any
-//! version can answer: an older one replies that it knows no such session.
+//! Collects the nodes' status reports, for operators. A report is requested as a page of events, so
+//! that nodes of any version can answer: an older one replies that it knows no such session.
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, Reply};
@@ -38,7 +38,8 @@ impl Gateway {
         }
     }
 
-    /// This node's status report if another node's request asks for it; `None` for any other request.
+    /// This node's status report if another node's request asks for it; `None` for any other
+    /// request.
     pub(crate) fn report_for(&self, ask: &Ask) -> Option<Reply> {
         let What::See(Query::Events(page)) = &ask.what else { return None };
         if page.session.as_str() != REPORT_SESSION {

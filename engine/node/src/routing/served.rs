@@ -1,4 +1,5 @@
-//! Serves other nodes' clients: answers the requests that those nodes forward, and serves their tails.
+//! Serves other nodes' clients: answers the requests that those nodes forward, and serves their
+//! tails.
 
 use std::rc::Rc;
 
@@ -57,8 +58,8 @@ impl Hub {
         }
     }
 
-    /// Counts the bytes that a tail of another node is about to be sent. Returns `false` if the tail is not served any
-    /// more; nothing must be sent then.
+    /// Counts the bytes that a tail of another node is about to be sent. Returns `false` if the
+    /// tail is not served any more; nothing must be sent then.
     pub(crate) fn owe_served(&self, from: MemberId, tail: u64, id: TailId, bytes: u64) -> bool {
         match self.served.borrow_mut().get_mut(&(from, tail)) {
             Some(served) if served.id == id => {
@@ -91,8 +92,8 @@ impl Hub {
         }
     }
 
-    /// Ends a tail that is served for another node. Its shard is informed at once, since the task that moves its
-    /// messages may be waiting for room on the connection.
+    /// Ends a tail that is served for another node. Its shard is informed at once, since the task
+    /// that moves its messages may be waiting for room on the connection.
     fn cut_served(&self, served: &Served) {
         served.queue.cut();
         if served.queue.release() {
@@ -150,7 +151,8 @@ impl Gateway {
         }
         let mut served = self.tail(what);
         let Home::Shard(shard) = served.home else { unreachable!("a tail of this node") };
-        // Registered at once, since the next messages on the same connection may be about this tail.
+        // Registered at once, since the next messages on the same connection may be about this
+        // tail.
         self.hub().serve_tail(from, tail, shard, served.id, &served.queue);
         let hub = Rc::clone(self.hub());
         rt::spawn_local(async move {

@@ -1,14 +1,15 @@
-//! Decides whether a node's cluster has a majority of the nodes that should hold data. Nodes that were first started
-//! alone, and later configured as one cluster, each have a cluster of their own. Without this check, all of them would
-//! accept writes to the same sessions, each with a single copy.
+//! Decides whether a node's cluster has a majority of the nodes that should hold data. Nodes that
+//! were first started alone, and later configured as one cluster, each have a cluster of their own.
+//! Without this check, all of them would accept writes to the same sessions, each with a single
+//! copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::cluster::{DataNode, NameTag};
 
-/// How long a starting node waits to learn to which clusters the others belong, if it does not know that its own
-/// cluster has a majority.
+/// How long a starting node waits to learn to which clusters the others belong, if it does not know
+/// that its own cluster has a majority.
 pub(crate) const HEARING: Duration = Duration::from_secs(3);
 
 /// The cluster that a node belongs to, by its own account.
@@ -29,7 +30,8 @@ pub(crate) struct Affiliations(BTreeMap<NameTag, Affiliation>);
 /// Whether the cluster has a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Majority {
-    /// It has a majority of the nodes that should hold data, or none of them belongs to another cluster.
+    /// It has a majority of the nodes that should hold data, or none of them belongs to another
+    /// cluster.
     Ours,
     /// The affiliations of most of them are not known yet.
     Unknown,
@@ -38,7 +40,8 @@ pub(crate) enum Majority {
 }
 
 impl Affiliations {
-    /// The affiliations that a node knows before it has heard from others: the founders of its cluster and itself.
+    /// The affiliations that a node knows before it has heard from others: the founders of its
+    /// cluster and itself.
     pub(crate) fn new(members: impl Iterator<Item = NameTag>) -> Affiliations {
         Affiliations(members.map(|name| (name, Affiliation::Here)).collect())
     }

@@ -1,5 +1,6 @@
-//! The state of this node and of the others, collected from the shards and from operators' commands. It decides
-//! readiness, and is what status requests show. Cores check it on their heartbeat, so nothing here wakes a task.
+//! The state of this node and of the others, collected from the shards and from operators'
+//! commands. It decides readiness, and is what status requests show. Cores check it on their
+//! heartbeat, so nothing here wakes a task.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,19 +26,19 @@ use crate::storage::data_dir::provenance::Provenance;
 /// How long a node may be silent before it counts as lost.
 const LOST: Duration = Duration::from_secs(120);
 
-/// Whether the server takes requests. If several reasons apply, the first one in the order below is reported;
-/// [`Readiness::Ready`] means that none does.
+/// Whether the server takes requests. If several reasons apply, the first one in the order below is
+/// reported; [`Readiness::Ready`] means that none does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
     /// The server takes requests.
     Ready,
     /// A stop was requested, or operators want the node drained.
     Draining,
-    /// The node's cluster has no majority of the nodes that should hold data, and others of them belong to another
-    /// cluster, or may do so.
+    /// The node's cluster has no majority of the nodes that should hold data, and others of them
+    /// belong to another cluster, or may do so.
     Divided,
-    /// Some groups that this node should hold do not count it as a voter yet, cannot commit, or are behind on this
-    /// node.
+    /// Some groups that this node should hold do not count it as a voter yet, cannot commit, or are
+    /// behind on this node.
     Starting {
         /// Number of such groups.
         groups_not_ready: u64,
@@ -59,8 +60,8 @@ pub(crate) struct Grounds {
     pub(crate) divided: bool,
     /// The node holds no data.
     pub(crate) router: bool,
-    /// Groups that this node should hold, and that do not count it as a voter yet, cannot commit, or are behind on this
-    /// node. A shard without a report counts as one group.
+    /// Groups that this node should hold, and that do not count it as a voter yet, cannot commit,
+    /// or are behind on this node. A shard without a report counts as one group.
     pub(crate) groups_not_ready: u64,
     /// Whether another node that holds data is ready.
     pub(crate) hears_ready: bool,
@@ -93,11 +94,13 @@ pub struct ShardStatus {
     pub gauges: Gauges,
     /// A group that the node cannot serve as it should, and the reason.
     pub failing: Option<(GroupId, Lack)>,
-    /// The groups in which this node has a part, each with the leader as far as this node knows, and whether this node has a replica.
+    /// The groups in which this node has a part, each with the leader as far as this node knows,
+    /// and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
-    /// Whether the shard has recently refused a session for lack of memory, and has no more room now.
+    /// Whether the shard has recently refused a session for lack of memory, and has no more room
+    /// now.
     pub refuses_sessions: bool,
 }
 
@@ -106,8 +109,8 @@ pub struct ShardStatus {
 pub enum NodeLiveness {
     /// Its pulses arrive.
     Alive {
-        /// Whether the node reports itself as ready: it votes in all groups that it should hold, they can commit and it
-        /// is caught up, and it is not about to stop.
+        /// Whether the node reports itself as ready: it votes in all groups that it should hold,
+        /// they can commit and it is caught up, and it is not about to stop.
         ready: bool,
         /// The last operators' command that it knows.
         intent: Seq,
@@ -142,9 +145,11 @@ pub struct NodeStatus {
     affiliations: Mutex<Affiliations>,
     /// Whether this node's cluster had no majority at the last check.
     divided: AtomicBool,
-    /// Whether there have ever been keys to verify clients' tokens; not set if tokens are not verified.
+    /// Whether there have ever been keys to verify clients' tokens; not set if tokens are not
+    /// verified.
     keyed: OnceLock<Arc<AtomicBool>>,
-    /// What the data directory was when the node started, as long as the node lacks something that others have.
+    /// What the data directory was when the node started, as long as the node lacks something that
+    /// others have.
     provenance: Mutex<Provenance>,
 }
 
@@ -190,7 +195,8 @@ impl Wanted {
 }
 
 impl NodeStatus {
-    /// The state before the shards have reported. `cluster` and `intent` are as the node knew them when it last ran.
+    /// The state before the shards have reported. `cluster` and `intent` are as the node knew them
+    /// when it last ran.
     pub(crate) fn new(placement: Placement, cluster: &Cluster, intent: Intent) -> NodeStatus {
         let own = tag(cluster.own);
         let protocol = AtomicU16::new(intent.protocol());
@@ -232,8 +238,8 @@ impl NodeStatus {
         lock(&self.affiliations).elsewhere().collect()
     }
 
-    /// Whether the node refuses writes, because its cluster has no majority of the nodes that should hold data and
-    /// others of them belong to another cluster.
+    /// Whether the node refuses writes, because its cluster has no majority of the nodes that
+    /// should hold data and others of them belong to another cluster.
     pub fn is_divided(&self) -> bool {
         self.divided.load(Ordering::Relaxed)
     }
@@ -270,7 +276,8 @@ impl NodeStatus {
         })
     }
 
-    /// Sets the flag that says whether there have been keys to verify clients' tokens. Only the first call counts.
+    /// Sets the flag that says whether there have been keys to verify clients' tokens. Only the
+    /// first call counts.
     pub fn set_keyed(&self, keyed: Arc<AtomicBool>) {
         self.keyed.get_or_init(|| keyed);
     }
@@ -280,7 +287,8 @@ impl NodeStatus {
         *lock(&self.provenance) = provenance;
     }
 
-    /// What the data directory was when the node started; the original once all its groups have been ready.
+    /// What the data directory was when the node started; the original once all its groups have
+    /// been ready.
     pub fn provenance(&self) -> Provenance {
         *lock(&self.provenance)
     }
@@ -312,8 +320,8 @@ impl NodeStatus {
         }
     }
 
-    /// Number of groups that this node leads and another node could lead. A shard that has not reported since the last
-    /// change of targets counts as one group at least.
+    /// Number of groups that this node leads and another node could lead. A shard that has not
+    /// reported since the last change of targets counts as one group at least.
     pub fn groups_to_give(&self) -> u64 {
         let revision = self.revision();
         let to_give =
@@ -321,8 +329,9 @@ impl NodeStatus {
         self.shards().map(|shard| shard.map_or(1, |shard| to_give(shard.gauges))).sum()
     }
 
-    /// Notes that a client's write timed out with an unknown outcome. The node then counts as not ready until all
-    /// groups are ready again. A single node ignores this, since clients have no other node to go to.
+    /// Notes that a client's write timed out with an unknown outcome. The node then counts as not
+    /// ready until all groups are ready again. A single node ignores this, since clients have no
+    /// other node to go to.
     pub fn note_write_timeout(&self) {
         self.write_timed_out.store(!self.alone, Ordering::Relaxed);
     }
@@ -370,16 +379,16 @@ impl NodeStatus {
         lock(&self.wanted).intent.clone()
     }
 
-    /// Sets the operators' commands, the nodes that should hold data as a result, and whether these were all commands
-    /// until a moment ago.
+    /// Sets the operators' commands, the nodes that should hold data as a result, and whether these
+    /// were all commands until a moment ago.
     pub fn set_intent(&self, intent: &Intent, write: Vec<DataNode>, complete: bool) {
         let mut known = lock(&self.wanted);
         let is_news = known.intent != *intent || known.write != write;
         if is_news || (complete && !known.complete) {
             *known = Wanted { intent: intent.clone(), complete: known.complete || complete, write };
             self.protocol.fetch_max(intent.protocol(), Ordering::Release);
-            // Increased before the new targets can be read: by this number one can tell which shards do not know them
-            // yet.
+            // Increased before the new targets can be read: by this number one can tell which
+            // shards do not know them yet.
             self.revision.fetch_add(1, Ordering::Release);
         }
     }
@@ -408,13 +417,14 @@ impl NodeStatus {
         known < heard.max().unwrap_or(0).max(self.said.load(Ordering::Relaxed))
     }
 
-    /// Whether operators want a node drained. It has no meaning for a node that should hold no data.
+    /// Whether operators want a node drained. It has no meaning for a node that should hold no
+    /// data.
     pub fn is_draining(&self, name: NameTag) -> bool {
         lock(&self.wanted).draining().any(|(node, _)| node == name)
     }
 
-    /// Whether this node is drained: operators asked for it, the node leads no group that another one could lead, and
-    /// every live node knows the command.
+    /// Whether this node is drained: operators asked for it, the node leads no group that another
+    /// one could lead, and every live node knows the command.
     pub fn is_drained(&self) -> bool {
         let own = lock(&self.wanted).draining().find(|(node, _)| *node == self.own);
         let Some((_, since)) = own else { return false };
@@ -468,7 +478,8 @@ impl NodeStatus {
     }
 
     pub(crate) fn targets(&self) -> OperatorTargets {
-        // Read first. If the targets change in between, they are sent with the old number, and then once more.
+        // Read first. If the targets change in between, they are sent with the old number, and then
+        // once more.
         let number = self.revision();
         let wanted = lock(&self.wanted);
         let intent = &wanted.intent;

@@ -1,4 +1,5 @@
-//! Progress of a start. First the files of the data directory are read, then the cores run and apply the log.
+//! Progress of a start. First the files of the data directory are read, then the cores run and
+//! apply the log.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +21,8 @@ impl StartStep {
         Some(StartStep { name, percent: percent.min(100) })
     }
 
-    /// Progress of shards that apply their logs; `None` if all entries that they had at the start are applied.
+    /// Progress of shards that apply their logs; `None` if all entries that they had at the start
+    /// are applied.
     pub fn of_shards<'a>(shards: impl IntoIterator<Item = &'a ShardStatus>) -> Option<StartStep> {
         let (mut entries, mut left) = (0, 0);
         for shard in shards {

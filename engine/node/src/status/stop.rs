@@ -9,7 +9,8 @@ use crate::status::node_status::{NodeStatus, Readiness};
 #[derive(Debug, Clone)]
 pub struct Stopper(Arc<Shared>);
 
-/// The shared state behind [`Stopper`]. Cores check it on their heartbeat, so nothing here wakes a task.
+/// The shared state behind [`Stopper`]. Cores check it on their heartbeat, so nothing here wakes a
+/// task.
 #[derive(Debug)]
 struct Shared {
     stopping: AtomicBool,
@@ -37,15 +38,15 @@ impl Stopper {
         &self.0.status
     }
 
-    /// Prepares a stop: leadership goes to other nodes, and the server counts as not ready. Returns whether there is
-    /// another node. Takes effect within a heartbeat.
+    /// Prepares a stop: leadership goes to other nodes, and the server counts as not ready. Returns
+    /// whether there is another node. Takes effect within a heartbeat.
     pub fn leave(&self) -> bool {
         self.0.status.leave();
         !self.0.status.is_alone()
     }
 
-    /// Stops all cores: listeners close, requests in flight are answered, then the cores end. Takes effect within a
-    /// heartbeat; further calls change nothing.
+    /// Stops all cores: listeners close, requests in flight are answered, then the cores end. Takes
+    /// effect within a heartbeat; further calls change nothing.
     pub fn begin(&self) {
         self.0.stopping.store(true, Ordering::Release);
     }
@@ -60,7 +61,8 @@ impl Stopper {
         if self.stopping() { Readiness::Draining } else { self.0.status.readiness() }
     }
 
-    /// Number of heartbeats of each core. If a core's number does not grow, the core does not run its shards.
+    /// Number of heartbeats of each core. If a core's number does not grow, the core does not run
+    /// its shards.
     pub fn heartbeats(&self) -> Vec<u64> {
         self.0.heartbeats.iter().map(|count| count.load(Ordering::Relaxed)).collect()
     }
@@ -75,7 +77,8 @@ impl Stopper {
         assert!(0 < before, "a core refuses clients once");
     }
 
-    /// Whether no core accepts new connections. Until then the kernel may give one to any core's listener.
+    /// Whether no core accepts new connections. Until then the kernel may give one to any core's
+    /// listener.
     pub fn listeners_refuse(&self) -> bool {
         self.0.accepting_listeners.load(Ordering::Acquire) == 0
     }

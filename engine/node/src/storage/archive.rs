@@ -45,7 +45,8 @@ impl Back {
         let mut answers = self.answers.lock().expect("a panic would have ended the process");
         answers.push((shard, completion));
         drop(answers);
-        // If the socket is full, the task will wake up anyway. If it is closed, there is no task to wake.
+        // If the socket is full, the task will wake up anyway. If it is closed, there is no task to
+        // wake.
         let _ = (&*self.bell).write(&[1]);
     }
 }
@@ -61,7 +62,8 @@ impl ArchiveClient {
     ) -> io::Result<Rc<ArchiveClient>> {
         let Some(archive) = archive else { return Ok(Rc::new(ArchiveClient { way: None })) };
         let (listening, striking) = UnixStream::pair()?;
-        // A thread must not block here: while earlier bytes are unread, the task will wake up anyway.
+        // A thread must not block here: while earlier bytes are unread, the task will wake up
+        // anyway.
         striking.set_nonblocking(true)?;
         let back = Back { answers: Arc::default(), bell: Arc::new(striking) };
         let answers = Arc::clone(&back.answers);

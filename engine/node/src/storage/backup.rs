@@ -1,9 +1,11 @@
-//! Copies a data directory while its server may be running. The copy holds what the directory would hold if the server
-//! had been killed at some moment during the copying, and a node can start from that.
+//! Copies a data directory while its server may be running. The copy holds what the directory would
+//! hold if the server had been killed at some moment during the copying, and a node can start from
+//! that.
 //!
-//! Checkpoints, chunks and snapshots are linked, or copied to another file system. The server changes no file that has
-//! a second link. The log is copied up to the last batch of the chain. The server may remove files after its next
-//! checkpoint; if one is missing, the shard is copied anew from that checkpoint.
+//! Checkpoints, chunks and snapshots are linked, or copied to another file system. The server
+//! changes no file that has a second link. The log is copied up to the last batch of the chain. The
+//! server may remove files after its next checkpoint; if one is missing, the shard is copied anew
+//! from that checkpoint.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -26,16 +28,17 @@ use crate::storage::log_end;
 use crate::storage::offline::OfflineDir;
 use crate::storage::open::{OpenError, corrupt, failed, list};
 
-/// How often the copy of a shard is tried. To make each try fail, the server would have to write many segments during
-/// it.
+/// How often the copy of a shard is tried. To make each try fail, the server would have to write
+/// many segments during it.
 const TRIES: u32 = 5;
 
-/// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The manifest is written
-/// last; without it the copy is not recognized as a data directory. Returns the archives without which the copy lacks
-/// events.
+/// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The
+/// manifest is written last; without it the copy is not recognized as a data directory. Returns the
+/// archives without which the copy lacks events.
 ///
 /// # Errors
-/// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or written.
+/// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or
+/// written.
 pub fn copy(from: &Path, to: &Path) -> Result<BTreeSet<ArchiveId>, OpenError> {
     let manifest = data_dir::read_manifest(from)
         .and_then(|manifest| manifest.ok_or_else(|| data_dir::no_manifest(from)))
@@ -113,8 +116,8 @@ fn read_head(path: &Path, identity: LogIdentity) -> Result<Head, OpenError> {
     Ok(Reader::open(&bytes, identity).map_err(|what| corrupt(path, &what))?.0)
 }
 
-/// Whether sessions may have left the node between two checkpoints. The server may then have erased their events
-/// before they were copied.
+/// Whether sessions may have left the node between two checkpoints. The server may then have erased
+/// their events before they were copied.
 fn may_have_lost_sessions(before: Option<&Head>, after: &Head) -> bool {
     let marks = before.map_or(&[][..], |head| &head.groups);
     after.groups.iter().any(|mark| {
@@ -164,7 +167,8 @@ fn copy_log(
     }
 }
 
-/// Reads a segment that keeps its name during the read. The server renames an old segment before it overwrites it.
+/// Reads a segment that keeps its name during the read. The server renames an old segment before it
+/// overwrites it.
 fn read_segment(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     // The server writes with direct IO, so the page cache may hold older data.

@@ -1,4 +1,5 @@
-//! The data directory of a node. One process at a time can lock it, and it is created only where nothing exists yet.
+//! The data directory of a node. One process at a time can lock it, and it is created only where
+//! nothing exists yet.
 //!
 //! ```text
 //! data directory/
@@ -8,8 +9,9 @@
 //!   shard-0000/   see `layout`
 //! ```
 //!
-//! The manifest is written last. If it exists, every shard's directory must exist too. A shard's directory without a
-//! manifest is either empty, left by an interrupted start, or the remains of data that must not be overwritten.
+//! The manifest is written last. If it exists, every shard's directory must exist too. A shard's
+//! directory without a manifest is either empty, left by an interrupted start, or the remains of
+//! data that must not be overwritten.
 
 use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -96,8 +98,8 @@ impl DataDir {
         random()
     }
 
-    /// Checks whether [`DataDir::open`] would accept a directory, except for its lock: another process may hold it.
-    /// Changes nothing. Returns `None` if there is no data directory yet.
+    /// Checks whether [`DataDir::open`] would accept a directory, except for its lock: another
+    /// process may hold it. Changes nothing. Returns `None` if there is no data directory yet.
     ///
     /// # Errors
     /// Those of [`DataDir::open`].
@@ -127,8 +129,8 @@ impl DataDir {
     /// Locks a node's data directory, and creates it if nothing exists yet.
     ///
     /// # Errors
-    /// If another process holds the lock, if the directory has other counts or belongs to another node, if it cannot be
-    /// decoded, or if the operating system refuses.
+    /// If another process holds the lock, if the directory has other counts or belongs to another
+    /// node, if it cannot be decoded, or if the operating system refuses.
     pub fn open(path: &Path, node: &NodeName, wanted: Wanted) -> Result<DataDir, DataDirError> {
         make_dirs(path).map_err(|error| refused("make", path, &error))?;
         let lock = lock(path)?;
@@ -139,7 +141,8 @@ impl DataDir {
         let provenance = provenance::find(path, manifest.incarnation)
             .map_err(|error| refused("read", path, &error))?;
         if provenance == Provenance::Original && !provenance::is_named(path) {
-            // Directories of earlier versions lack the file `origin`. If the disk is full, the next start creates it.
+            // Directories of earlier versions lack the file `origin`. If the disk is full, the next
+            // start creates it.
             let _ = provenance::make_original(path);
         }
         Ok(DataDir { path: path.to_owned(), manifest, provenance, _lock: lock })
@@ -153,12 +156,14 @@ impl DataDir {
         &self.manifest
     }
 
-    /// Whether the directory is a copy. A copy lacks the votes and acknowledgements that its node has given since.
+    /// Whether the directory is a copy. A copy lacks the votes and acknowledgements that its node
+    /// has given since.
     pub fn provenance(&self) -> Provenance {
         self.provenance
     }
 
-    /// Whether any group in the directory has another member than this node. For a directory without a running server.
+    /// Whether any group in the directory has another member than this node. For a directory
+    /// without a running server.
     ///
     /// # Errors
     /// Files that cannot be read or decoded.
@@ -186,8 +191,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Makes a manifest with which a copy becomes a new member under the same node name. Its time of creation is later
-    /// than that of the old member.
+    /// Makes a manifest with which a copy becomes a new member under the same node name. Its time
+    /// of creation is later than that of the old member.
     ///
     /// # Errors
     /// If the operating system has no random numbers.
@@ -216,12 +221,12 @@ impl DataDir {
         self.make_original()
     }
 
-    /// Makes the directory part of a cluster, durably. It holds no sessions yet, so it takes the cluster's number of
-    /// groups.
+    /// Makes the directory part of a cluster, durably. It holds no sessions yet, so it takes the
+    /// cluster's number of groups.
     ///
     /// # Errors
-    /// If the cluster has fewer groups than the directory has shards. If the operating system refuses; the directory may
-    /// then be part of the cluster or not.
+    /// If the cluster has fewer groups than the directory has shards. If the operating system
+    /// refuses; the directory may then be part of the cluster or not.
     ///
     /// # Panics
     /// If it is part of a cluster already.
@@ -246,7 +251,8 @@ impl DataDir {
     }
 }
 
-/// Reads the manifest of a directory, which another process may have locked; `None` if there is none.
+/// Reads the manifest of a directory, which another process may have locked; `None` if there is
+/// none.
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
@@ -269,7 +275,8 @@ pub fn read_manifest(path: &Path) -> Result<Option<Manifest>, DataDirError> {
     })
 }
 
-/// Creates a directory and its missing parents, each readable by its owner alone, and makes their names durable.
+/// Creates a directory and its missing parents, each readable by its owner alone, and makes their
+/// names durable.
 pub(crate) fn make_dirs(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
@@ -333,7 +340,8 @@ pub(crate) fn no_manifest(path: &Path) -> DataDirError {
     DataDirError { end: Fatal::Failed, message }
 }
 
-/// Compares the counts. They determine where every session is stored, so the configuration cannot change them.
+/// Compares the counts. They determine where every session is stored, so the configuration cannot
+/// change them.
 fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataDirError> {
     let have = manifest.placement;
     let groups_fit = fits(wanted.groups, have.groups());
@@ -352,8 +360,8 @@ fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataD
     Ok(())
 }
 
-/// Checks the node's name. Under another name the directory would be another member, which is not bound by the votes
-/// and acknowledgements of this one.
+/// Checks the node's name. Under another name the directory would be another member, which is not
+/// bound by the votes and acknowledgements of this one.
 fn belongs(path: &Path, manifest: &Manifest, node: &NodeName) -> Result<(), DataDirError> {
     if manifest.node == *node {
         return Ok(());

@@ -1,14 +1,16 @@
-//! The disk of one shard. Log writes go through a [`LogWriter`], everything else to the file threads of the
-//! core.
+//! The disk of one shard. Log writes go through a [`LogWriter`], everything else to the file
+//! threads of the core.
 //!
-//! A core with nothing else to do writes the log itself and blocks until the write is durable. A wake-up by the
-//! writer would take as long as the disk does, and most requests that arrive meanwhile would have to wait for that
-//! write anyway. The core does so only while the disk is quick. If the disk stalls during such a write, the core is
-//! blocked as if the whole process were paused; other nodes notice and take over its groups.
+//! A core with nothing else to do writes the log itself and blocks until the write is durable. A
+//! wake-up by the writer would take as long as the disk does, and most requests that arrive
+//! meanwhile would have to wait for that write anyway. The core does so only while the disk is
+//! quick. If the disk stalls during such a write, the core is blocked as if the whole process were
+//! paused; other nodes notice and take over its groups.
 //!
-//! Absence: no file is opened through glommio. Its first direct file on a device decides how later ones are opened, and
-//! its syncs wait for its own event loop. Neither is useful here, so glommio's probe file is not written either.
-//! [`probe`] writes one for this module: if the disk cannot hold a log, the start fails with the reason.
+//! Absence: no file is opened through glommio. Its first direct file on a device decides how later
+//! ones are opened, and its syncs wait for its own event loop. Neither is useful here, so glommio's
+//! probe file is not written either. [`probe`] writes one for this module: if the disk cannot hold
+//! a log, the start fails with the reason.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -74,7 +76,8 @@ struct State {
     watcher: RefCell<Option<Waker>>,
     /// Open segments: the one that is being written, and those prepared for later.
     segments: RefCell<BTreeMap<SegmentNumber, Arc<File>>>,
-    /// Whether the log needs its next segment soon, and whether memory or log need the space that a flush frees.
+    /// Whether the log needs its next segment soon, and whether memory or log need the space that a
+    /// flush frees.
     segment_priority: WritePriority,
     flush_priority: WritePriority,
     files: Rc<FileClient>,
@@ -93,8 +96,8 @@ struct NextBatch {
 }
 
 impl ShardDisk {
-    /// Creates the disk of a shard. Completions go to the shard's inbox, jobs to the file threads of its core. Must be
-    /// called on the core's executor.
+    /// Creates the disk of a shard. Completions go to the shard's inbox, jobs to the file threads
+    /// of its core. Must be called on the core's executor.
     pub(crate) fn new(
         shard: ShardId,
         dir: ShardDir,
@@ -192,7 +195,8 @@ impl ShardDisk {
         self.0.next.borrow().is_some()
     }
 
-    /// Submits the waiting batch, if any. If the core has nothing else to do, the batch is durable when this returns.
+    /// Submits the waiting batch, if any. If the core has nothing else to do, the batch is durable
+    /// when this returns.
     pub(crate) fn begin(&self, is_core_idle: bool) {
         let Some(NextBatch { number, file, offset, buffer }) = self.0.next.take() else { return };
         self.0.meters.submitted();
@@ -216,7 +220,8 @@ impl ShardDisk {
         }
     }
 
-    /// Returns a segment that is open for writing, and closes earlier ones: the log needs them no more.
+    /// Returns a segment that is open for writing, and closes earlier ones: the log needs them no
+    /// more.
     fn segment(&self, number: SegmentNumber) -> io::Result<Arc<File>> {
         let mut segments = self.0.segments.borrow_mut();
         if let Some(file) = segments.get(&number) {
@@ -364,7 +369,8 @@ impl Lane {
 }
 
 impl FileClient {
-    /// Connects to the file threads of this core. `deliver` gets their results. Must be called on the executor.
+    /// Connects to the file threads of this core. `deliver` gets their results. Must be called on
+    /// the executor.
     ///
     /// # Errors
     /// If epoll refuses to watch a socket.

@@ -1,4 +1,5 @@
-//! Overwrites blocks within a chunk: those of deleted sessions, and of sessions that have left the node.
+//! Overwrites blocks within a chunk: those of deleted sessions, and of sessions that have left the
+//! node.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,11 +16,11 @@ use crate::storage::layout::{ShardDir, sync_dir};
 /// Zeros that are written at once.
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 
-/// Overwrites the blocks with zeros, and frees their space once that is durable. Returns their bytes. Nothing is done if
-/// the chunk is gone.
+/// Overwrites the blocks with zeros, and frees their space once that is durable. Returns their
+/// bytes. Nothing is done if the chunk is gone.
 ///
-/// A block shares sectors with its neighbours, whose bytes are written back as they are. So whichever of the sectors
-/// survive a power loss, no neighbour changes.
+/// A block shares sectors with its neighbours, whose bytes are written back as they are. So
+/// whichever of the sectors survive a power loss, no neighbour changes.
 pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, String> {
     erase_parts(dir, blocks)
         .map_err(|error| format!("{}: {error}", dir.file(blocks.file).display()))
@@ -61,7 +62,8 @@ fn find(file: &File, blocks: &EraseBlocks) -> io::Result<Erasable> {
     blocks_of(length, blocks, read)
 }
 
-/// Replaces a chunk that a backup has linked with a copy that lacks the blocks. The backup keeps them.
+/// Replaces a chunk that a backup has linked with a copy that lacks the blocks. The backup keeps
+/// them.
 fn overwrite_copy(
     mut file: &File,
     dir: &ShardDir,

@@ -1,9 +1,9 @@
-//! Blocking file operations, on threads outside the executors: preparing segments, writing and publishing chunks and
-//! checkpoints, reading them. Each core has one thread for segments, one for writes and some for reads, so that no
-//! operation waits while a segment is filled with zeros.
+//! Blocking file operations, on threads outside the executors: preparing segments, writing and
+//! publishing chunks and checkpoints, reading them. Each core has one thread for segments, one for
+//! writes and some for reads, so that no operation waits while a segment is filled with zeros.
 //!
-//! The threads are started before the executors, since a thread that is started on a pinned executor would share its
-//! CPU.
+//! The threads are started before the executors, since a thread that is started on a pinned
+//! executor would share its CPU.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -33,8 +33,8 @@ const READERS: usize = 2;
 /// Jobs that fit into one thread's queue. Further ones wait at the sender.
 const JOBS: usize = 256;
 
-/// The pause after each piece of a file, as a multiple of the time that the piece took: for a segment, and for any
-/// other file.
+/// The pause after each piece of a file, as a multiple of the time that the piece took: for a
+/// segment, and for any other file.
 const SEGMENT_PAUSES: u32 = 8;
 const FILE_PAUSES: u32 = 3;
 
@@ -204,7 +204,8 @@ fn spawn(
                     if back.done.send(done).is_err() {
                         return;
                     }
-                    // If the socket is full, the task will wake up anyway. If it is closed, there is no task to wake.
+                    // If the socket is full, the task will wake up anyway. If it is closed, there
+                    // is no task to wake.
                     let _ = (&*back.bell).write(&[1]);
                 }
                 Ok(None) => {}
@@ -230,7 +231,8 @@ pub(crate) struct FileWorker {
     segment_bytes: u64,
     /// Number of jobs in this thread's queue.
     waiting: Arc<AtomicUsize>,
-    /// Files that are not published yet. `None` after a file ran out of space, until it is begun anew.
+    /// Files that are not published yet. `None` after a file ran out of space, until it is begun
+    /// anew.
     unnamed: BTreeMap<(ShardId, FileName), Option<File>>,
 }
 
@@ -239,7 +241,8 @@ impl FileWorker {
         FileWorker { segment_bytes, waiting: Arc::default(), unnamed: BTreeMap::new() }
     }
 
-    /// Pauses after a piece of a file, so that the log can use the device, unless other jobs wait for this thread.
+    /// Pauses after a piece of a file, so that the log can use the device, unless other jobs wait
+    /// for this thread.
     fn pause(&self, priority: &WritePriority, took: Duration, times: u32) {
         if self.waiting.load(Ordering::Relaxed) == 0 {
             priority.pause(took, times);
@@ -298,7 +301,8 @@ impl FileWorker {
         Ok(Some(Done { shard, completion, segment }))
     }
 
-    /// Prepares a segment, makes it durable under its name and returns it open; `None` if the disk is full.
+    /// Prepares a segment, makes it durable under its name and returns it open; `None` if the disk
+    /// is full.
     fn segment_prepare(
         &self,
         dir: &ShardDir,
@@ -340,7 +344,8 @@ impl FileWorker {
         direct::open_for_write(&dir.segment(number))
     }
 
-    /// Makes a new segment, filled with written zeros. It gets its name only when all of it is durable.
+    /// Makes a new segment, filled with written zeros. It gets its name only when all of it is
+    /// durable.
     fn make(
         &self,
         dir: &ShardDir,

@@ -1,6 +1,6 @@
-//! Decides whether a core may block until its log write is durable. Some disks are quick most of the time and stall now
-//! and then, for example if their writes are rate-limited. Such a disk would block everything that the core serves at
-//! each stall.
+//! Decides whether a core may block until its log write is durable. Some disks are quick most of
+//! the time and stall now and then, for example if their writes are rate-limited. Such a disk would
+//! block everything that the core serves at each stall.
 
 use std::time::{Duration, Instant};
 

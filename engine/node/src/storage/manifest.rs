@@ -1,5 +1,5 @@
-//! The manifest of a data directory: text, so that an operator can read it, with a checksum, so that edits are noticed.
-//! This file does no IO.
+//! The manifest of a data directory: text, so that an operator can read it, with a checksum, so
+//! that edits are noticed. This file does no IO.
 //!
 //! ```text
 //! starcite data directory 2
@@ -37,8 +37,8 @@ const VERSION: u32 = 2;
 /// Maximum number of members that found a cluster.
 pub const FOUNDERS_MAX: usize = model::config::NODES_MAX;
 
-/// The founding of a cluster: the same on every node, and never changed. The placement of a group chooses its first
-/// members from `members`.
+/// The founding of a cluster: the same on every node, and never changed. The placement of a group
+/// chooses its first members from `members`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Founding {
     /// A random number that all nodes of the cluster share; not 0.
@@ -68,7 +68,8 @@ impl Founding {
     }
 }
 
-/// The description of a data directory. Written when the directory is created, and again when it joins a cluster.
+/// The description of a data directory. Written when the directory is created, and again when it
+/// joins a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     /// The node it belongs to.
@@ -79,7 +80,8 @@ pub struct Manifest {
     pub made_at: u64,
     /// How sessions map to groups and shards.
     pub placement: Placement,
-    /// A random number for each shard's log. Clients never learn it, so no payload can imitate a part of the log.
+    /// A random number for each shard's log. Clients never learn it, so no payload can imitate a
+    /// part of the log.
     pub logs: Vec<u64>,
     /// The cluster that the directory belongs to; `None` before it joins one.
     pub founding: Option<Founding>,

@@ -1,4 +1,5 @@
-//! Reads the data directory of a server that is not running, or a copy of one. Changes nothing in it.
+//! Reads the data directory of a server that is not running, or a copy of one. Changes nothing in
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,5 +1,5 @@
-//! Reads a shard's files for [`shard::recovery`] before its core serves. The IO blocks, so it runs on a plain thread.
-//! This module does not interpret the bytes.
+//! Reads a shard's files for [`shard::recovery`] before its core serves. The IO blocks, so it runs
+//! on a plain thread. This module does not interpret the bytes.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -33,8 +33,8 @@ pub struct OpenError {
     pub text: String,
 }
 
-/// Opens a shard from its directory, and reports progress. `fresh` says that this is the shard's first start; an empty
-/// one is created then.
+/// Opens a shard from its directory, and reports progress. `fresh` says that this is the shard's
+/// first start; an empty one is created then.
 ///
 /// # Errors
 /// Files that cannot be read, are missing, or cannot be decoded.
@@ -97,8 +97,8 @@ fn drop_cached_log(dir: &ShardDir) -> Result<(), OpenError> {
     paths.try_for_each(|path| direct::drop_cached(&path).map_err(|error| failed(&path, &error)))
 }
 
-/// Adds up how many bytes [`open`] will read for some shards: their logs and newest checkpoints. Errors are left to
-/// `open`.
+/// Adds up how many bytes [`open`] will read for some shards: their logs and newest checkpoints.
+/// Errors are left to `open`.
 pub fn expect(data_dir: &Path, shards: impl Iterator<Item = ShardId>, progress: &StartProgress) {
     for shard in shards {
         let files = DiskFiles { dir: ShardDir::new(data_dir, shard), progress: progress.clone() };
@@ -185,8 +185,8 @@ fn remove(dir: &Path, paths: &[PathBuf]) -> Result<(), OpenError> {
     layout::sync_dir(dir).map_err(|error| failed(dir, &error))
 }
 
-/// The published files of a directory, and the paths of files that were never published. All other files are ignored,
-/// since they are not ours.
+/// The published files of a directory, and the paths of files that were never published. All other
+/// files are ignored, since they are not ours.
 pub(crate) fn list<N>(
     dir: &Path,
     parse: impl Fn(&str) -> Option<N>,

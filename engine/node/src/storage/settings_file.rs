@@ -1,6 +1,6 @@
-//! Keeps a copy of the operators' commands beside the data. So a node that starts with an old configuration knows at
-//! once which nodes to connect to and what operators want of it. The replicated log of the commands stays
-//! authoritative: the copy may be outdated or lost.
+//! Keeps a copy of the operators' commands beside the data. So a node that starts with an old
+//! configuration knows at once which nodes to connect to and what operators want of it. The
+//! replicated log of the commands stays authoritative: the copy may be outdated or lost.
 //!
 //! ```text
 //! starcite intent 1

@@ -29,7 +29,8 @@ fn node(name: &str) -> NodeName {
 const ANY: Wanted =
     Wanted { groups: Some(8), groups_default: 256, shards: None, shards_default: 3 };
 
-/// Expects that the directory is refused, with this exit status and a message that contains these words.
+/// Expects that the directory is refused, with this exit status and a message that contains these
+/// words.
 #[track_caller]
 fn refuses(path: &Path, wanted: Wanted, end: Fatal, words: &str) {
     let error = open(path, wanted).expect_err("it is refused");
@@ -52,7 +53,8 @@ fn makes_a_directory_once_and_finds_it_again() {
     assert_eq!(*again.manifest(), made, "nothing is made anew");
     assert_eq!(read_manifest(&path), Ok(Some(made.clone())), "also while it is held");
     drop(again);
-    // Another default for the shards changes nothing, and the actual number may be given explicitly.
+    // Another default for the shards changes nothing, and the actual number may be given
+    // explicitly.
     for wanted in [Wanted { shards_default: 7, ..ANY }, Wanted { shards: Some(3), ..ANY }] {
         assert_eq!(*open(&path, wanted).unwrap().manifest(), made);
     }

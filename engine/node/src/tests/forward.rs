@@ -1,4 +1,5 @@
-//! Requests and tails that two nodes forward to each other, from the view of one node. The test plays the other one.
+//! Requests and tails that two nodes forward to each other, from the view of one node. The test
+//! plays the other one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -98,7 +99,8 @@ fn no_tail_outlives_the_client_of_another_node() {
                 assert_eq!(said(&connection).await, opened);
             }
             until("they are open", || tails(&gateway) == 4).await;
-            // One tail is closed, one takes the number of another, two are lost with their connection.
+            // One tail is closed, one takes the number of another, two are lost with their
+            // connection.
             gateway.receive_client(OTHER, close(0));
             until("it is closed", || tails(&gateway) == 3).await;
             follow(&gateway, 1, "v");
@@ -219,7 +221,8 @@ fn the_node_that_serves_a_tail_learns_of_its_end() {
         tail.written(10);
         assert_eq!(tail.next().await, Some(TailMessage::Closed(TailEnd::Lost)));
         drop(tail);
-        // If there is no room for the open, the other node does not know the tail and needs no close.
+        // If there is no room for the open, the other node does not know the tail and needs no
+        // close.
         assert!(!gateway.clients().push(OTHER, filler.clone()));
         let rejected = gateway.follow(TailOpen { session: id("s"), cursor: Seq(0) });
         assert!(rt::timeout(Duration::from_millis(50), rejected).await.is_none());
@@ -269,7 +272,8 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
             let (answer, ()) = futures_lite::future::zip(gateway.call(request), serve).await;
             assert_eq!((answer, gateway.leader("s")), (reply, leader));
         }
-        // The other node does not lead any more, and is asked again only because there is no third one.
+        // The other node does not lead any more, and is asked again only because there is no third
+        // one.
         let serve = async {
             for reply in [Reply::NotLeader { leader: None }, refused()] {
                 let ticket = ticket_of(said(&connection).await);

@@ -40,8 +40,8 @@ fn one_of_three(temp: &TempDir) -> Settings {
     Settings { cluster, ..settings(temp.path(), 1, Some(1)) }
 }
 
-/// Runs such a node until `work` is done. `work` gets its gateway and its connections to the node that it asks first
-/// and to the third one.
+/// Runs such a node until `work` is done. `work` gets its gateway and its connections to the node
+/// that it asks first and to the third one.
 fn between<F: Future<Output = ()> + 'static>(
     work: impl Fn(Gateway, Peer, Peer) -> F + Send + Sync + 'static,
 ) {

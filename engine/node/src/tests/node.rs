@@ -80,7 +80,8 @@ pub(super) fn settings(data_dir: &Path, shards: u32, cores: Option<usize>) -> Se
     }
 }
 
-/// Opens all shards from the directory. There is only the log, since these tests write too little for a checkpoint.
+/// Opens all shards from the directory. There is only the log, since these tests write too little
+/// for a checkpoint.
 pub(super) fn open(settings: &Settings) -> Vec<(ShardId, Shard)> {
     (0..settings.placement.shards())
         .map(|number| {

@@ -1,4 +1,5 @@
-//! The watchdog interrupts a core that sleeps, ends the process if a core is dead, and ignores healthy ones.
+//! The watchdog interrupts a core that sleeps, ends the process if a core is dead, and ignores
+//! healthy ones.
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;

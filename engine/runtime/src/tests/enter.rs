@@ -6,7 +6,8 @@ use rustix::io::Errno;
 
 use crate::enter::enter;
 
-/// The result and the number of tries of a call that fails `refusals` times, with each of these errors in turn.
+/// The result and the number of tries of a call that fails `refusals` times, with each of these
+/// errors in turn.
 fn outcome(refusals: usize, errors: &[Errno]) -> (io::Result<usize>, usize) {
     let mut tries = 0;
     let outcome = enter(|| {

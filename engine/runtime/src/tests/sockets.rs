@@ -81,8 +81,8 @@ fn bytes_go_both_ways_though_one_end_is_slow() {
 
 #[test]
 fn a_reader_sees_the_end_that_came_with_the_last_bytes() {
-    // If one event reports data and the end of the stream, the first read is short, and the server must still read
-    // again.
+    // If one event reports data and the end of the stream, the first read is short, and the server
+    // must still read again.
     for pause in [false, true] {
         let (served, ()) = connected(
             |mut peer| {

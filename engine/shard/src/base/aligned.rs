@@ -1,13 +1,14 @@
-//! A growable buffer whose bytes begin on a block boundary, as direct IO demands. It needs no unsafe code: the vector
-//! behind it is one block longer than needed, and the bytes start at its first aligned address.
+//! A growable buffer whose bytes begin on a block boundary, as direct IO demands. It needs no
+//! unsafe code: the vector behind it is one block longer than needed, and the bytes start at its
+//! first aligned address.
 
 use model::limits::BLOCK_BYTES;
 
 /// Bytes that start at a multiple of [`BLOCK_BYTES`] in memory.
 ///
-/// Invariant: `bytes[start..]` begins on a block boundary. The vector never grows in place: it is replaced together
-/// with `start`, so the address cannot change unnoticed. Unused capacity is never touched, so a large buffer takes no
-/// memory until it is filled.
+/// Invariant: `bytes[start..]` begins on a block boundary. The vector never grows in place: it is
+/// replaced together with `start`, so the address cannot change unnoticed. Unused capacity is never
+/// touched, so a large buffer takes no memory until it is filled.
 pub struct AlignedBuffer {
     bytes: Vec<u8>,
     start: usize,

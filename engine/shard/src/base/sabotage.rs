@@ -1,5 +1,6 @@
-//! Fault injection: deliberate bugs, each of which breaks one invariant in the place that keeps it, to prove that the
-//! simulator finds it. They exist only with the feature `sabotage`, which no server enables.
+//! Fault injection: deliberate bugs, each of which breaks one invariant in the place that keeps it,
+//! to prove that the simulator finds it. They exist only with the feature `sabotage`, which no
+//! server enables.
 
 /// An invariant to break, here or in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,8 +26,8 @@ pub enum Sabotage {
     RepeatSnapshotNumbers,
     /// A snapshot lacks the tables that recognize retries.
     ForgetProducers,
-    /// A receiver of a snapshot fetches only events that it has not applied. Those in its memory are on no disk once
-    /// the log restarts after the snapshot.
+    /// A receiver of a snapshot fetches only events that it has not applied. Those in its memory
+    /// are on no disk once the log restarts after the snapshot.
     TrustMemory,
 }
 
@@ -46,9 +47,9 @@ impl Sabotage {
         Sabotage::TrustMemory,
     ];
 
-    /// All that can be detected in a whole cluster. `CutBehindSnapshot` is tested in `raft` alone. Entries after an
-    /// installed snapshot exist only between an append and the news of its commit, from a new leader whose commit index
-    /// is lower than that of the old one.
+    /// All that can be detected in a whole cluster. `CutBehindSnapshot` is tested in `raft` alone.
+    /// Entries after an installed snapshot exist only between an append and the news of its commit,
+    /// from a new leader whose commit index is lower than that of the old one.
     pub fn all() -> impl Iterator<Item = Sabotage> {
         let shows = |rule: &raft::Sabotage| *rule != raft::Sabotage::CutBehindSnapshot;
         let of_raft = raft::Sabotage::ALL.into_iter().filter(shows);

@@ -4,8 +4,8 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(u32);
 
-/// Values in one page. Growth allocates a page and moves nothing; a single vector would copy everything while appends
-/// wait.
+/// Values in one page. Growth allocates a page and moves nothing; a single vector would copy
+/// everything while appends wait.
 const PAGE: usize = 1024;
 
 /// Values in slots. A slot that was freed is used again.

@@ -1,4 +1,5 @@
-//! A set of slots of groups. A shard updates several such sets after each turn of a group, so they are bitmaps.
+//! A set of slots of groups. A shard updates several such sets after each turn of a group, so they
+//! are bitmaps.
 
 const WORD_BITS: usize = u64::BITS as usize;
 

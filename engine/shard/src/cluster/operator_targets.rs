@@ -1,5 +1,6 @@
-//! Operators' targets for the cluster: which nodes hold data, which are drained, and which lead which groups.
-//! `leadership` transfers leaderships accordingly, and `members` changes the members of groups.
+//! Operators' targets for the cluster: which nodes hold data, which are drained, and which lead
+//! which groups. `leadership` transfers leaderships accordingly, and `members` changes the members
+//! of groups.
 
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag};
 use model::doubling::Doublings;
@@ -12,12 +13,13 @@ use crate::cluster::{Cluster, tag};
 /// The operators' targets, as far as this node knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OperatorTargets {
-    /// Counts the targets that this node's shards were given. A shard's gauges show which of them it has.
+    /// Counts the targets that this node's shards were given. A shard's gauges show which of them
+    /// it has.
     pub number: u64,
     /// The version of the operators' commands that the targets follow from.
     pub seq: u64,
-    /// Whether the targets were ever known to be complete. Until then no group changes its members: that could undo the
-    /// latest command of an operator.
+    /// Whether the targets were ever known to be complete. Until then no group changes its members:
+    /// that could undo the latest command of an operator.
     pub complete: bool,
     /// The nodes that should hold data.
     pub write: Vec<DataNode>,

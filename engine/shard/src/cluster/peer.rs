@@ -1,5 +1,5 @@
-//! Messages between shards of different nodes. Any message may be lost, duplicated, delayed or reordered. If a
-//! connection is full, messages are dropped; the sender does not wait.
+//! Messages between shards of different nodes. Any message may be lost, duplicated, delayed or
+//! reordered. If a connection is full, messages are dropped; the sender does not wait.
 
 use bytes::Bytes;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
@@ -16,7 +16,8 @@ pub enum PeerMessage {
     },
     /// A pulse, for every shard of the receiver.
     Pulse(Pulse),
-    /// The sender's wall-clock time, for every shard of the receiver. Sent as long as sessions expire.
+    /// The sender's wall-clock time, for every shard of the receiver. Sent as long as sessions
+    /// expire.
     Clock(Micros),
     /// Nothing is left on the sender of sessions that were deleted up to an entry.
     Erased {
@@ -24,13 +25,13 @@ pub enum PeerMessage {
         /// The entry.
         index: Index,
     },
-    /// A message about a snapshot. It travels on a lane of its own, so that large transfers do not delay other
-    /// messages.
+    /// A message about a snapshot. It travels on a lane of its own, so that large transfers do not
+    /// delay other messages.
     Snapshot { group: GroupId, step: SnapshotStep },
 }
 
-/// A shard's pulse, sent at intervals. Quiet groups send no heartbeats and rely on it: when the pulses of a leader's
-/// node stop, its groups are woken.
+/// A shard's pulse, sent at intervals. Quiet groups send no heartbeats and rely on it: when the
+/// pulses of a leader's node stop, its groups are woken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pulse {
     /// The sender's shard.
@@ -41,14 +42,16 @@ pub struct Pulse {
     pub intent: u64,
     /// Whether the groups of the sender's shard can all commit and are caught up there.
     pub ready: bool,
-    /// Whether the sender transfers its leaderships away and accepts none: operators drain it, it is about to stop, or
-    /// it cannot lead well at the moment.
+    /// Whether the sender transfers its leaderships away and accepts none: operators drain it, it
+    /// is about to stop, or it cannot lead well at the moment.
     pub draining: bool,
-    /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the cluster is small.
+    /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the
+    /// cluster is small.
     pub rounds: u8,
 }
 
-/// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for lost parts.
+/// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for
+/// lost parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SnapshotStep {
     /// A node that has dropped a group's sessions asks its leader for a snapshot.
@@ -57,8 +60,8 @@ pub enum SnapshotStep {
     Offer {
         /// Identifies this snapshot among the sender's.
         number: u64,
-        /// The snapshot will end with this entry or a later one. Which one is decided when the receiver first asks for
-        /// frames.
+        /// The snapshot will end with this entry or a later one. Which one is decided when the
+        /// receiver first asks for frames.
         last: (Term, Index),
     },
     /// The receiver asks for the sessions' frames from this byte on.
@@ -86,7 +89,8 @@ pub enum SnapshotStep {
         /// The ranges of events, the most urgent first.
         wants: Vec<Want>,
     },
-    /// The requested events, in that order, as many as fit. Empty if the first of them cannot be sent.
+    /// The requested events, in that order, as many as fit. Empty if the first of them cannot be
+    /// sent.
     Events {
         /// The requester's number.
         number: u64,

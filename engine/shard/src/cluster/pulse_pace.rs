@@ -1,11 +1,12 @@
 //! How often a shard sends its pulse to one other node.
 //!
-//! A leader and the members of its groups need each other's pulse in every round: failover depends on it. All other
-//! nodes need it only for status and for operators' targets. They get it at once if it says something new, and otherwise
-//! so seldom that their number does not change what a shard sends. Each pulse says when the next one is due, so its
-//! receiver never has to guess the pace.
+//! A leader and the members of its groups need each other's pulse in every round: failover depends
+//! on it. All other nodes need it only for status and for operators' targets. They get it at once
+//! if it says something new, and otherwise so seldom that their number does not change what a shard
+//! sends. Each pulse says when the next one is due, so its receiver never has to guess the pace.
 
-/// Rounds for which a node gets every pulse once it has needed them. The shard renews that each second.
+/// Rounds for which a node gets every pulse once it has needed them. The shard renews that each
+/// second.
 const HURRIED_ROUNDS: u8 = 20;
 
 #[derive(Debug, Default)]
@@ -22,8 +23,8 @@ impl PulsePace {
         self.hurried = HURRIED_ROUNDS;
     }
 
-    /// Begins a round. If the node gets a pulse in it, returns in how many rounds it gets the next one at the latest.
-    /// `slow_rounds` is that number for a node that does not need every pulse.
+    /// Begins a round. If the node gets a pulse in it, returns in how many rounds it gets the next
+    /// one at the latest. `slow_rounds` is that number for a node that does not need every pulse.
     pub(crate) fn next_round(&mut self, slow_rounds: u8, is_news: bool) -> Option<u8> {
         let is_hurried = 0 < self.hurried;
         self.hurried = self.hurried.saturating_sub(1);

@@ -1,8 +1,10 @@
-//! Which node a request goes to: this node if it holds the session's group, else one that does, and then the node that
-//! is named as the leader. The decision is made here; the caller that has the connections carries it out.
+//! Which node a request goes to: this node if it holds the session's group, else one that does, and
+//! then the node that is named as the leader. The decision is made here; the caller that has the
+//! connections carries it out.
 //!
-//! A request that was surely not carried out may be retried on another node. One that may have been carried out may
-//! not, or it could take effect twice. The exceptions are reads, and appends that the session recognizes as duplicates.
+//! A request that was surely not carried out may be retried on another node. One that may have been
+//! carried out may not, or it could take effect twice. The exceptions are reads, and appends that
+//! the session recognizes as duplicates.
 
 use model::api::Reply;
 use model::ask::RetrySafety;
@@ -14,22 +16,24 @@ use crate::cluster::timing::Timing;
 
 /// Monotonic microseconds to look for a leader while too few nodes are connected to elect one.
 pub const TIMEOUT_WITHOUT_QUORUM_MICROS: u64 = 2_000_000;
-/// The same while enough nodes are connected: they are only busy, and the client still waits. The refusal reaches the
-/// client shortly before its timeout.
+/// The same while enough nodes are connected: they are only busy, and the client still waits. The
+/// refusal reaches the client shortly before its timeout.
 pub const TIMEOUT_WITH_QUORUM_MICROS: u64 = ANSWER_SECONDS * 1_000_000 - 500_000;
 const _: () = assert!(TIMEOUT_WITHOUT_QUORUM_MICROS < TIMEOUT_WITH_QUORUM_MICROS);
-// Once enough nodes are up to elect a leader, a pulse shows it, and a candidate stands within two election timeouts.
+// Once enough nodes are up to elect a leader, a pulse shows it, and a candidate stands within two
+// election timeouts.
 const _: () = assert!(
     Timing::DEFAULT.pulse_micros + 2 * Timing::DEFAULT.election_micros()
         < TIMEOUT_WITHOUT_QUORUM_MICROS
 );
-/// Monotonic microseconds of the first pause: after a leadership transfer, the new leader needs a few writes of its log
-/// before it leads.
+/// Monotonic microseconds of the first pause: after a leadership transfer, the new leader needs a
+/// few writes of its log before it leads.
 const PAUSE_MICROS_MIN: u64 = 2_000;
-/// The longest pause: an election takes longer than a transfer. Each pause is twice as long as the one before.
+/// The longest pause: an election takes longer than a transfer. Each pause is twice as long as the
+/// one before.
 const PAUSE_MICROS_MAX: u64 = 16_000;
-/// A request that has waited for long pauses for this fraction of that time: retries of many waiting requests would
-/// slow the nodes down that they wait for.
+/// A request that has waited for long pauses for this fraction of that time: retries of many
+/// waiting requests would slow the nodes down that they wait for.
 const PAUSE_SHARE: u64 = 32;
 
 /// What the caller does next with a request.
@@ -39,8 +43,8 @@ pub enum Step {
     Here,
     /// Ask another node.
     There(NameTag),
-    /// Ask a node that should not hold the group, but may still hold it. The number selects one of them, in order. If
-    /// there is no such node, the outcome is [`StepOutcome::Unreached`].
+    /// Ask a node that should not hold the group, but may still hold it. The number selects one of
+    /// them, in order. If there is no such node, the outcome is [`StepOutcome::Unreached`].
     Anyone(usize),
     /// Wait for so many microseconds, then report [`StepOutcome::Waited`].
     Wait(u64),
@@ -78,7 +82,8 @@ pub struct Route {
     asked: Vec<NameTag>,
     /// The node that was last named as the leader.
     leader: Option<NameTag>,
-    /// How many nodes were asked that should not hold the group, and whether one was since the last pause.
+    /// How many nodes were asked that should not hold the group, and whether one was since the last
+    /// pause.
     strayed: (usize, bool),
     /// Monotonic microseconds of the next pause.
     /// Invariant: `PAUSE_MICROS_MIN` doubled some times, and never more than `PAUSE_MICROS_MAX`.
@@ -120,7 +125,8 @@ impl Route {
         }
     }
 
-    /// Sets whether enough nodes are connected to elect a leader. If so, the request waits as long as its client.
+    /// Sets whether enough nodes are connected to elect a leader. If so, the request waits as long
+    /// as its client.
     pub fn note_quorum(&mut self, is_connected: bool) {
         self.timeout =
             if is_connected { TIMEOUT_WITH_QUORUM_MICROS } else { TIMEOUT_WITHOUT_QUORUM_MICROS };
@@ -170,9 +176,9 @@ impl Route {
         }
     }
 
-    /// The answer for the client. If the request may have been carried out, a second node may refuse it because of the
-    /// first attempt's effect, or because it does not know that effect yet. Such a refusal says nothing about the
-    /// outcome, so the client gets `RaftTimeout`.
+    /// The answer for the client. If the request may have been carried out, a second node may
+    /// refuse it because of the first attempt's effect, or because it does not know that effect
+    /// yet. Such a refusal says nothing about the outcome, so the client gets `RaftTimeout`.
     pub fn answer(&self, reply: Reply) -> Reply {
         match reply {
             Reply::Refused(_) if self.may_be_done => Refusal::from(Code::RaftTimeout).into(),

@@ -1,10 +1,11 @@
-//! Detects a shard that stalls again and again, since its core gets too little CPU. Such a shard answers late for all
-//! groups that it leads, yet sends enough heartbeats that no other node takes over.
+//! Detects a shard that stalls again and again, since its core gets too little CPU. Such a shard
+//! answers late for all groups that it leads, yet sends enough heartbeats that no other node takes
+//! over.
 
 use model::limits::{PACE_WINDOW_MS, SLOW_PAUSE_MS_MAX, SLOW_PAUSE_MS_MIN, STILL_MS};
 
-/// Consecutive windows with stalls before a shard counts as starved. If the load is the same on all nodes, the others
-/// stall by then too, and have reported it.
+/// Consecutive windows with stalls before a shard counts as starved. If the load is the same on all
+/// nodes, the others stall by then too, and have reported it.
 const STARVED_WINDOWS: u32 = 3;
 
 /// Measures the gaps between a shard's ticks. Times are monotonic microseconds.

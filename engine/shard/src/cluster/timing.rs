@@ -5,8 +5,8 @@
 pub struct Timing {
     /// Monotonic microseconds of one tick of a group's Raft node.
     pub tick_micros: u64,
-    /// Ticks without a leader's message after which a follower stands for election. The actual timeout is random, up to
-    /// twice as long.
+    /// Ticks without a leader's message after which a follower stands for election. The actual
+    /// timeout is random, up to twice as long.
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
@@ -14,7 +14,8 @@ pub struct Timing {
     pub quiet_ticks: u32,
     /// Monotonic microseconds between a shard's pulses.
     pub pulse_micros: u64,
-    /// How many of the nodes that share no group with a shard get its pulse in one such round, on average. At least 1.
+    /// How many of the nodes that share no group with a shard get its pulse in one such round, on
+    /// average. At least 1.
     pub spare_pulses: usize,
 }
 

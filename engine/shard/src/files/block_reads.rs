@@ -1,5 +1,5 @@
-//! Reads of sealed blocks and of the archive, a bounded number at a time. Each tail or page has at most one pending
-//! read, so the queues are bounded by the tails and pages of the shard.
+//! Reads of sealed blocks and of the archive, a bounded number at a time. Each tail or page has at
+//! most one pending read, so the queues are bounded by the tails and pages of the shard.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -38,12 +38,13 @@ pub(crate) struct PendingRead {
     pub(crate) extent: Extent,
     /// The reader has all events up to here.
     pub(crate) cursor: Seq,
-    /// The last event that the reader needs. A block is read whole all the same; an archive has no blocks.
+    /// The last event that the reader needs. A block is read whole all the same; an archive has no
+    /// blocks.
     pub(crate) last: Seq,
 }
 
-/// Reads in flight and reads that wait for their turn. An archive may take seconds, so its reads have a queue of their
-/// own and do not delay reads from disk.
+/// Reads in flight and reads that wait for their turn. An archive may take seconds, so its reads
+/// have a queue of their own and do not delay reads from disk.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     next: u64,
@@ -136,7 +137,8 @@ impl Reads {
         (pending, events)
     }
 
-    /// Completes a read from the archive. Returns the pending read, and the events after its cursor.
+    /// Completes a read from the archive. Returns the pending read, and the events after its
+    /// cursor.
     pub(crate) fn archive_done(
         &mut self,
         read: ReadId,

@@ -1,14 +1,15 @@
-//! A checkpoint: the state of all sessions of a shard at one moment, so that earlier log segments can be recycled.
+//! A checkpoint: the state of all sessions of a shard at one moment, so that earlier log segments
+//! can be recycled.
 //!
 //! ```text
 //!  head frame | session frame | ... | end frame (sessions u64, magic) | zeros to a whole block
 //! ```
 //!
-//! The newest events are not in the sessions' frames. They are in the chunk that the same flush wrote. Its directory
-//! completes the sessions' extents when the checkpoint is loaded.
+//! The newest events are not in the sessions' frames. They are in the chunk that the same flush
+//! wrote. Its directory completes the sessions' extents when the checkpoint is loaded.
 //!
-//! A snapshot from another node is stored in the same format: its head names one group, and its sessions' extents are
-//! complete.
+//! A snapshot from another node is stored in the same format: its head names one group, and its
+//! sessions' extents are complete.
 
 use std::sync::Arc;
 
@@ -30,12 +31,14 @@ const HEAD_MAGIC: &[u8; 8] = b"STARCKPT";
 const END_MAGIC: &[u8; 8] = b"STARCKND";
 /// The format that the first release reads.
 const FORMAT: u16 = 2;
-/// The same with flags after each group and sections after each session. Used as soon as a group has a command that the
-/// first release does not know.
+/// The same with flags after each group and sections after each session. Used as soon as a group
+/// has a command that the first release does not know.
 const FORMAT_LATER: u16 = 3;
-/// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives of ids.
+/// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives
+/// of ids.
 const FORMAT_ENDING: u16 = 4;
-/// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided or was dropped.
+/// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided
+/// or was dropped.
 const FORMAT_DIVIDED: u16 = 5;
 
 /// The state of the shard as a whole.
@@ -67,14 +70,16 @@ pub struct GroupMark {
     pub vote: Option<NodeId>,
     /// Its members as of the last entry applied.
     pub membership: Arc<Membership>,
-    /// Whether the group has a command that the first release does not know. If so, all its members can decode such
-    /// commands.
+    /// Whether the group has a command that the first release does not know. If so, all its members
+    /// can decode such commands.
     pub has_later_commands: bool,
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
-    /// Whether the group has left this node and its sessions were dropped. Entries after `index` do not count then.
+    /// Whether the group has left this node and its sessions were dropped. Entries after `index` do
+    /// not count then.
     pub is_dropped: bool,
-    /// It decides which sessions the group has. Their frames may name a group that was divided from it later.
+    /// It decides which sessions the group has. Their frames may name a group that was divided from
+    /// it later.
     pub lineage: Lineage,
 }
 

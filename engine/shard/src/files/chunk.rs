@@ -8,9 +8,9 @@
 //!  trailer:    magic | directory offset u64 | directory bytes u64 | directory entries u64 | crc32 u32 | zero u32
 //! ```
 //!
-//! A block holds consecutive events of one session. It has at most [`CHUNK_BLOCK_BYTES`], unless a single event is
-//! larger. It names its shard, chunk, session and first seq, so a read notices a block that was written to the wrong
-//! place.
+//! A block holds consecutive events of one session. It has at most [`CHUNK_BLOCK_BYTES`], unless a
+//! single event is larger. It names its shard, chunk, session and first seq, so a read notices a
+//! block that was written to the wrong place.
 
 mod erase;
 
@@ -135,8 +135,8 @@ pub(crate) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     });
 }
 
-/// Ends a directory that begins at this offset and has so many entries. Pads the file so that the trailer ends on a
-/// block boundary. `offset` is where `out` will begin in the file.
+/// Ends a directory that begins at this offset and has so many entries. Pads the file so that the
+/// trailer ends on a block boundary. `offset` is where `out` will begin in the file.
 pub(crate) fn put_trailer(
     out: &mut Vec<u8>,
     offset: u64,

@@ -1,13 +1,16 @@
-//! A flush moves events from memory to a sealed chunk, and writes the state of all sessions to a checkpoint, so that
-//! memory and log segments can be reused. It runs in small slices between the turns of the shard.
+//! A flush moves events from memory to a sealed chunk, and writes the state of all sessions to a
+//! checkpoint, so that memory and log segments can be reused. It runs in small slices between the
+//! turns of the shard.
 //!
-//! 1. A flush begins. Its checkpoint shows this moment: the applied index of every group. From then on, a session is
-//!    captured before it changes. The others are captured in id order, some each turn. A captured session is a frame of
-//!    the checkpoint and a run of events that are still in memory.
+//! 1. A flush begins. Its checkpoint shows this moment: the applied index of every group. From then
+//!    on, a session is captured before it changes. The others are captured in id order, some each
+//!    turn. A captured session is a frame of the checkpoint and a run of events that are still in
+//!    memory.
 //! 2. The runs are written to the chunk, the frames to the checkpoint.
-//! 3. The chunk is published, then the checkpoint. A crash before that leaves files that nothing refers to.
-//! 4. The sessions get the new extents and their events leave memory, some each turn. Log segments that the checkpoint
-//!    covers are released, and the previous checkpoint is removed.
+//! 3. The chunk is published, then the checkpoint. A crash before that leaves files that nothing
+//!    refers to.
+//! 4. The sessions get the new extents and their events leave memory, some each turn. Log segments
+//!    that the checkpoint covers are released, and the previous checkpoint is removed.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -80,7 +83,8 @@ enum Stage {
     Unerased,
     /// The rest of the captured data is being written.
     Drain,
-    /// The chunk's directory is being written. It begins at this offset and has the entries before `next`.
+    /// The chunk's directory is being written. It begins at this offset and has the entries before
+    /// `next`.
     Directory {
         begin: u64,
         next: usize,
@@ -253,8 +257,8 @@ impl Flush {
         }
     }
 
-    /// Notes that one of the files is durable under its name. After the checkpoint, returns the place before which log
-    /// segments can be recycled.
+    /// Notes that one of the files is durable under its name. After the checkpoint, returns the
+    /// place before which log segments can be recycled.
     pub(crate) fn published(&mut self, file: FileName, ops: &mut Vec<DiskOp>) -> Option<LogFloor> {
         let job = self.job.as_mut()?;
         match file {
@@ -286,8 +290,8 @@ impl Flush {
         &self.marks
     }
 
-    /// Abandons a flush, since there was no room for a file. What it wrote is removed; memory and log stay as they are.
-    /// Does nothing if the file belongs to a flush that was abandoned before.
+    /// Abandons a flush, since there was no room for a file. What it wrote is removed; memory and
+    /// log stay as they are. Does nothing if the file belongs to a flush that was abandoned before.
     pub(crate) fn give_up(
         &mut self,
         machine: &mut Machine,
@@ -356,7 +360,8 @@ impl Job {
                 is_last = false;
                 break;
             }
-            // A group that began after that moment is covered as far as the ancestor that had its sessions.
+            // A group that began after that moment is covered as far as the ancestor that had its
+            // sessions.
             let parent = |group: &GroupId| machine.divisions.placement.parent(*group);
             let mut groups = std::iter::successors(Some(key.0), parent);
             let mark = groups.find_map(|group| mark_of(&self.marks, group));
@@ -377,8 +382,8 @@ impl Job {
         }
     }
 
-    /// Writes the next sessions that are yet to be erased. They come after the deletions: one that is written as
-    /// complete has put its session among them by then.
+    /// Writes the next sessions that are yet to be erased. They come after the deletions: one that
+    /// is written as complete has put its session among them by then.
     fn put_unerased(&mut self, machine: &Machine) {
         if self.is_full() {
             return;
@@ -484,7 +489,8 @@ impl Job {
         }
     }
 
-    /// Gives some sessions their new extents and drops the flushed events from memory. Returns whether all are done.
+    /// Gives some sessions their new extents and drops the flushed events from memory. Returns
+    /// whether all are done.
     fn install(&mut self, machine: &mut Machine, next: usize) -> bool {
         let mut left = CHECKPOINT_BYTES_PER_TURN;
         let mut place = next;

@@ -1,5 +1,6 @@
-//! Reports the activity of sessions to watches: at most once a second for each session. What happened within that second
-//! is reported at its end, so the last report of a session always names its newest event.
+//! Reports the activity of sessions to watches: at most once a second for each session. What
+//! happened within that second is reported at its end, so the last report of a session always names
+//! its newest event.
 
 use std::collections::{BTreeMap, VecDeque};
 

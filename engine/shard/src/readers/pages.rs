@@ -1,5 +1,5 @@
-//! Requests that take more than one turn: a page of events that are partly on disk, or a page of sessions where few
-//! match.
+//! Requests that take more than one turn: a page of events that are partly on disk, or a page of
+//! sessions where few match.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -169,7 +169,8 @@ struct Scan {
     groups: Vec<GroupId>,
     rows: Vec<SessionRow>,
     bytes: usize,
-    /// In a list by activity, the first ones of the sessions that were looked at: one more than the page has.
+    /// In a list by activity, the first ones of the sessions that were looked at: one more than the
+    /// page has.
     recent: BTreeSet<(Reverse<Micros>, SessionId, Slot)>,
 }
 
@@ -210,8 +211,8 @@ impl Lists {
         }
     }
 
-    /// Continues the list that has waited longest. It checks fewer sessions while writes are in flight. When a list
-    /// ends, `led` gives the ranges of the groups that this node still leads.
+    /// Continues the list that has waited longest. It checks fewer sessions while writes are in
+    /// flight. When a list ends, `led` gives the ranges of the groups that this node still leads.
     pub(crate) fn work(
         &mut self,
         sessions: &Sessions,

@@ -1,6 +1,6 @@
-//! Tails: each has a cursor and a window. Replay and live are one operation: whenever the session has an event after
-//! the cursor and the window has room, the next events are sent, from memory or from a sealed block. Nothing is
-//! buffered for a slow reader: it reads from the session later.
+//! Tails: each has a cursor and a window. Replay and live are one operation: whenever the session
+//! has an event after the cursor and the window has room, the next events are sent, from memory or
+//! from a sealed block. Nothing is buffered for a slow reader: it reads from the session later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -128,7 +128,8 @@ impl Tails {
         tails.swap_remove(place);
     }
 
-    /// Closes the tails of groups that have left this node or have no leader. Their clients resume on another node.
+    /// Closes the tails of groups that have left this node or have no leader. Their clients resume
+    /// on another node.
     pub(crate) fn close_groups(&mut self, groups: &BTreeSet<GroupId>, machine: &mut Machine) {
         let is_there =
             |(_, tail): &(&TailId, &Tail)| groups.contains(&machine.sessions.get(tail.slot).group);
@@ -139,8 +140,8 @@ impl Tails {
         groups.iter().for_each(|group| self.end_watches_of_contexts(*group));
     }
 
-    /// Closes the tails of a session that was deleted, or that now belongs to another tenant: their clients must be
-    /// authorized again.
+    /// Closes the tails of a session that was deleted, or that now belongs to another tenant: their
+    /// clients must be authorized again.
     pub(crate) fn close_session(&mut self, slot: Slot, end: TailEnd, machine: &mut Machine) {
         for id in machine.sessions.get(slot).tails.clone() {
             self.end(id, end, machine);
@@ -191,7 +192,8 @@ impl Tails {
         }
     }
 
-    /// Returns why the tail ends, if it does: events after the cursor are missing, or there will be none.
+    /// Returns why the tail ends, if it does: events after the cursor are missing, or there will be
+    /// none.
     fn pump_one(
         &mut self,
         id: TailId,
@@ -204,7 +206,8 @@ impl Tails {
         while tail.fetching.is_none() && tail.cursor < session.last_seq {
             let next = tail.cursor.next();
             let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
-            // The size of a block's events is not known before it is read. A block may exceed the window by itself.
+            // The size of a block's events is not known before it is read. A block may exceed the
+            // window by itself.
             let bytes = source.session.hot_event(next).map_or(1, |event| event.json.len() as u64);
             if 0 < tail.owed && TAIL_WINDOW_BYTES < tail.owed + bytes {
                 tail.stalled_since.get_or_insert(monotonic);

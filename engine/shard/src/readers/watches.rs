@@ -1,6 +1,7 @@
-//! Watches: report changes to the sessions of a group, or to one context or conversation, as this replica applies them.
-//! Each entry is applied once, so each change is reported once, whichever node leads. Nothing is replayed: a watch that
-//! cannot report a change ends, and its client must read the present state.
+//! Watches: report changes to the sessions of a group, or to one context or conversation, as this
+//! replica applies them. Each entry is applied once, so each change is reported once, whichever
+//! node leads. Nothing is replayed: a watch that cannot report a change ends, and its client must
+//! read the present state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +48,8 @@ impl OpenWatch {
         })
     }
 
-    /// Whether a message of its subject is for it. It may watch one half of a group that has yet to divide.
+    /// Whether a message of its subject is for it. It may watch one half of a group that has yet to
+    /// divide.
     fn wants(&self, message: &TailMessage) -> bool {
         let (Some(range), TailMessage::Change(change)) = (self.watch.range(), message) else {
             return true;
@@ -100,8 +102,9 @@ impl Watches {
 }
 
 impl Tails {
-    /// Opens a watch once this replica has applied every write that was acknowledged before. From now on the watch
-    /// misses nothing. A watch of a context or conversation first gets its present progress.
+    /// Opens a watch once this replica has applied every write that was acknowledged before. From
+    /// now on the watch misses nothing. A watch of a context or conversation first gets its present
+    /// progress.
     pub(crate) fn open_watch(
         &mut self,
         id: TailId,
@@ -123,7 +126,8 @@ impl Tails {
         self.watches.insert(id, OpenWatch { watch, placement, groups: vec![group], owed: 0 });
     }
 
-    /// Has the watches of a group go on, from the entry that divides it, with the halves that have their sessions.
+    /// Has the watches of a group go on, from the entry that divides it, with the halves that have
+    /// their sessions.
     pub(crate) fn divide_watches(&mut self, parent: GroupId, child: HashRange) {
         for id in self.watches.find(|watch| watch.groups.contains(&parent)) {
             let mut open = self.watches.remove(id).expect("it was just found");
@@ -146,7 +150,8 @@ impl Tails {
         self.watches.by_subject.contains_key(subject)
     }
 
-    /// Whether any watch is open for a context or conversation. Those sort between groups and activity.
+    /// Whether any watch is open for a context or conversation. Those sort between groups and
+    /// activity.
     pub(crate) fn watches_contexts(&self) -> bool {
         let groups = Subject::Group(GroupId(u32::MAX));
         let mut others = self.watches.by_subject.range(groups..);
@@ -190,8 +195,8 @@ impl Tails {
         self.end_watches_if(|watch| watch.groups.contains(&group));
     }
 
-    /// Ends the watches of contexts and conversations in a group without a leader. They may change on other nodes, and
-    /// a client must not take silence for a lack of changes.
+    /// Ends the watches of contexts and conversations in a group without a leader. They may change
+    /// on other nodes, and a client must not take silence for a lack of changes.
     pub(crate) fn end_watches_of_contexts(&mut self, group: GroupId) {
         self.end_watches_if(|watch| watch.groups.contains(&group) && watch.watch.range().is_none());
     }

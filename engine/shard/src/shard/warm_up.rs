@@ -1,5 +1,5 @@
-//! The work of a shard after its files are read, before it runs at full speed: it applies the entries in its log, in
-//! bounded turns like all others, and then builds the index for lists.
+//! The work of a shard after its files are read, before it runs at full speed: it applies the
+//! entries in its log, in bounded turns like all others, and then builds the index for lists.
 
 use model::ids::Now;
 use model::limits::{INDEXED_PER_TURN, LIST_PARTS_BESIDE_WRITES};
@@ -7,8 +7,8 @@ use model::limits::{INDEXED_PER_TURN, LIST_PARTS_BESIDE_WRITES};
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
-/// Monotonic microseconds for which the index waits for groups that have no leader or are behind. Their entries may
-/// create many sessions, which are faster to add to the index together.
+/// Monotonic microseconds for which the index waits for groups that have no leader or are behind.
+/// Their entries may create many sessions, which are faster to add to the index together.
 const INDEX_WAIT_MICROS_MAX: u64 = 10_000_000;
 
 /// The progress of that work.

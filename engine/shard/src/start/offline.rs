@@ -1,5 +1,6 @@
-//! Reads the sessions of a shard whose server does not run, for programs that copy them elsewhere. Like everything in
-//! this crate it does no IO: the caller reads the files and passes their bytes to an [`Opening`].
+//! Reads the sessions of a shard whose server does not run, for programs that copy them elsewhere.
+//! Like everything in this crate it does no IO: the caller reads the files and passes their bytes
+//! to an [`Opening`].
 
 use std::collections::BTreeSet;
 
@@ -35,9 +36,9 @@ pub struct StoredSession<'a> {
 }
 
 impl Opening {
-    /// The sessions of these founding groups and their descendants, with the effect of all entries in the log. That includes entries that this replica
-    /// cannot know to be committed: no acknowledged event may be missing. The records of the groups must have been
-    /// read.
+    /// The sessions of these founding groups and their descendants, with the effect of all entries
+    /// in the log. That includes entries that this replica cannot know to be committed: no
+    /// acknowledged event may be missing. The records of the groups must have been read.
     ///
     /// # Errors
     /// A command that cannot be decoded.
@@ -80,8 +81,8 @@ impl StoredSessions {
         all.filter(|stored| self.is_wanted(stored.session.group))
     }
 
-    /// The session that stores an event for one of them, and the last event that it stores for it. For a fork this may
-    /// be another session.
+    /// The session that stores an event for one of them, and the last event that it stores for it.
+    /// For a fork this may be another session.
     pub fn source(&self, session: &SessionId, seq: Seq) -> Option<(StoredSession<'_>, Seq)> {
         let slot = self.machine.sessions.find(session.as_str())?;
         let Source { id, session, last } = self.machine.source(slot, seq)?;
@@ -129,7 +130,8 @@ impl<'a> StoredSession<'a> {
         self.session.last_seq
     }
 
-    /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq order.
+    /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq
+    /// order.
     pub fn extents(&self) -> &'a [Extent] {
         &self.session.extents
     }

@@ -1,6 +1,6 @@
-//! Recovers a shard from its files, in this order: the checkpoint, the directory of the chunk that was written with it,
-//! the log after it, and the installed snapshots that the log refers to. The caller reads the files and passes their
-//! bytes in.
+//! Recovers a shard from its files, in this order: the checkpoint, the directory of the chunk that
+//! was written with it, the log after it, and the installed snapshots that the log refers to. The
+//! caller reads the files and passes their bytes in.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,8 @@ struct GroupLog {
     /// The last entry whose effect the sessions have, and the members as of it.
     floor: (Term, Index),
     membership: Arc<Membership>,
-    /// The snapshot file that has this state, if it came from another node and no checkpoint covers it.
+    /// The snapshot file that has this state, if it came from another node and no checkpoint covers
+    /// it.
     snapshot: Option<u64>,
     /// By index. There may be holes until the end of the log is read.
     entries: BTreeMap<Index, (Term, Content)>,
@@ -214,8 +215,9 @@ impl Opening {
         }
     }
 
-    /// The content of an entry. If commands exceed a share of the memory for events, further ones stay on disk: it may
-    /// take long until they are known to be committed, and only applied events can leave memory.
+    /// The content of an entry. If commands exceed a share of the memory for events, further ones
+    /// stay on disk: it may take long until they are known to be committed, and only applied events
+    /// can leave memory.
     fn command(&mut self, payload: &[u8], place: LogPlace) -> Result<Content, String> {
         if payload.is_empty() {
             return Ok(Content::NoOp);
@@ -229,7 +231,8 @@ impl Opening {
         Ok(Content::Command(Arc::from(payload)))
     }
 
-    /// Snapshot files that must be loaded once the log is read, in this order: a parent before its children.
+    /// Snapshot files that must be loaded once the log is read, in this order: a parent before its
+    /// children.
     pub fn snapshots(&self) -> Vec<u64> {
         self.groups.values().filter_map(|log| log.snapshot).collect()
     }
@@ -269,7 +272,8 @@ impl Opening {
             }
             self.machine.install(id, session);
         }
-        // They were deleted while this node was away, or went to a group that was divided from this one.
+        // They were deleted while this node was away, or went to a group that was divided from this
+        // one.
         for id in missing.keys() {
             self.machine.remove_missing(id);
         }
@@ -279,11 +283,11 @@ impl Opening {
         Ok(head.chunks)
     }
 
-    /// Selects files that can be removed at once: nothing refers to them, and nothing ever will. `files` are all files
-    /// of the shard except its log.
+    /// Selects files that can be removed at once: nothing refers to them, and nothing ever will.
+    /// `files` are all files of the shard except its log.
     ///
-    /// This never selects snapshots or the chunks that came with them: a late batch of the previous run may reach the
-    /// disk after its log was read, and refer to one.
+    /// This never selects snapshots or the chunks that came with them: a late batch of the previous
+    /// run may reach the disk after its log was read, and refer to one.
     pub fn removable(&self, files: &[FileName]) -> Vec<FileName> {
         let removable = |name: &FileName| match name {
             FileName::Chunk(file) => !files.contains(&FileName::Snapshot(*file)),
@@ -313,8 +317,8 @@ impl Opening {
         self.groups.values().any(|log| log.newest_members().members().any(|id| id != own))
     }
 
-    /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers the lives of ids, and
-    /// its entries after them.
+    /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers
+    /// the lives of ids, and its entries after them.
     pub(crate) fn into_history(self) -> (Machine, Vec<(GroupId, bool, Vec<Entry>)>) {
         let divisions = &self.machine.divisions;
         let history = |(group, mut log): (GroupId, GroupLog)| {
@@ -324,8 +328,8 @@ impl Opening {
         (self.machine, logs)
     }
 
-    /// Completes the shard. `files` are all its files except the log and those already removed. The shard removes those
-    /// that nothing refers to, once no late write can refer to them either.
+    /// Completes the shard. `files` are all its files except the log and those already removed. The
+    /// shard removes those that nothing refers to, once no late write can refer to them either.
     ///
     /// # Panics
     /// If a snapshot was not loaded.
@@ -358,7 +362,8 @@ impl Opening {
             groups.push(open_group(&self.options, id, log, entries, exists));
         }
         let (number, chunks) = (self.head.as_ref().map(|head| head.number), self.chunks);
-        // No file number is reused: a record that refers to the first file may still be in flight to the log.
+        // No file number is reused: a record that refers to the first file may still be in flight
+        // to the log.
         let newest = files.iter().map(|name| name.number()).max().unwrap_or(0);
         let flush = Flush::new(identity, number, chunks, newest);
         let wal = Wal::new(identity, self.options.segment_bytes, recovered);
@@ -376,8 +381,9 @@ fn open_group(
     exists: bool,
 ) -> Group {
     let snapshot = Snapshot { last: log.floor, membership: log.membership };
-    // A torn end of the log may have been acknowledged, and a disk that reported a sync too early may have lost the end
-    // without a trace. So a node that restarts asks the other members before it votes, whatever its log looks like.
+    // A torn end of the log may have been acknowledged, and a disk that reported a sync too early
+    // may have lost the end without a trace. So a node that restarts asks the other members before
+    // it votes, whatever its log looks like.
     let tail_uncertain = exists.then_some(Life(options.life));
     let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
     let mut group = Group::open(options, id, restored);
@@ -408,8 +414,8 @@ impl GroupLog {
         }
     }
 
-    /// Takes a hard state from the log. The checkpoint's may be newer: it has the accepted state, and is published
-    /// without waiting for the log.
+    /// Takes a hard state from the log. The checkpoint's may be newer: it has the accepted state,
+    /// and is published without waiting for the log.
     fn promised(&mut self, hard_state: HardState) {
         let known = self.hard_state;
         let is_newer =
@@ -438,16 +444,18 @@ impl GroupLog {
         }
     }
 
-    /// The entries after the floor, once the log is read to its end. Stops at the first entry that is not part of the
-    /// same history.
+    /// The entries after the floor, once the log is read to its end. Stops at the first entry that
+    /// is not part of the same history.
     ///
-    /// Entries that are not were replaced, in a segment that is gone, or by entries that were applied before they were
-    /// durable here: a quorum has those. An older history has a lower term than the entries that replaced it, or its
-    /// beginning was replaced and is missing. The log's entry at the floor itself proves nothing. It may belong to an
-    /// older history although the entries after it do not, since the floor's entry was durable in the checkpoint and
-    /// never written to the log again.
+    /// Entries that are not were replaced, in a segment that is gone, or by entries that were
+    /// applied before they were durable here: a quorum has those. An older history has a lower term
+    /// than the entries that replaced it, or its beginning was replaced and is missing. The log's
+    /// entry at the floor itself proves nothing. It may belong to an older history although the
+    /// entries after it do not, since the floor's entry was durable in the checkpoint and never
+    /// written to the log again.
     ///
-    /// A group that does not exist yet has no floor. Its entries begin after the one of its parent that makes it.
+    /// A group that does not exist yet has no floor. Its entries begin after the one of its parent
+    /// that makes it.
     fn history(&mut self, exists: bool) -> Vec<Entry> {
         let first = self.entries.keys().next().filter(|_| !exists);
         let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));

@@ -1,5 +1,5 @@
-//! Opens a shard from its files: checkpoint, chunks, log, snapshots, and files to remove. The server, simulated nodes
-//! and the crash tests all use this code; only the files differ.
+//! Opens a shard from its files: checkpoint, chunks, log, snapshots, and files to remove. The
+//! server, simulated nodes and the crash tests all use this code; only the files differ.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -51,8 +51,8 @@ pub trait Files {
     /// If the disk fails.
     fn sync_log(&self) -> Result<(), Self::Error>;
 
-    /// Removes segments in this order, and makes each removal durable before the next. Then removes the other files,
-    /// and all that were never published.
+    /// Removes segments in this order, and makes each removal durable before the next. Then removes
+    /// the other files, and all that were never published.
     ///
     /// # Errors
     /// If the disk fails.
@@ -102,7 +102,8 @@ pub struct Read {
     pub counts: (usize, u64),
 }
 
-/// Reads a shard's files, with the log records of the selected founding groups and their descendants.
+/// Reads a shard's files, with the log records of the selected founding groups and their
+/// descendants.
 ///
 /// # Errors
 /// Files that cannot be read, are missing or are damaged.
@@ -242,8 +243,8 @@ fn load_checkpoint<F: Files>(
     Ok(())
 }
 
-/// Checks both ends of a chunk. So a file that is missing, truncated or from elsewhere is noticed at the start, not at
-/// the first read.
+/// Checks both ends of a chunk. So a file that is missing, truncated or from elsewhere is noticed
+/// at the start, not at the first read.
 fn open_chunk<F: Files>(
     files: &F,
     identity: LogIdentity,

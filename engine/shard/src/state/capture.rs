@@ -1,4 +1,5 @@
-//! Copies the state of sessions for a running flush before they change, so that its checkpoint shows one moment.
+//! Copies the state of sessions for a running flush before they change, so that its checkpoint
+//! shows one moment.
 
 use std::collections::VecDeque;
 
@@ -29,8 +30,8 @@ pub(crate) struct Run {
 }
 
 impl Capture {
-    /// The number of the running flush. A session that is created while it runs is marked with it, and so is not
-    /// captured.
+    /// The number of the running flush. A session that is created while it runs is marked with it,
+    /// and so is not captured.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }

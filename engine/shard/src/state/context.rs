@@ -1,7 +1,9 @@
-//! Contexts and conversations: the state that a session has beside its log if one of the two older APIs created it.
+//! Contexts and conversations: the state that a session has beside its log if one of the two older
+//! APIs created it.
 //!
-//! Its messages are the session's events. A context's window lists the messages that a model is to be shown. It changes
-//! with every append, and a policy shortens it when its tokens exceed the trigger.
+//! Its messages are the session's events. A context's window lists the messages that a model is to
+//! be shown. It changes with every append, and a policy shortens it when its tokens exceed the
+//! trigger.
 
 mod apply;
 mod codec;

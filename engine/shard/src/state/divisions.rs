@@ -1,8 +1,9 @@
 //! Which groups exist on this shard, and which sessions each of them has. See [`model::doubling`].
 //!
-//! A group that is not a founding one begins here in one of two ways: its parent applies the entry that divides it, or
-//! its snapshot is installed. In the second case the parent may still be before that entry. The parent then has a
-//! *gap*: the child's sessions are newer than its own, and it skips its entries for them.
+//! A group that is not a founding one begins here in one of two ways: its parent applies the entry
+//! that divides it, or its snapshot is installed. In the second case the parent may still be before
+//! that entry. The parent then has a *gap*: the child's sessions are newer than its own, and it
+//! skips its entries for them.
 
 use std::collections::BTreeMap;
 
@@ -74,8 +75,8 @@ impl Divisions {
         groups.into_iter().find(|group| self.exists(*group)).expect("founding groups exist")
     }
 
-    /// The group that has a hash slot, as far as this shard knows. It may not exist here: a snapshot of its parent
-    /// has shown the division.
+    /// The group that has a hash slot, as far as this shard knows. It may not exist here: a
+    /// snapshot of its parent has shown the division.
     pub(crate) fn home_of_slot(&self, hash_slot: u32) -> GroupId {
         self.placement.group_of_slot(hash_slot, self.range(self.nearest(hash_slot)).doublings)
     }
@@ -135,8 +136,8 @@ impl Machine {
         Divided::Made(child)
     }
 
-    /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it takes its sessions
-    /// and deletions from the ancestor that had them here.
+    /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it
+    /// takes its sessions and deletions from the ancestor that had them here.
     pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage) {
         let placement = self.divisions.placement;
         let ancestor = (!self.divisions.exists(group)).then(|| self.divisions.nearest(group.0));
@@ -161,7 +162,8 @@ impl Machine {
         let slots = self.by_group.remove(&ancestor).unwrap_or_default();
         let (moved, kept): (Vec<Slot>, Vec<Slot>) =
             slots.into_iter().partition(|slot| moves(self.sessions.id(*slot).as_str()));
-        // A running flush need not capture them: a checkpoint's lineages say where its sessions belong.
+        // A running flush need not capture them: a checkpoint's lineages say where its sessions
+        // belong.
         for slot in &moved {
             self.sessions.get_mut(*slot).group = group;
             if let Some(archiving) = &mut self.archiving {

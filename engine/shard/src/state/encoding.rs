@@ -147,8 +147,8 @@ pub(crate) fn put_dedupe_table(out: &mut Vec<u8>, remembered: &DedupeTable) {
     }
 }
 
-/// Decodes the sessions whose frames are complete, from the frames of another node's snapshot. Returns the bytes that
-/// those took; `None` if a frame is invalid.
+/// Decodes the sessions whose frames are complete, from the frames of another node's snapshot.
+/// Returns the bytes that those took; `None` if a frame is invalid.
 pub(crate) fn take_contents(bytes: &[u8], contents: &mut Contents) -> Option<usize> {
     let mut rest = Take(bytes);
     loop {

@@ -1,5 +1,5 @@
-//! Closes and deletes sessions. A deleted session leaves the index at once, and its id can be used again. It keeps its
-//! slot until no flush and no snapshot needs its former state.
+//! Closes and deletes sessions. A deleted session leaves the index at once, and its id can be used
+//! again. It keeps its slot until no flush and no snapshot needs its former state.
 
 pub(crate) mod deletions;
 pub(crate) mod expiry;
@@ -134,8 +134,8 @@ impl Machine {
         self.sessions.unlink(id)
     }
 
-    /// Frees the memory of some deleted sessions, unless a snapshot needs their slots. No flush may be running. Returns
-    /// their slots.
+    /// Frees the memory of some deleted sessions, unless a snapshot needs their slots. No flush may
+    /// be running. Returns their slots.
     pub(crate) fn free_deleted(&mut self) -> Vec<Slot> {
         let is_free = |slot: &Slot| {
             let group = self.sessions.get(*slot).group;
@@ -188,8 +188,8 @@ impl Machine {
         Applied::Noted
     }
 
-    /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If not, it belongs to a
-    /// group that was divided from the snapshot's.
+    /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If
+    /// not, it belongs to a group that was divided from the snapshot's.
     pub(crate) fn remove_missing(&mut self, id: &SessionId) -> (Slot, bool) {
         let slot = self.remove(id.as_str());
         let is_deleted = self.divisions.home(id.as_str()) == self.sessions.get(slot).group;
@@ -199,15 +199,16 @@ impl Machine {
         (slot, is_deleted)
     }
 
-    /// Replaces the deletions of a group by those of a snapshot. `skips_entries` is set if the snapshot may take the place
-    /// of entries that this node has in its log and never applied.
+    /// Replaces the deletions of a group by those of a snapshot. `skips_entries` is set if the
+    /// snapshot may take the place of entries that this node has in its log and never applied.
     pub(crate) fn replace_deletions(
         &mut self,
         group: GroupId,
         deletions: Vec<(Key, Record)>,
         skips_entries: bool,
     ) {
-        // Those entries may hold any session that is erased elsewhere. A pass for one of them renews the whole log.
+        // Those entries may hold any session that is erased elsewhere. A pass for one of them
+        // renews the whole log.
         let erased =
             deletions.iter().find(|(_, record)| skips_entries && record.erased_at.is_some());
         if let Some((key, _)) = erased {

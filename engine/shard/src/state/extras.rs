@@ -1,5 +1,5 @@
-//! Fields that few sessions need. They came after the first release: a session's frame has them as sections after the
-//! other fields, and only once every member of the group can decode them.
+//! Fields that few sessions need. They came after the first release: a session's frame has them as
+//! sections after the other fields, and only once every member of the group can decode them.
 //!
 //! ```text
 //!  section:  tag u16 | length u32 | bytes
@@ -28,7 +28,8 @@ pub struct Extras {
     pub archive: Option<u64>,
     /// The latest batch of each producer: its last `producer_seq`, its first seq and its digest.
     pub batches: DedupeTable,
-    /// Whether the session's history is still being imported. Until it is complete, the session refuses appends.
+    /// Whether the session's history is still being imported. Until it is complete, the session
+    /// refuses appends.
     pub importing: bool,
     /// The state of a context or conversation beside its log.
     pub(crate) context: Option<Context>,

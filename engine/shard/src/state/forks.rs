@@ -1,4 +1,5 @@
-//! Forks that share events. A fork stores only its own events, and reads the earlier ones from its *base*.
+//! Forks that share events. A fork stores only its own events, and reads the earlier ones from its
+//! *base*.
 //!
 //! ```text
 //!  chat     1 ... 17 18 ... 40
@@ -6,8 +7,8 @@
 //!  fork of it                ` 26 ...         shared: 25, base: fork
 //! ```
 //!
-//! So every block, in memory, on disk or in a snapshot, belongs to one session, and storage knows nothing of forks.
-//! [`crate::state::forks::keepers`] says what happens when a base is deleted.
+//! So every block, in memory, on disk or in a snapshot, belongs to one session, and storage knows
+//! nothing of forks. [`crate::state::forks::keepers`] says what happens when a base is deleted.
 
 pub(crate) mod keepers;
 mod sharers;
@@ -32,7 +33,8 @@ pub(crate) type Life = (SessionId, u64);
 pub(crate) struct Sharing {
     /// The session stores no event up to this one.
     pub(crate) shared: Seq,
-    /// The session that stores the event `shared`. A deleted session gives it up when no fork reads through it.
+    /// The session that stores the event `shared`. A deleted session gives it up when no fork reads
+    /// through it.
     pub(crate) base: Option<Life>,
     /// Names the tree of forks: when its first session was created. Two trees may have one number.
     pub(crate) tree: u64,
@@ -147,8 +149,8 @@ impl Machine {
         outcome
     }
 
-    /// Where a reader of a session finds an event. `None` while this replica catches up from a snapshot, and has a fork
-    /// without the events of its base.
+    /// Where a reader of a session finds an event. `None` while this replica catches up from a
+    /// snapshot, and has a fork without the events of its base.
     pub(crate) fn source(&self, slot: Slot, seq: Seq) -> Option<Source<'_>> {
         let mut last = self.sessions.get(slot).last_seq;
         for place in self.sessions.chain(slot) {

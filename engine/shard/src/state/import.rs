@@ -1,4 +1,5 @@
-//! Imports sessions with their history, records how far sessions are archived, and moves sessions to another tenant.
+//! Imports sessions with their history, records how far sessions are archived, and moves sessions
+//! to another tenant.
 
 mod restore;
 
@@ -14,8 +15,8 @@ use crate::state::session::{DedupeEntry, DedupeTable, Session, event_cost};
 use crate::state::sessions::Slot;
 
 impl Machine {
-    /// Creates a session with its first events, or appends the next ones. The HTTP layer has checked the command's
-    /// content.
+    /// Creates a session with its first events, or appends the next ones. The HTTP layer has
+    /// checked the command's content.
     pub(crate) fn import(&mut self, group: GroupId, part: &Import) -> Applied {
         let id = part.session.as_str();
         let slot = match (self.sessions.find(id), &part.made) {
@@ -90,7 +91,8 @@ impl Machine {
         })
     }
 
-    /// Advances how far sessions are archived. Within one archive this never goes back; another archive begins anew.
+    /// Advances how far sessions are archived. Within one archive this never goes back; another
+    /// archive begins anew.
     pub(crate) fn mark_archived(
         &mut self,
         group: GroupId,

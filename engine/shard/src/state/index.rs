@@ -1,6 +1,6 @@
-//! An index of sessions for lists: pairs of a key and a session, ordered by key, then by the session's id. They are
-//! stored in runs of a few hundred pairs, so a change moves few of them. The index is built from the sessions and is
-//! never written to disk.
+//! An index of sessions for lists: pairs of a key and a session, ordered by key, then by the
+//! session's id. They are stored in runs of a few hundred pairs, so a change moves few of them. The
+//! index is built from the sessions and is never written to disk.
 
 pub(crate) mod list_keys;
 
@@ -39,8 +39,8 @@ struct PairPosition {
 }
 
 impl KeyIndex {
-    /// Adds the pairs of many sessions. The sessions come in the order of their ids, after all that are in the index,
-    /// so no ids need to be compared.
+    /// Adds the pairs of many sessions. The sessions come in the order of their ids, after all that
+    /// are in the index, so no ids need to be compared.
     pub(crate) fn extend(&mut self, mut pairs: Vec<Pair>) {
         // Pairs with the same key keep their order.
         pairs.sort_by_key(|(key, _)| *key);

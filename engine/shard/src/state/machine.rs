@@ -1,5 +1,5 @@
-//! The state machine: applies the commands of all groups of a shard in log order. Its decisions depend only on
-//! replicated state, so every replica comes to the same outcome.
+//! The state machine: applies the commands of all groups of a shard in log order. Its decisions
+//! depend only on replicated state, so every replica comes to the same outcome.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,8 @@ pub(crate) struct Machine {
     life: u64,
     /// The present time in monotonic microseconds. No outcome of a command depends on it.
     pub(crate) clock: u64,
-    /// When sessions must be looked at whose runs may be silent, or that have expired: in monotonic microseconds.
+    /// When sessions must be looked at whose runs may be silent, or that have expired: in monotonic
+    /// microseconds.
     pub(crate) times: Timetable,
     /// When sessions expire, in wall-clock microseconds.
     pub(crate) expiries: Timetable,
@@ -179,7 +180,8 @@ impl Machine {
         if !divisions.placement.contains(divisions.range(group), hash_slot) {
             return Some(Applied::Moved);
         }
-        // The session lies in a gap. Other replicas have carried the command out, and a snapshot has brought the result.
+        // The session lies in a gap. Other replicas have carried the command out, and a snapshot
+        // has brought the result.
         (divisions.nearest(hash_slot) != group).then(|| UNKNOWN.into())
     }
 
@@ -239,8 +241,8 @@ impl Machine {
         }
     }
 
-    /// Finds a session of the given API: the sessions' own or one of the two older ones. None of them shows the
-    /// sessions of the others, or those that have ended.
+    /// Finds a session of the given API: the sessions' own or one of the two older ones. None of
+    /// them shows the sessions of the others, or those that have ended.
     pub(crate) fn find(&self, id: &str, kind: Option<Kind>) -> Option<Slot> {
         let is_shown = |slot: &Slot| {
             let session = self.sessions.get(*slot);
@@ -305,8 +307,8 @@ impl Machine {
         self.by_group.get(&group).map_or(&[], Vec::as_slice)
     }
 
-    /// Installs a session from another replica's snapshot, in place of an earlier state of the same session. Its tails
-    /// continue.
+    /// Installs a session from another replica's snapshot, in place of an earlier state of the same
+    /// session. Its tails continue.
     pub(crate) fn install(&mut self, id: SessionId, mut session: Session) -> Slot {
         assert!(self.capture.number() == 0, "no flush looks at sessions that are replaced");
         let sent = self.frames.values().any(|frames| frames.group() == session.group);
@@ -420,13 +422,14 @@ pub(crate) fn attempt(
     Attempt { expected_seq, dedupe, epoch, fingerprint, run }
 }
 
-/// The later of two times. A new leader's clock may be behind that of the previous leader, but the times that clients
-/// see never go back.
+/// The later of two times. A new leader's clock may be behind that of the previous leader, but the
+/// times that clients see never go back.
 pub(crate) fn later(known: Micros, at: u64) -> Micros {
     known.max(Micros(at))
 }
 
-/// The event's JSON for clients: built once and shared by all readers. `at` is the text of its time.
+/// The event's JSON for clients: built once and shared by all readers. `at` is the text of its
+/// time.
 pub(crate) fn event_json(seq: u64, fragment: &str, at: &str) -> Bytes {
     let mut number = itoa::Buffer::new();
     let pieces = ["{\"seq\":", number.format(seq), ",", fragment, ",\"inserted_at\":\"", at, "\"}"];

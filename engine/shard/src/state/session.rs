@@ -50,8 +50,8 @@ pub struct Session {
     pub hidden: bool,
     /// Whether it takes no more events.
     pub closed: bool,
-    /// The number of this life of its id; see [`model::ending`]. 0 for the first one, if it began before the group
-    /// numbered them.
+    /// The number of this life of its id; see [`model::ending`]. 0 for the first one, if it began
+    /// before the group numbered them.
     pub life: u64,
     /// The `seq` of the newest event.
     pub last_seq: Seq,
@@ -69,7 +69,8 @@ pub struct Session {
     pub(crate) tails: Vec<TailId>,
     /// The last checkpoint that has captured its state; see `flush`.
     pub(crate) captured: u64,
-    /// Tells it apart from all other sessions that this process has had in memory. It rises with their order.
+    /// Tells it apart from all other sessions that this process has had in memory. It rises with
+    /// their order.
     pub(crate) born: u64,
     /// Bytes counted for it in the budget for sessions, without its fixed part.
     pub(crate) counted_bytes: u64,
@@ -77,8 +78,9 @@ pub struct Session {
     pub(crate) extras: Option<Box<Extras>>,
 }
 
-/// Where a range of a session's events is stored. It goes from `first` to the next extent, or to the events in memory.
-/// It is a block of a sealed chunk, or an archive if the events have left the disk.
+/// Where a range of a session's events is stored. It goes from `first` to the next extent, or to
+/// the events in memory. It is a block of a sealed chunk, or an archive if the events have left the
+/// disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
     /// The first event's seq.
@@ -102,7 +104,8 @@ impl Extent {
         (self.chunk == 0).then_some(ArchiveId(self.offset))
     }
 
-    /// In a snapshot's list of archived ranges, marks where events that the nodes hold begin. No archive has the id 0.
+    /// In a snapshot's list of archived ranges, marks where events that the nodes hold begin. No
+    /// archive has the id 0.
     fn on_nodes(first: Seq) -> Extent {
         Extent::in_archive(first, ArchiveId(0))
     }
@@ -307,8 +310,9 @@ impl Session {
         self.extras.as_ref()?.forked_from.as_ref()
     }
 
-    /// Decides about an append without changing anything: first `expected_seq`, then the entry of the producer or key,
-    /// then whether the session is closed, then whether its run is active, then the next seq.
+    /// Decides about an append without changing anything: first `expected_seq`, then the entry of
+    /// the producer or key, then whether the session is closed, then whether its run is active,
+    /// then the next seq.
     ///
     /// # Errors
     /// The conflict, as the public API defines it.
@@ -363,7 +367,8 @@ impl Session {
         }
     }
 
-    /// The latest append of each producer, outside runs or in one. `None` for a run that the session does not remember.
+    /// The latest append of each producer, outside runs or in one. `None` for a run that the
+    /// session does not remember.
     pub(crate) fn producers_of(&self, run: Option<RunId>) -> Option<&DedupeTable> {
         match run {
             None => Some(&self.producers),
@@ -499,7 +504,8 @@ impl Session {
         freed
     }
 
-    /// The `seq` up to which this archive has all events. The progress of another archive does not count.
+    /// The `seq` up to which this archive has all events. The progress of another archive does not
+    /// count.
     pub(crate) fn archived_in(&self, archive: ArchiveId) -> Seq {
         let marked = self.extras.as_ref().and_then(|extras| extras.archive);
         if marked == Some(archive.0) { self.archived_seq } else { Seq(0) }
@@ -510,8 +516,8 @@ impl Session {
         self.extras.as_ref().is_some_and(|extras| extras.archive == Some(archive.0))
     }
 
-    /// The last event that may leave the disk since the archive has it. The archive's newest object is still being
-    /// extended, from the events on disk.
+    /// The last event that may leave the disk since the archive has it. The archive's newest object
+    /// is still being extended, from the events on disk.
     pub(crate) fn evictable(&self, archive: ArchiveId) -> Seq {
         Seq(self.archived_in(archive).0 / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)
     }
@@ -528,8 +534,8 @@ impl Session {
         self.extents.get(place + 1).map_or(self.hot_first(), |next| next.first)
     }
 
-    /// The ranges of its events that only archives hold, for a snapshot: where each range begins, and where events that
-    /// the nodes hold continue.
+    /// The ranges of its events that only archives hold, for a snapshot: where each range begins,
+    /// and where events that the nodes hold continue.
     pub(crate) fn archived_places(&self) -> Vec<Extent> {
         let mut places: Vec<Extent> = Vec::new();
         if self.extents.iter().all(|extent| extent.archive().is_none()) {
@@ -574,10 +580,11 @@ pub struct DedupeEntry {
     pub fingerprint: [u8; 16],
 }
 
-/// A bounded table from name to [`DedupeEntry`]. When it is full, a new name replaces the one with the oldest event.
+/// A bounded table from name to [`DedupeEntry`]. When it is full, a new name replaces the one with
+/// the oldest event.
 ///
-/// It is a sorted vector: most sessions have one or two producers, and a single node of a tree would cost more memory
-/// than all of them.
+/// It is a sorted vector: most sessions have one or two producers, and a single node of a tree
+/// would cost more memory than all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DedupeTable {
     entries: Vec<(Box<str>, DedupeEntry)>,

@@ -1,5 +1,5 @@
-//! Counts what sessions hold in memory beside their events: ids, titles, metadata, and the tables that recognize
-//! retries.
+//! Counts what sessions hold in memory beside their events: ids, titles, metadata, and the tables
+//! that recognize retries.
 
 use model::ids::SessionId;
 
@@ -11,8 +11,8 @@ use crate::state::sessions::Slot;
 /// Bytes that the allocator and the indexes need for one name or text.
 pub(crate) const OVERHEAD: usize = 32;
 
-/// Bytes of a session without title, metadata and tables. Its id is in one index, and in the keys by which lists find
-/// it.
+/// Bytes of a session without title, metadata and tables. Its id is in one index, and in the keys
+/// by which lists find it.
 pub(crate) fn fixed_bytes(id: &str) -> u64 {
     let named = size_of::<SessionId>() + id.len() + OVERHEAD;
     (size_of::<Session>() + size_of::<Keys>() + 2 * named) as u64

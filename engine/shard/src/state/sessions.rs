@@ -1,4 +1,5 @@
-//! All sessions of a shard: an index by id, an index for the filters of lists, and slots that never move.
+//! All sessions of a shard: an index by id, an index for the filters of lists, and slots that never
+//! move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
@@ -24,7 +25,8 @@ pub(crate) struct Sessions {
     names: Slab<Name>,
     keys: KeyIndex,
     indexed: Indexed,
-    /// Deleted sessions that still have their slots, since a running flush or snapshot may need their former state.
+    /// Deleted sessions that still have their slots, since a running flush or snapshot may need
+    /// their former state.
     gone: BTreeSet<Slot>,
     /// Sessions that were ever inserted.
     born: u64,
@@ -35,8 +37,8 @@ pub(crate) struct Sessions {
 enum Indexed {
     #[default]
     All,
-    /// Those up to an id, or none yet. The others are added in the order of their ids. To find a position for every key
-    /// of each new session would take many times as long.
+    /// Those up to an id, or none yet. The others are added in the order of their ids. To find a
+    /// position for every key of each new session would take many times as long.
     UpTo(Option<SessionId>),
 }
 
@@ -144,7 +146,8 @@ impl Sessions {
         self.find(id.as_str()) == Some(slot) && self.get(slot).born == born
     }
 
-    /// Updates the index for a session. Must be called when a field that lists filter by has changed.
+    /// Updates the index for a session. Must be called when a field that lists filter by has
+    /// changed.
     pub(crate) fn mark(&mut self, id: &str) {
         let entry = self.index.get_mut(id).expect("the session is there");
         let (slot, session) = (entry.slot, self.slab.get(entry.slot));
@@ -187,7 +190,8 @@ impl Sessions {
         self.names.get(slot).keys.held_bytes()
     }
 
-    /// Visits sessions in byte order of their ids, after `cursor` or from the first, until the visitor breaks.
+    /// Visits sessions in byte order of their ids, after `cursor` or from the first, until the
+    /// visitor breaks.
     pub(crate) fn visit(
         &mut self,
         cursor: Option<&str>,
@@ -214,8 +218,9 @@ impl Sessions {
         self.index.range::<str, _>((start, Bound::Unbounded))
     }
 
-    /// The sessions that a list must check, in byte order of their ids, after `cursor` or from the first. These are the
-    /// sessions that meet the list's rarest condition, or all if no condition has a key.
+    /// The sessions that a list must check, in byte order of their ids, after `cursor` or from the
+    /// first. These are the sessions that meet the list's rarest condition, or all if no condition
+    /// has a key.
     pub(crate) fn candidates<'a>(
         &'a self,
         query: &'a ListFilter,

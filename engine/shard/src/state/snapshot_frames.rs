@@ -1,5 +1,6 @@
-//! Encodes the sessions of one group as of one moment, for a snapshot, in slices while the group continues. A session
-//! that is about to change before its turn is encoded first, so all frames show the same moment.
+//! Encodes the sessions of one group as of one moment, for a snapshot, in slices while the group
+//! continues. A session that is about to change before its turn is encoded first, so all frames
+//! show the same moment.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ use crate::state::sessions::{Sessions, Slot};
 pub(crate) struct Frames {
     /// The last entry that was applied at that moment.
     at: Place,
-    /// The position of the next session in the group's list, and where the sessions of that moment end. The list keeps
-    /// the slots of deleted sessions as long as there are frames.
+    /// The position of the next session in the group's list, and where the sessions of that moment
+    /// end. The list keeps the slots of deleted sessions as long as there are frames.
     place: usize,
     end: usize,
     /// When the first and the last session were born that are not encoded yet.
@@ -27,7 +28,8 @@ pub(crate) struct Frames {
     early: BTreeSet<Slot>,
     /// Their frames, until the receiver fetches them.
     ahead: Vec<u8>,
-    /// Whether the frames of changed sessions exceeded their bound. The state of that moment is lost then.
+    /// Whether the frames of changed sessions exceeded their bound. The state of that moment is
+    /// lost then.
     is_lost: bool,
     /// The last deletion that was encoded. Deletions come after the sessions.
     deletion: Option<Key>,
@@ -36,8 +38,8 @@ pub(crate) struct Frames {
 }
 
 impl Frames {
-    /// Begins with the present sessions of a group, in the order of their creation. The group may number the lives of
-    /// ids.
+    /// Begins with the present sessions of a group, in the order of their creation. The group may
+    /// number the lives of ids.
     pub(crate) fn begin(
         at: Place,
         lineage: &[(Term, Index)],
@@ -70,7 +72,8 @@ impl Frames {
         self.at.group
     }
 
-    /// Encodes a session that is about to change, unless that is done or the session was created later.
+    /// Encodes a session that is about to change, unless that is done or the session was created
+    /// later.
     pub(crate) fn take(&mut self, id: &str, slot: Slot, session: &Session) {
         let waits = self.rest.is_some_and(|(first, last)| (first..=last).contains(&session.born));
         if session.group != self.at.group || self.is_lost || !waits || !self.early.insert(slot) {
@@ -83,8 +86,8 @@ impl Frames {
         }
     }
 
-    /// The next frames, about [`SNAPSHOT_PART_BYTES`] of them; empty after the last. `None` if too many sessions
-    /// changed before their frames were fetched.
+    /// The next frames, about [`SNAPSHOT_PART_BYTES`] of them; empty after the last. `None` if too
+    /// many sessions changed before their frames were fetched.
     pub(crate) fn next(
         &mut self,
         group: &[Slot],
@@ -128,7 +131,8 @@ impl Frames {
         self.deletion = last.cloned().or(self.deletion.take());
     }
 
-    /// Appends a frame. Extents differ between replicas, so a frame has only the ranges that the archive alone holds.
+    /// Appends a frame. Extents differ between replicas, so a frame has only the ranges that the
+    /// archive alone holds.
     fn put(&mut self, id: &str, session: &Session) {
         #[cfg(feature = "sabotage")]
         if self.forgets {

@@ -1,5 +1,6 @@
-//! Times at which sessions must be looked at. Each session has one at most. It may be too early: the code that looks at
-//! the session then sets the next time. So an append does not have to move it.
+//! Times at which sessions must be looked at. Each session has one at most. It may be too early:
+//! the code that looks at the session then sets the next time. So an append does not have to move
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

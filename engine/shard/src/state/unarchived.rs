@@ -1,5 +1,5 @@
-//! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked, so a server without
-//! one has no cost.
+//! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked,
+//! so a server without one has no cost.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
@@ -15,8 +15,8 @@ use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
 
-/// The state for one archive. While the archive is unavailable, a million sessions may wait for it, so no request
-/// visits all of them.
+/// The state for one archive. While the archive is unavailable, a million sessions may wait for it,
+/// so no request visits all of them.
 #[derive(Debug)]
 pub(crate) struct Archiving {
     archive: ArchiveId,
@@ -26,15 +26,15 @@ pub(crate) struct Archiving {
     marked: VecDeque<Mark>,
     /// The number of requests from the archiver.
     looks: u64,
-    /// The last session of the previous page, for sessions with events and for the others: each continues where it
-    /// stopped.
+    /// The last session of the previous page, for sessions with events and for the others: each
+    /// continues where it stopped.
     last: [Option<(GroupId, Slot)>; 2],
     /// `None` once all sessions were visited.
     first_look: Option<FirstLook>,
 }
 
-/// The first scan visits all sessions twice, some each turn: first to find since when the archive may lack
-/// changes, then to find what it may lack.
+/// The first scan visits all sessions twice, some each turn: first to find since when the archive
+/// may lack changes, then to find what it may lack.
 #[derive(Debug, Default)]
 struct FirstLook {
     /// The time of the newest change.
@@ -50,7 +50,8 @@ struct FirstLook {
 struct Backlog {
     /// The number of events that it lacks, for each session that has any.
     events: BTreeMap<Slot, u64>,
-    /// Sessions whose row may have changed since it was archived. A row is all of a session but its events.
+    /// Sessions whose row may have changed since it was archived. A row is all of a session but its
+    /// events.
     rows: BTreeMap<Slot, RowProgress>,
     /// The sessions that are in either map.
     sessions_count: u64,
@@ -68,14 +69,15 @@ struct Mark {
     at: u64,
 }
 
-/// The progress of a changed row. The group's leader writes it to the archive, and then has a mark replicated.
+/// The progress of a changed row. The group's leader writes it to the archive, and then has a mark
+/// replicated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RowProgress {
     Changed,
     /// The archiver was given its present state.
     Given,
-    /// It was marked, but perhaps for an earlier state. The number is that of the archiver's last request. A leader has
-    /// the row written again at the next request.
+    /// It was marked, but perhaps for an earlier state. The number is that of the archiver's last
+    /// request. A leader has the row written again at the next request.
     Marked(u64),
 }
 
@@ -83,16 +85,18 @@ enum RowProgress {
 const SESSIONS_PER_TURN: usize = 512;
 /// Requests for which a member that does not lead remembers a row that was marked.
 const LOOKS_AFTER_MARK: u64 = 3;
-/// The least time for which it remembers the row: an archiver with a backlog requests page after page.
+/// The least time for which it remembers the row: an archiver with a backlog requests page after
+/// page.
 const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
 /// Rows without new events get this share of a page, as a divisor.
 const SHARE_OF_ROWS: usize = 4;
 /// Bytes of titles, metadata and contexts in one page; the last one may exceed it.
 const BYTES_PER_LOOK: u64 = 4 * 1024 * 1024;
-/// Sessions that one request skips, since their ids are still being erased or they are on the page already.
+/// Sessions that one request skips, since their ids are still being erased or they are on the page
+/// already.
 const PASSED_PER_LOOK: usize = 16 * 1024;
-/// Microseconds for which a changed row may have waited for the archive when the node stopped, without an event that
-/// shows it.
+/// Microseconds for which a changed row may have waited for the archive when the node stopped,
+/// without an event that shows it.
 const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
 
 impl Machine {
@@ -107,15 +111,16 @@ impl Machine {
         self.note_row_to_archive(id, slot);
     }
 
-    /// Records a change of a session's row that does not affect how lists find it, or a new session.
+    /// Records a change of a session's row that does not affect how lists find it, or a new
+    /// session.
     pub(crate) fn note_row_to_archive(&mut self, id: &str, slot: Slot) {
         if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
             archiving.note_row(slot, self.sessions.get(slot));
         }
     }
 
-    /// Records a row that a snapshot has brought. The snapshot does not say whether the sender had archived its last
-    /// change, however old that is.
+    /// Records a row that a snapshot has brought. The snapshot does not say whether the sender had
+    /// archived its last change, however old that is.
     pub(crate) fn note_installed_row(&mut self, slot: Slot) {
         let (id, session) = (self.sessions.id(slot).as_str(), self.sessions.get(slot));
         if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION)
@@ -125,7 +130,8 @@ impl Machine {
         }
     }
 
-    /// Records that a session was marked as archived, whether or not that advanced its `archived_seq`.
+    /// Records that a session was marked as archived, whether or not that advanced its
+    /// `archived_seq`.
     pub(crate) fn note_marked(&mut self, slot: Slot) {
         let session = self.sessions.get(slot);
         let Some(archiving) = &mut self.archiving else { return };
@@ -168,8 +174,8 @@ impl Machine {
         false
     }
 
-    /// The next sessions that are not completely archived, of the groups that `led` selects. The first scan must be
-    /// complete.
+    /// The next sessions that are not completely archived, of the groups that `led` selects. The
+    /// first scan must be complete.
     pub(crate) fn unarchived(
         &mut self,
         ask: Unarchived,
@@ -246,8 +252,8 @@ impl Machine {
 }
 
 impl Session {
-    /// Whether two states of a session have the same row. Messages change a context's row without a trace in these
-    /// fields.
+    /// Whether two states of a session have the same row. Messages change a context's row without a
+    /// trace in these fields.
     pub(crate) fn has_row_of(&self, other: &Session) -> bool {
         let fields = |it: &Session| (it.life, it.updated_at, it.version, it.hidden, it.closed);
         fields(self) == fields(other)
@@ -323,17 +329,18 @@ impl Archiving {
         self.backlogs.entry(group).or_default()
     }
 
-    /// Whether a session's row was never written, or has changed since a time. Earlier versions did not archive the
-    /// state of contexts.
+    /// Whether a session's row was never written, or has changed since a time. Earlier versions did
+    /// not archive the state of contexts.
     fn may_lack_row(&self, session: &Session, since: Micros) -> bool {
         let has_changed = since <= session.updated_at && !session.is_as_created();
         has_changed || session.context().is_some() || !session.is_marked_in(self.archive)
     }
 
-    /// Records a changed row. The change may be an expiry, or one that is taken back, so the events are counted again.
+    /// Records a changed row. The change may be an expiry, or one that is taken back, so the events
+    /// are counted again.
     fn note_row(&mut self, slot: Slot, session: &Session) {
-        // The waiting change may be the one that set the expiry. Without it a restore would bring the
-        // session back for ever. It can be written only if the archive needs no event.
+        // The waiting change may be the one that set the expiry. Without it a restore would bring
+        // the session back for ever. It can be written only if the archive needs no event.
         let is_waiting = self.backlog(session.group).rows.contains_key(&slot)
             && session.is_expired()
             && session.is_marked_in(self.archive)
@@ -431,8 +438,8 @@ fn after<'a, T: 'a>(
     ranges.flat_map(move |(group, range)| waiting(group).range(range).map(move |it| (group, *it.0)))
 }
 
-/// The next waiting sessions, at most so many. `is_next` returns whether one is taken, and whether there is room for
-/// more.
+/// The next waiting sessions, at most so many. `is_next` returns whether one is taken, and whether
+/// there is room for more.
 fn next_turns(
     waiting: impl Iterator<Item = (GroupId, Slot)>,
     last: &mut Option<(GroupId, Slot)>,
@@ -454,8 +461,9 @@ fn next_turns(
     next
 }
 
-/// The last event that is left to another archive. That archive has complete objects, of which this node may have only
-/// the last part. An object without its beginning could overwrite a complete one.
+/// The last event that is left to another archive. That archive has complete objects, of which this
+/// node may have only the last part. An object without its beginning could overwrite a complete
+/// one.
 pub(crate) fn left_to_others(sessions: &Sessions, slot: Slot, archive: ArchiveId) -> Seq {
     let session = sessions.get(slot);
     let (mut last, mut shown) = (0, session.last_seq);

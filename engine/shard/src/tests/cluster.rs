@@ -195,8 +195,8 @@ impl Net {
         }
     }
 
-    /// Time passes, in which a node becomes ready: never before all groups' leaders count on it, and
-    /// no other node thinks so.
+    /// Time passes, in which a node becomes ready: never before all groups' leaders count on it,
+    /// and no other node thinks so.
     pub(super) fn pass_until_counted(&mut self, millis: u64, new: NodeId) {
         let mut was_ready = false;
         for _ in 0..millis / 10 {

@@ -338,7 +338,8 @@ impl World {
         }
     }
 
-    /// Takes so many turns, each with what one operation of the disk came to. Whether nothing is left to do.
+    /// Takes so many turns, each with what one operation of the disk came to. Whether nothing is
+    /// left to do.
     pub(super) fn run_some(&mut self, steps: usize) -> bool {
         let mut effects = Vec::new();
         for _ in 0..steps {

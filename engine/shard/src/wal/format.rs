@@ -1,5 +1,6 @@
-//! The binary format of a batch. This file does no IO and knows no files: it encodes records into the buffer that is
-//! written, and decodes any bytes into records or the reason why they are invalid.
+//! The binary format of a batch. This file does no IO and knows no files: it encodes records into
+//! the buffer that is written, and decodes any bytes into records or the reason why they are
+//! invalid.
 //!
 //! ```text
 //!  batch, at a multiple of BLOCK_BYTES of its segment, little-endian:
@@ -21,13 +22,14 @@
 //!   10  version     u16                      32  payload, then zeros to the next multiple of 8
 //! ```
 //!
-//! Kinds: 1 an entry with a command, or without a payload the empty entry of a new leader; 2 a hard state; 3 an entry
-//! with a membership; 4 an installed snapshot of another node; 5 and 6 a rewritten entry of kind 1 or 3. The payloads
-//! of 3, 4 and 6 are drawn in `membership`.
+//! Kinds: 1 an entry with a command, or without a payload the empty entry of a new leader; 2 a hard
+//! state; 3 an entry with a membership; 4 an installed snapshot of another node; 5 and 6 a
+//! rewritten entry of kind 1 or 3. The payloads of 3, 4 and 6 are drawn in `membership`.
 //!
-//! The chain value of a batch is its two checksums side by side. The header's checksum covers every field and the
-//! body's checksum, so the value identifies every bit of the batch. No length is used before the header's checksum was
-//! compared. Every version of the format keeps these 80 bytes where they are.
+//! The chain value of a batch is its two checksums side by side. The header's checksum covers every
+//! field and the body's checksum, so the value identifies every bit of the batch. No length is used
+//! before the header's checksum was compared. Every version of the format keeps these 80 bytes
+//! where they are.
 
 use model::ids::{GroupId, ShardId};
 use model::limits::BLOCK_BYTES;
@@ -62,8 +64,8 @@ const _: () = assert!(HEADER_BYTES < BLOCK_BYTES);
 /// Identifies a log. Every batch has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogIdentity {
-    /// A random number from the manifest of the data directory. Clients never see it, so they cannot forge a batch in a
-    /// payload.
+    /// A random number from the manifest of the data directory. Clients never see it, so they
+    /// cannot forge a batch in a payload.
     pub log_id: u64,
     pub shard: ShardId,
 }
@@ -147,8 +149,9 @@ pub enum RecordKind<'a> {
         /// The members.
         payload: &'a [u8],
     },
-    /// A snapshot of another node was installed, and the group's log continues after this index. Of the entries before
-    /// this record only those after the index count, and only if the entry at the index has this term.
+    /// A snapshot of another node was installed, and the group's log continues after this index. Of
+    /// the entries before this record only those after the index count, and only if the entry at
+    /// the index has this term.
     Snapshot {
         /// The term of the last entry in the snapshot.
         term: u64,
@@ -223,7 +226,8 @@ pub enum Damage {
 }
 
 impl Damage {
-    /// Whether a batch is partly written here. If not, the place is blank, or has the earlier content of the file.
+    /// Whether a batch is partly written here. If not, the place is blank, or has the earlier
+    /// content of the file.
     pub fn is_torn(self) -> bool {
         match self {
             Damage::Blank | Damage::Foreign | Damage::Stale(_) | Damage::Misplaced(_) => false,
@@ -348,8 +352,8 @@ impl<'a> Batch<'a> {
     /// Reads the batch at `offset` of a segment's `image`.
     ///
     /// # Errors
-    /// Why there is no valid batch for this place. [`Damage::Number`], [`Damage::Chain`] and [`Damage::Record`] are not
-    /// among the reasons.
+    /// Why there is no valid batch for this place. [`Damage::Number`], [`Damage::Chain`] and
+    /// [`Damage::Record`] are not among the reasons.
     pub fn read(
         identity: LogIdentity,
         segment: SegmentNumber,
@@ -359,7 +363,8 @@ impl<'a> Batch<'a> {
         let bytes = image.get(offset..).unwrap_or(&[]);
         let header = Header::decode(bytes)?;
         header.check_place(identity, segment, offset)?;
-        // An unknown version counts only once the place is checked: before that, the header could be a client's bytes.
+        // An unknown version counts only once the place is checked: before that, the header could
+        // be a client's bytes.
         let version = u16_at(bytes, 8);
         if version != VERSION {
             return Err(Damage::Version(version));
@@ -473,7 +478,8 @@ impl LogPlace {
     }
 }
 
-/// The payload of an entry's record at the beginning of `bytes`; `None` if it is another record, or damaged.
+/// The payload of an entry's record at the beginning of `bytes`; `None` if it is another record, or
+/// damaged.
 pub(crate) fn entry_payload(bytes: &[u8], group: GroupId, term: u64, index: u64) -> Option<&[u8]> {
     let record = Records { body: bytes, at: 0, left: 1 }.read()?;
     match record.kind {
@@ -577,7 +583,8 @@ impl Builder {
         self.records = self.records.checked_add(1).expect("a batch is bounded by its segment");
     }
 
-    /// Pads the batch to whole blocks and writes its header. Returns the buffer to write and the batch's chain value.
+    /// Pads the batch to whole blocks and writes its header. Returns the buffer to write and the
+    /// batch's chain value.
     pub(super) fn seal(mut self, seal: &Seal) -> (AlignedBuffer, u64) {
         assert!(seal.offset.is_multiple_of(BLOCK_BYTES), "a batch starts on a fresh block");
         assert!(seal.durable < seal.batch, "a batch is not durable before it is written");

@@ -1,5 +1,5 @@
-//! Shows the content of a segment for inspection: its batches, and every valid header at any place. To decide whether a
-//! log is intact takes all its segments and [`crate::wal::Recovery`].
+//! Shows the content of a segment for inspection: its batches, and every valid header at any place.
+//! To decide whether a log is intact takes all its segments and [`crate::wal::Recovery`].
 
 use model::limits::BLOCK_BYTES;
 
@@ -7,8 +7,8 @@ use crate::effect::SegmentNumber;
 use crate::wal::format::{Batch, Damage, Header, LogIdentity};
 use crate::wal::recover::LogDamage;
 
-/// The batches of one segment from its start, each with its offset. The last item is the place where no further batch
-/// follows, unless the segment is completely full.
+/// The batches of one segment from its start, each with its offset. The last item is the place
+/// where no further batch follows, unless the segment is completely full.
 #[derive(Debug, Clone)]
 pub struct Batches<'a> {
     identity: LogIdentity,
@@ -60,8 +60,9 @@ impl<'a> Batches<'a> {
     }
 }
 
-/// Every header with a correct checksum at a multiple of `BLOCK_BYTES` of `image`, with its offset, from `from` on. The
-/// headers may be of any log and any segment, so they include the earlier content of a recycled file.
+/// Every header with a correct checksum at a multiple of `BLOCK_BYTES` of `image`, with its offset,
+/// from `from` on. The headers may be of any log and any segment, so they include the earlier
+/// content of a recycled file.
 pub fn headers(image: &[u8], from: usize) -> impl Iterator<Item = (usize, Header)> + '_ {
     let blocks = (from.next_multiple_of(BLOCK_BYTES)..image.len()).step_by(BLOCK_BYTES);
     blocks.filter_map(|offset| Some((offset, Header::decode(&image[offset..]).ok()?)))

@@ -1,19 +1,21 @@
-//! Recovers the records of a log from its segments. Any bytes are accepted. The result is the records that were surely
-//! or probably written, or a named reason why the log is damaged.
+//! Recovers the records of a log from its segments. Any bytes are accepted. The result is the
+//! records that were surely or probably written, or a named reason why the log is damaged.
 //!
-//! Reading stops at the first place without the expected batch. What that means is decided at the end, by the other
-//! headers that were found:
+//! Reading stops at the first place without the expected batch. What that means is decided at the
+//! end, by the other headers that were found:
 //!
-//! - *End.* Nothing proves that the batch was ever durable, so the log ends there. If there is a torn batch, it was
-//!   never acknowledged and is cut.
-//! - *Corruption.* A later header proves that the missing batch was durable: it names a durable batch that was not
-//!   read, or is one itself, written to a wrong place. Or a batch that can only have been misdirected is after the end,
-//!   and may have overwritten others. The missing data may have been acknowledged, so nothing is cut.
-//! - *Bound.* The next segment starts with exactly this batch: an earlier process died here, and the log continued
-//!   there. Anything after this place is a late write of that process, or old content.
+//! - *End.* Nothing proves that the batch was ever durable, so the log ends there. If there is a
+//!   torn batch, it was never acknowledged and is cut.
+//! - *Corruption.* A later header proves that the missing batch was durable: it names a durable
+//!   batch that was not read, or is one itself, written to a wrong place. Or a batch that can only
+//!   have been misdirected is after the end, and may have overwritten others. The missing data may
+//!   have been acknowledged, so nothing is cut.
+//! - *Bound.* The next segment starts with exactly this batch: an earlier process died here, and
+//!   the log continued there. Anything after this place is a late write of that process, or old
+//!   content.
 //!
-//! One case cannot be decided from one disk. If the newest durable batch is damaged before a mark or a later batch has
-//! proved it, it looks like a torn write and is cut.
+//! One case cannot be decided from one disk. If the newest durable batch is damaged before a mark
+//! or a later batch has proved it, it looks like a torn write and is cut.
 
 use std::collections::BTreeMap;
 
@@ -39,9 +41,9 @@ pub struct Recovered {
     pub hard_states: BTreeMap<GroupId, HardState>,
     /// Where reading stopped, if there is a torn batch.
     pub cut: Option<LogDamage>,
-    /// Files to remove before a segment is prepared, in this order, with a sync of the directory after each. First come
-    /// spares and torn starts, the last one first, so that the numbers never have a hole. Then come segments before the
-    /// floor.
+    /// Files to remove before a segment is prepared, in this order, with a sync of the directory
+    /// after each. First come spares and torn starts, the last one first, so that the numbers never
+    /// have a hole. Then come segments before the floor.
     pub remove: Vec<SegmentNumber>,
 }
 
@@ -84,15 +86,16 @@ pub enum Trouble {
         /// The header that proves it; `None` if that is the floor stored in the checkpoint.
         proof: Option<(SegmentNumber, usize)>,
     },
-    /// There is a misdirected batch after the end of the log: the disk wrote it to a wrong place, and what it overwrote
-    /// is unknown.
+    /// There is a misdirected batch after the end of the log: the disk wrote it to a wrong place,
+    /// and what it overwrote is unknown.
     Misdirected {
         /// The segment where it belongs.
         segment: SegmentNumber,
         /// The offset where it belongs.
         offset: u64,
     },
-    /// The checksums match, but the batch cannot be part of this log, or this version cannot read it.
+    /// The checksums match, but the batch cannot be part of this log, or this version cannot read
+    /// it.
     Unexplained(Damage),
 }
 
@@ -140,10 +143,10 @@ struct Witness {
     proof: Option<(SegmentNumber, usize)>,
 }
 
-/// Reads a log, one segment at a time. First [`Recovery::peek`] is called for every file, then [`Recovery::segment`],
-/// both in ascending order of their numbers. If a read fails, no other bytes may be passed in its place. The files must
-/// be synced after they were read and before the log continues: the last writes of a killed process may not be durable
-/// yet.
+/// Reads a log, one segment at a time. First [`Recovery::peek`] is called for every file, then
+/// [`Recovery::segment`], both in ascending order of their numbers. If a read fails, no other bytes
+/// may be passed in its place. The files must be synced after they were read and before the log
+/// continues: the last writes of a killed process may not be durable yet.
 #[derive(Debug)]
 pub struct Recovery {
     identity: LogIdentity,
@@ -336,9 +339,10 @@ impl Recovery {
         Ok(())
     }
 
-    /// Records what a header proves, wherever it is. The batch that it names as durable was durable, even if the header
-    /// itself was misdirected. And a misdirected batch was written, so it must exist in its own place too. Old content
-    /// of a recycled file refers only to batches that were read before.
+    /// Records what a header proves, wherever it is. The batch that it names as durable was
+    /// durable, even if the header itself was misdirected. And a misdirected batch was written, so
+    /// it must exist in its own place too. Old content of a recycled file refers only to batches
+    /// that were read before.
     fn watch(&mut self, number: SegmentNumber, offset: usize, header: &Header) {
         if header.identity != self.identity {
             return;
@@ -350,8 +354,8 @@ impl Recovery {
         }
     }
 
-    /// Whether a batch of this log is in a place where neither the writer nor recycling can have put it: only segments
-    /// before the floor are recycled.
+    /// Whether a batch of this log is in a place where neither the writer nor recycling can have
+    /// put it: only segments before the floor are recycled.
     fn is_stray(&self, number: SegmentNumber, offset: usize, header: &Header) -> bool {
         match header.check_place(self.identity, number, offset) {
             Ok(()) | Err(Damage::Foreign) => false,
@@ -395,8 +399,8 @@ impl Recovery {
         })
     }
 
-    /// The place of the missing batch. If the start of a segment is damaged, reading stopped at blank space of the
-    /// segment before: a segment in use always starts with a batch.
+    /// The place of the missing batch. If the start of a segment is damaged, reading stopped at
+    /// blank space of the segment before: a segment in use always starts with a batch.
     fn blame(&self) -> Option<LogDamage> {
         let end = self.end?;
         let proof = self.witness.proof.map_or(end.segment, |(segment, _)| segment);
@@ -414,8 +418,8 @@ impl Recovery {
     }
 }
 
-/// Returns what was found, except for a header that is intact but for its magic. Such a batch was written, and may have
-/// been acknowledged.
+/// Returns what was found, except for a header that is intact but for its magic. Such a batch was
+/// written, and may have been acknowledged.
 fn without_name(bytes: &[u8], found: Damage) -> Damage {
     let Some(mut head) = bytes.first_chunk::<HEADER_BYTES>().copied() else { return found };
     head[..MAGIC.len()].copy_from_slice(&MAGIC);
@@ -425,8 +429,8 @@ fn without_name(bytes: &[u8], found: Damage) -> Damage {
     }
 }
 
-/// Recovers a log that is completely in memory, from the content of its files by ascending number. The result is the
-/// same as with a [`Recovery`].
+/// Recovers a log that is completely in memory, from the content of its files by ascending number.
+/// The result is the same as with a [`Recovery`].
 ///
 /// # Errors
 /// See [`Recovery::segment`] and [`Recovery::finish`].

@@ -1,5 +1,5 @@
-//! Manages the files of a log: the current segment, the spare, the segments with entries that no checkpoint covers, and
-//! the files that can be recycled.
+//! Manages the files of a log: the current segment, the spare, the segments with entries that no
+//! checkpoint covers, and the files that can be recycled.
 //!
 //! ```text
 //!   used, oldest first                      spare
@@ -58,8 +58,8 @@ pub(super) struct Segments {
     recyclable: VecDeque<SegmentNumber>,
     /// Segments before this one are removed in place of being recycled.
     recycled_from: SegmentNumber,
-    /// Groups whose entries were rewritten. All their entries that no checkpoint covers are in this segment and later
-    /// ones.
+    /// Groups whose entries were rewritten. All their entries that no checkpoint covers are in this
+    /// segment and later ones.
     rewritten: BTreeMap<GroupId, SegmentNumber>,
 }
 
@@ -132,8 +132,8 @@ impl Segments {
         self.offset = self.segment_bytes;
     }
 
-    /// Has all present segments removed in time, the spare included. Returns the last of them, and the operations for
-    /// those that could be recycled.
+    /// Has all present segments removed in time, the spare included. Returns the last of them, and
+    /// the operations for those that could be recycled.
     pub(super) fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
         self.recycled_from = SegmentNumber(self.spare_number.0 + 1);
         let recyclable = self.recyclable.drain(..);
@@ -158,16 +158,17 @@ impl Segments {
     }
 
     fn may_prepare(&self) -> bool {
-        // After an open, the log continues in a new segment however many it has. Otherwise nothing could be committed
-        // that would allow the old ones to be released.
+        // After an open, the log continues in a new segment however many it has. Otherwise nothing
+        // could be committed that would allow the old ones to be released.
         let is_first = self.spare_number == self.own_from;
-        // Appends stop at a quarter of this bound. So there is always room for what Raft itself must write: votes, and
-        // entries that commit or replace old ones.
+        // Appends stop at a quarter of this bound. So there is always room for what Raft itself
+        // must write: votes, and entries that commit or replace old ones.
         !self.recyclable.is_empty() || self.used.len() < 4 * SEGMENTS_MAX || is_first
     }
 
-    /// The disk operation that prepares a spare, if one is needed. `frees` means that pending records will allow old
-    /// segments to be released once they are durable. Then the only bound is the disk's.
+    /// The disk operation that prepares a spare, if one is needed. `frees` means that pending
+    /// records will allow old segments to be released once they are durable. Then the only bound is
+    /// the disk's.
     pub(super) fn wanted(&mut self, frees: bool) -> Option<DiskOp> {
         if self.spare != Spare::Missing || !(frees || self.may_prepare()) {
             return None;
@@ -193,8 +194,8 @@ impl Segments {
         self.no_space = true;
     }
 
-    /// Where a scan must begin once a checkpoint covers each group up to `covered`. This is the oldest segment with a
-    /// later entry, or the newest one that surely has a durable batch.
+    /// Where a scan must begin once a checkpoint covers each group up to `covered`. This is the
+    /// oldest segment with a later entry, or the newest one that surely has a durable batch.
     pub(super) fn floor_after(
         &self,
         covered: impl Fn(GroupId) -> u64,
@@ -240,8 +241,9 @@ impl Segments {
         self.used.back().map(|segment| segment.start.segment)
     }
 
-    /// Notes that all entries of a group that a checkpoint does not cover are durable from this segment on. A scan may
-    /// read only a part of the older ones: the first may be gone, and the last may have been replaced.
+    /// Notes that all entries of a group that a checkpoint does not cover are durable from this
+    /// segment on. A scan may read only a part of the older ones: the first may be gone, and the
+    /// last may have been replaced.
     pub(super) fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
         self.rewritten.insert(group, from);
     }
@@ -251,8 +253,8 @@ impl Segments {
         let mut ops = Vec::new();
         while let Some(oldest) = self.used.pop_front_if(|used| used.start.segment < floor.segment) {
             let number = oldest.start.segment;
-            // A late write of a process that was killed may still reach one of its files, so such a file is never
-            // written to again.
+            // A late write of a process that was killed may still reach one of its files, so such a
+            // file is never written to again.
             if self.recycled_from <= number {
                 self.recyclable.push_back(number);
             } else {

@@ -23,8 +23,8 @@ use crate::request_body::RequestBody;
 use crate::server::Server;
 use crate::sse;
 
-/// The most bytes of a body in one frame: one TLS record. Small pieces are gathered, since clients take many small
-/// frames for an attack.
+/// The most bytes of a body in one frame: one TLS record. Small pieces are gathered, since clients
+/// take many small frames for an attack.
 const FRAME_BYTES: usize = 16 * 1024;
 
 /// A stream that counts as one of its connection until it is dropped.
@@ -43,8 +43,9 @@ impl Drop for CountedStream {
     }
 }
 
-/// Starts the task of a new stream, or refuses its request if the core has too many. `open` counts the connection's
-/// streams. The first one is always served: otherwise a core full of connections would answer none of them.
+/// Starts the task of a new stream, or refuses its request if the core has too many. `open` counts
+/// the connection's streams. The first one is always served: otherwise a core full of connections
+/// would answer none of them.
 pub(super) fn begin(
     handler: &Rc<impl Handler>,
     connection: &Rc<Connection>,
@@ -157,7 +158,8 @@ async fn serve(
     }
 }
 
-/// The request as a client would send it over HTTP/1.1: handlers and tokens look at the header `host`.
+/// The request as a client would send it over HTTP/1.1: handlers and tokens look at the header
+/// `host`.
 fn like_http1(request: Request<RecvStream>) -> Request<RequestBody> {
     let (mut head, body) = request.into_parts();
     let authority = head.uri.authority().map(|authority| authority.as_str());
@@ -229,7 +231,8 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    /// Sends what the body has as far as the client has room for it. Ready at the end of the body or the stream.
+    /// Sends what the body has as far as the client has room for it. Ready at the end of the body
+    /// or the stream.
     fn poll_send(&mut self, cx: &mut Context<'_>, link: &Link) -> Poll<()> {
         loop {
             self.fill(cx);

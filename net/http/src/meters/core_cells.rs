@@ -1,6 +1,6 @@
-//! Counters and histograms that only one core writes to. The exporter has one value for each series, and cores that
-//! counted every request there would take that memory from each other. So each core counts in cells of its own, and the
-//! metrics thread adds them up before it renders.
+//! Counters and histograms that only one core writes to. The exporter has one value for each
+//! series, and cores that counted every request there would take that memory from each other. So
+//! each core counts in cells of its own, and the metrics thread adds them up before it renders.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! How many events a node has taken in each minute of the last hour, how long that took, and how many readers were too
-//! slow, for the operator's page.
+//! How many events a node has taken in each minute of the last hour, how long that took, and how
+//! many readers were too slow, for the operator's page.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,8 +23,8 @@ struct Kept {
     last: Counters,
 }
 
-/// Events appended, and the time below which half and 99 % of the appends were answered; `None` without appends. Also
-/// tails that ended because their client did not read.
+/// Events appended, and the time below which half and 99 % of the appends were answered; `None`
+/// without appends. Also tails that ended because their client did not read.
 #[derive(Debug, Clone, PartialEq)]
 struct Minute {
     events: u64,
@@ -103,7 +103,8 @@ impl History {
         }
     }
 
-    /// The minutes, the newest last: events, the milliseconds of half and 99 % of the appends, and slow tails.
+    /// The minutes, the newest last: events, the milliseconds of half and 99 % of the appends, and
+    /// slow tails.
     pub fn shown(&self) -> Value {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let minutes = kept.minutes.iter().map(|Minute { events, slow_tails, milliseconds }| {

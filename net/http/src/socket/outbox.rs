@@ -1,5 +1,6 @@
-//! Sends the responses of a busy core together, once all of them are rendered. Sending is the largest part of
-//! an append's cost. This way the shard begins its next write of the log first, and the disk works during the sends.
+//! Sends the responses of a busy core together, once all of them are rendered. Sending is the
+//! largest part of an append's cost. This way the shard begins its next write of the log first, and
+//! the disk works during the sends.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,7 +11,8 @@ use runtime::rt;
 
 use crate::socket::Socket;
 
-/// Runnable tasks from which on responses go through the outbox. With 16 clients it made the slowest appends slower.
+/// Runnable tasks from which on responses go through the outbox. With 16 clients it made the
+/// slowest appends slower.
 const TASKS_MIN: usize = 20;
 /// Sends between two looks at the core's other tasks.
 const SENDS_PER_TURN: usize = 64;
@@ -23,7 +25,8 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Takes over the flush of a socket, if many tasks wait. The connection is woken if it must go on with the flush.
+    /// Takes over the flush of a socket, if many tasks wait. The connection is woken if it must go
+    /// on with the flush.
     pub fn takes(&self, socket: &Socket, waker: &Waker) -> bool {
         let mut sockets = self.sockets.borrow_mut();
         if !socket.may_postpone_flush() || (sockets.is_empty() && rt::runnable() < TASKS_MIN) {

@@ -1,4 +1,5 @@
-//! Long answers are compressed for clients that accept it, in turns with the other clients of the core.
+//! Long answers are compressed for clients that accept it, in turns with the other clients of the
+//! core.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -104,8 +105,8 @@ fn answers_beyond_a_cores_compressors_stay_as_they_are() {
     assert!(is_compressed(&ask()));
 }
 
-/// Reads an answer as a connection's task does, beside a task that always has something to do. Returns the text, and
-/// in how many turns it came.
+/// Reads an answer as a connection's task does, beside a task that always has something to do.
+/// Returns the text, and in how many turns it came.
 async fn read(mut reply: Reply, link: Rc<Link>) -> (Vec<u8>, usize) {
     let turns_of_others = Rc::new(Cell::new(0_u64));
     let others = Rc::clone(&turns_of_others);

@@ -1,5 +1,5 @@
-//! Where a request's token stands: in its `Authorization` header, or where browsers can put it if they
-//! cannot set one.
+//! Where a request's token stands: in its `Authorization` header, or where browsers can put it if
+//! they cannot set one.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,8 @@ use hyper::header::{ACCEPT, AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use hyper::{HeaderMap, Request};
 use serde_json::Value;
 
-/// What the client of Phoenix channels puts before a token in base64, as one of the protocols it offers.
+/// What the client of Phoenix channels puts before a token in base64, as one of the protocols it
+/// offers.
 const OFFERED_TOKEN: &str = "base64url.bearer.phx.";
 
 /// Where a token may stand besides its header.
@@ -91,7 +92,8 @@ impl<'a> Head<'a> {
         params::decode(self.query).map_err(|_| Challenge::Malformed)
     }
 
-    /// The token among the protocols that a WebSocket's client offers. It encodes with either alphabet.
+    /// The token among the protocols that a WebSocket's client offers. It encodes with either
+    /// alphabet.
     fn offered(&self) -> Result<Option<String>, Challenge> {
         let offers = self.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
         let offers = offers.filter_map(|value| value.to_str().ok());

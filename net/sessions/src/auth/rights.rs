@@ -60,8 +60,8 @@ impl Caller {
         self.may(Scope::Create, Some(session))
     }
 
-    /// Checks that the caller may use subscriptions, which see all streams of a tenant. Returns that
-    /// tenant; `None` for all. Each operation needs its scopes too.
+    /// Checks that the caller may use subscriptions, which see all streams of a tenant. Returns
+    /// that tenant; `None` for all. Each operation needs its scopes too.
     ///
     /// # Errors
     /// `Forbidden`.

@@ -44,8 +44,8 @@ pub struct KeepingForks {
 }
 
 impl KeepingForks {
-    /// Keeps the forks to which a client gets from a session by listing forks, and expired ones among
-    /// those. A fork of a deleted fork has outlived it on purpose.
+    /// Keeps the forks to which a client gets from a session by listing forks, and expired ones
+    /// among those. A fork of a deleted fork has outlived it on purpose.
     pub(crate) fn retain_connected(&mut self, origin: Life) {
         let mut by_origin: BTreeMap<Option<Life>, Vec<KeepingFork>> = BTreeMap::new();
         for fork in std::mem::take(&mut self.forks) {

@@ -107,7 +107,8 @@ impl Deadlines {
         }
     }
 
-    /// Ready when the client must be sent a keep-alive. Otherwise the task wakes at the next deadline.
+    /// Ready when the client must be sent a keep-alive. Otherwise the task wakes at the next
+    /// deadline.
     #[inline]
     pub fn poll_keep_alive(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(due) = self.keep_alive_at else { return Poll::Pending };

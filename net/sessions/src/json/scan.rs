@@ -1,11 +1,12 @@
-//! Reads a JSON text once from its beginning to its end: checks that it is valid, and finds the parts of objects and lists
-//! where they lie. What it accepts is what `serde_json` accepts, up to a depth.
+//! Reads a JSON text once from its beginning to its end: checks that it is valid, and finds the
+//! parts of objects and lists where they lie. What it accepts is what `serde_json` accepts, up to a
+//! depth.
 //!
-//! No memory is allocated, and most bytes of a text are in strings, which are looked at many bytes at once. So an append
-//! costs little beside the kernel's work for it.
+//! No memory is allocated, and most bytes of a text are in strings, which are looked at many bytes
+//! at once. So an append costs little beside the kernel's work for it.
 
-/// Reads a whole text, with at most `depth_max` levels of objects and lists. `None` if the text is not valid, or is not
-/// what `read` wants.
+/// Reads a whole text, with at most `depth_max` levels of objects and lists. `None` if the text is
+/// not valid, or is not what `read` wants.
 pub fn scan<'a>(
     text: &'a str,
     depth_max: usize,

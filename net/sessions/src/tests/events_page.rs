@@ -14,7 +14,8 @@ use model::life::Life;
 use crate::client::AsksShards;
 use crate::events_page::newest;
 
-/// The place and limit of a page, the seqs it has, and the session's last seq by the time it is answered.
+/// The place and limit of a page, the seqs it has, and the session's last seq by the time it is
+/// answered.
 type Page = (Option<u64>, u32, Range<u64>, u64);
 
 /// A shard that is asked for these pages, one after the other.

@@ -42,7 +42,8 @@ fn string_end(text: &str) -> usize {
     end.expect("the part was read as JSON")
 }
 
-/// `data:[TYPE][;PARAMETER...],CONTENT` with a type or as Base64: other texts may begin with `data:`, too.
+/// `data:[TYPE][;PARAMETER...],CONTENT` with a type or as Base64: other texts may begin with
+/// `data:`, too.
 fn is_data_url(text: &str) -> bool {
     let head =
         text.strip_prefix("data:").and_then(|rest| rest.split_once(',')).map(|(head, _)| head);

@@ -1,11 +1,12 @@
 //! The OpenAPI schemas of requests and responses.
 //!
 //! Client generators take much literally:
-//! * In Go each type `X` gets the functions `NewX` and `NullableX`, so no other type may have such a name.
+//! * In Go each type `X` gets the functions `NewX` and `NullableX`, so no other type may have such
+//!   a name.
 //! * In C# no member may have the name of its type.
 //! * Without `format`, integers have 32 bits.
-//! * An object without `additionalProperties` has no further fields. In Python each object without a name
-//!   of its own gets another class.
+//! * An object without `additionalProperties` has no further fields. In Python each object without
+//!   a name of its own gets another class.
 //! * Clients for Java read a response that has one of two types as the first, whichever it is.
 
 use model::limits::BATCH_EVENTS_MAX;

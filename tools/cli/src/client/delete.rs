@@ -20,11 +20,12 @@ pub(crate) struct Delete {
     /// The sessions' ids.
     #[arg(required_unless_present_any = ["metadata", "from"], value_name = "SESSION")]
     sessions: Vec<String>,
-    /// Delete all sessions whose metadata has this text or number, including hidden sessions, and their forks that lack the key. If the flag is repeated, a session must match every pair.
+    /// Delete all sessions whose metadata has this text or number, including hidden sessions, and
+    /// their forks that lack the key. If the flag is repeated, a session must match every pair.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
     metadata: Vec<(String, String)>,
-    /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as this
-    /// command prints them; `-` for standard input.
+    /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as
+    /// this command prints them; `-` for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "sessions")]
     from: Option<String>,
     /// Delete the sessions that match the metadata without a confirmation.

@@ -1,5 +1,5 @@
-//! Pipes bytes into a session as they come, in one request. If the connection breaks, all of them are sent again: the
-//! session skips what it has.
+//! Pipes bytes into a session as they come, in one request. If the connection breaks, all of them
+//! are sent again: the session skips what it has.
 
 mod content;
 

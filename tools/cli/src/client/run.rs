@@ -1,4 +1,5 @@
-//! `run`: lets a command write an answer into a session. A client that stops the run ends the command.
+//! `run`: lets a command write an answer into a session. A client that stops the run ends the
+//! command.
 
 use std::ffi::OsString;
 use std::process::{Child, Command, Stdio};
@@ -21,20 +22,23 @@ use crate::client::remote::{Client, Server, escape, unreachable};
 pub(crate) struct Run {
     /// The session's id. A missing session is created.
     session: String,
-    /// The command, whose output is appended as it arrives: lines of JSON and server-sent events as their payloads,
-    /// any other text as `{"text": ...}`.
+    /// The command, whose output is appended as it arrives: lines of JSON and server-sent events as
+    /// their payloads, any other text as `{"text": ...}`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
-    /// The events' type. By default, server-sent events keep their own type, and all other events have the type `token`.
+    /// The events' type. By default, server-sent events keep their own type, and all other events
+    /// have the type `token`.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// The format of the output. By default, output that is unambiguously JSON or server-sent events is parsed, and all other output is stored as text.
+    /// The format of the output. By default, output that is unambiguously JSON or server-sent
+    /// events is parsed, and all other output is stored as text.
     #[arg(long)]
     format: Option<Format>,
     /// The worker's name, which readers of the session see.
     #[arg(long)]
     worker: Option<String>,
-    /// The run's lease in seconds. If this program dies, the run ends as lost when the lease expires.
+    /// The run's lease in seconds. If this program dies, the run ends as lost when the lease
+    /// expires.
     #[arg(long, value_name = "SECONDS", default_value_t = RUN_TTL_SECONDS_DEFAULT,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(RUN_TTL_SECONDS_MAX)))]
     ttl: u32,

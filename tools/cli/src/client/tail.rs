@@ -1,7 +1,8 @@
 //! Follows a session: prints each event once, in order, across any number of lost connections.
 //!
-//! All events come over a WebSocket, where a hole would be noticed. Some of them, joined ones and payloads come as
-//! server-sent events, which name the seq where a client goes on, also behind events that it is not shown.
+//! All events come over a WebSocket, where a hole would be noticed. Some of them, joined ones and
+//! payloads come as server-sent events, which name the seq where a client goes on, also behind
+//! events that it is not shown.
 
 mod stream;
 
@@ -61,7 +62,8 @@ pub(crate) struct Tail {
     /// Print only events of these types, such as `message,tool.*`; `*` matches any suffix.
     #[arg(long, value_name = "TYPES")]
     types: Option<String>,
-    /// Print consecutive stored events that differ only in one text as one event. PATH selects the text in the payload, such as `text` or `choices.0.delta.content`.
+    /// Print consecutive stored events that differ only in one text as one event. PATH selects the
+    /// text in the payload, such as `text` or `choices.0.delta.content`.
     #[arg(long, value_name = "PATH")]
     join: Option<String>,
     /// Additional members of payloads that `--join` ignores when it compares events.
@@ -156,8 +158,8 @@ impl Tail {
         Ok(())
     }
 
-    /// Prints what the active run writes. A stream that has ended is asked for once more: the answer is empty if the run is
-    /// over.
+    /// Prints what the active run writes. A stream that has ended is asked for once more: the
+    /// answer is empty if the run is over.
     fn follow_run(&self) -> Result<(), Failure> {
         let host = self.server.authority()?;
         let view = (self.view() + &self.life()).replacen('&', "?", 1);
@@ -263,7 +265,8 @@ impl Tail {
         last_seq.ok_or_else(|| Failure::failed("the server did not report the session's last seq"))
     }
 
-    /// The cursor before the newest events that are shown, and the seq of the last one; zeros if there is none.
+    /// The cursor before the newest events that are shown, and the seq of the last one; zeros if
+    /// there is none.
     fn newest(&self, count: u32) -> Result<(u64, u64), Failure> {
         let view = self.view();
         if view.is_empty() || count == 0 {
@@ -288,8 +291,8 @@ impl Tail {
         }
     }
 
-    /// Opens a tail. The inner error is one that may pass; before the first connection only those of
-    /// a server that is there may, so that a mistake is seen at once.
+    /// Opens a tail. The inner error is one that may pass; before the first connection only those
+    /// of a server that is there may, so that a mistake is seen at once.
     fn connect(
         &self,
         tls: Option<&ClientTls>,
@@ -331,7 +334,8 @@ struct Page<'a> {
     previous_cursor: Option<u64>,
 }
 
-/// Connects and shakes hands, both within a time limit. In TLS that is still `ws` to the WebSocket's library.
+/// Connects and shakes hands, both within a time limit. In TLS that is still `ws` to the
+/// WebSocket's library.
 fn open(
     url: &str,
     tls: Option<&ClientTls>,
@@ -490,7 +494,8 @@ impl Printer {
             if self.block(&block, &mut |line| output::line(line))? {
                 return Ok(Ended::Done);
             }
-            // What is refused for now is a comment with a code and a text: browsers give up at any status but 200.
+            // What is refused for now is a comment with a code and a text: browsers give up at any
+            // status but 200.
             if block.comment.contains(": ") {
                 why = Some(block.comment);
             }

@@ -43,7 +43,8 @@ enum Action {
     Restore(restore::Restore),
 }
 
-/// The location of the archive; missing values are read from the environment, as `serve` reads them.
+/// The location of the archive; missing values are read from the environment, as `serve` reads
+/// them.
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveFlags {
     /// The kind of archive: local, s3 or postgres.

@@ -40,7 +40,8 @@ pub(crate) struct Import {
     /// The output of `export`; standard input if no file is named.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Import deleted sessions too. By default, sessions that were deleted in the last 30 days stay deleted.
+    /// Import deleted sessions too. By default, sessions that were deleted in the last 30 days stay
+    /// deleted.
     #[arg(long)]
     deleted: bool,
     #[command(flatten)]

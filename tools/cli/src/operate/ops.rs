@@ -34,7 +34,8 @@ const WAIT_MEMBERS_MS: u64 = 600_000;
 /// Selects the server.
 #[derive(Debug, Args)]
 pub(crate) struct LocalServer {
-    /// The server's data directory, which contains its address and token. Defaults to the directory that `serve` would use, or to the directory that `dev` created here.
+    /// The server's data directory, which contains its address and token. Defaults to the directory
+    /// that `serve` would use, or to the directory that `dev` created here.
     #[arg(long, global = true, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

@@ -8,9 +8,9 @@ use node::storage::data_dir::provenance::{ORIGIN, Provenance};
 
 use crate::base::failure::Failure;
 
-/// Decides as which member a node continues. `new_node` describes the node as its directory does. Returns what the
-/// directory is to the cluster: the original if no other node has a part in it, a backup if the node continues as a new
-/// member.
+/// Decides as which member a node continues. `new_node` describes the node as its directory does.
+/// Returns what the directory is to the cluster: the original if no other node has a part in it, a
+/// backup if the node continues as a new member.
 ///
 /// # Errors
 /// If the directory cannot be read or written, or the peer port cannot be opened.

@@ -1,5 +1,6 @@
-//! `demo`: a development server with a chat in a browser. A program answers in place of a model. It is an ordinary client:
-//! it hears of new messages, begins a run, pipes its words in, and ends when a reader stops it.
+//! `demo`: a development server with a chat in a browser. A program answers in place of a model. It
+//! is an ordinary client: it hears of new messages, begins a run, pipes its words in, and ends when
+//! a reader stops it.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Write};

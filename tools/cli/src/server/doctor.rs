@@ -19,7 +19,8 @@ use crate::settings::{self, ServeFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// The data directory of the planned server; need not exist yet. Defaults to the directory that `serve` would use.
+    /// The data directory of the planned server; need not exist yet. Defaults to the directory that
+    /// `serve` would use.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

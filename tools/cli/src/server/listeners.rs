@@ -30,9 +30,9 @@ pub(crate) struct Services {
     pub(crate) webhooks: Webhooks,
 }
 
-/// The listeners of a configured server. The kernel distributes connections evenly, so each core gets
-/// an equal share of the limit. The receiver gets one message for each core: whether it listens. No
-/// core serves before the flag is set, since the startup listener must close first.
+/// The listeners of a configured server. The kernel distributes connections evenly, so each core
+/// gets an equal share of the limit. The receiver gets one message for each core: whether it
+/// listens. No core serves before the flag is set, since the startup listener must close first.
 pub(crate) fn of(
     config: &ServeConfig,
     audience: Audience,

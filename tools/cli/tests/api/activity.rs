@@ -1,5 +1,5 @@
-//! Activity of sessions, in the topic `lifecycle` and as server-sent events: what a list of chats needs to stay in
-//! order.
+//! Activity of sessions, in the topic `lifecycle` and as server-sent events: what a list of chats
+//! needs to stay in order.
 
 use serde_json::{Value, json};
 

@@ -66,8 +66,8 @@ fn compressing_a_page_delays_no_other_client() {
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
     api.append(id, &loose(&"y".repeat(7_000_000))).expect(201);
     let page = accepting(Request::get(&format!("/v1/sessions/{id}/events")));
-    // Compressed, the page is so short that the end would come with the beginning if the core did nothing else
-    // meanwhile. A client that is slow itself may miss the moment between them.
+    // Compressed, the page is so short that the end would come with the beginning if the core did
+    // nothing else meanwhile. A client that is slow itself may miss the moment between them.
     let is_answered_between = || {
         let mut reader = Connection::open(server.address()).expect("the server listens");
         reader.send(&page.bytes()).expect("the request is taken");

@@ -14,8 +14,9 @@ use crate::harness::http::Request;
 use crate::harness::on_three_nodes;
 use crate::harness::server::{Server, alone};
 
-/// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every ten seconds. The tests
-/// repeat no request, so they are connected to a fourth node, which holds no data.
+/// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every
+/// ten seconds. The tests repeat no request, so they are connected to a fourth node, which holds no
+/// data.
 #[test]
 fn the_public_tests_pass() {
     // Tests of subscriptions have webhooks there.
@@ -50,7 +51,8 @@ fn pass_public_tests(address: SocketAddr) {
     std::fs::write(folder.join("suite.test.mjs"), suite).unwrap();
     let output = Command::new("node")
         .arg(packages.join("vitest/vitest.mjs"))
-        // Some tests wait for the end of a stream that lives for a second; a busy machine may miss it.
+        // Some tests wait for the end of a stream that lives for a second; a busy machine may miss
+        // it.
         .args(["run", "suite.test.mjs", "--retry=3", "--testTimeout=30000"])
         .args(["--reporter=json", "--outputFile=report.json"])
         .env("DS_URL", format!("http://{address}"))
@@ -72,7 +74,8 @@ fn pass_public_tests(address: SocketAddr) {
     assert_eq!(report["numPassedTests"], 338);
 }
 
-/// The messages that each client writes to each of its streams, unless `IT_MESSAGES` says otherwise.
+/// The messages that each client writes to each of its streams, unless `IT_MESSAGES` says
+/// otherwise.
 const MESSAGES: &str = "250";
 
 /// The clients are connected to a node that stays. Leaders of their streams die.

@@ -1,4 +1,5 @@
-//! HTTP/2: curl, a client with many streams on one connection, and a browser with more streams than HTTP/1.1 allows.
+//! HTTP/2: curl, a client with many streams on one connection, and a browser with more streams than
+//! HTTP/1.1 allows.
 
 mod plain;
 

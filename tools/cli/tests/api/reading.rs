@@ -1,4 +1,5 @@
-//! What readers may ask for: the newest events, those before a place, some types alone, joined texts, payloads.
+//! What readers may ask for: the newest events, those before a place, some types alone, joined
+//! texts, payloads.
 
 use serde_json::{Value, json};
 
@@ -25,7 +26,8 @@ fn token(n: u64) -> Value {
     json!({"type": "token", "payload": {"text": format!("{n} "), "model": "m"}})
 }
 
-/// A session as agents leave it: a message, a tool's call and result, then an answer in 17 tokens, again and again.
+/// A session as agents leave it: a message, a tool's call and result, then an answer in 17 tokens,
+/// again and again.
 fn talk(api: &Api, events: u64) -> String {
     let id = api.session("talk");
     let event = |n: u64| match n % 20 {

@@ -1,4 +1,5 @@
-//! Subscriptions of the Durable Streams protocol: workers that claim, webhooks that fail, and nodes that die.
+//! Subscriptions of the Durable Streams protocol: workers that claim, webhooks that fail, and nodes
+//! that die.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -21,7 +22,8 @@ use crate::harness::wait::until;
 /// What a webhook does with a call.
 type Answer = (u16, Value);
 
-/// A server at 127.0.0.1 whose URL is a webhook. It gives the answers in turn, and the last one again and again.
+/// A server at 127.0.0.1 whose URL is a webhook. It gives the answers in turn, and the last one
+/// again and again.
 struct Webhook {
     url: String,
     calls: Receiver<(Instant, Value)>,

@@ -1,5 +1,5 @@
-//! Workers that fight for a session, while they and the nodes of the cluster are killed: each answer is of one worker, and
-//! whole up to the place where its worker was lost.
+//! Workers that fight for a session, while they and the nodes of the cluster are killed: each
+//! answer is of one worker, and whole up to the place where its worker was lost.
 
 use std::process::{Child, Stdio};
 use std::thread;

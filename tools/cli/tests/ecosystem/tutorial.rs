@@ -1,4 +1,5 @@
-//! The tutorial, done as it is written: its code blocks are put into files and run, with other ports.
+//! The tutorial, done as it is written: its code blocks are put into files and run, with other
+//! ports.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! A graceful stop: accepted requests are answered, tails end with the code to reconnect, and the next start
-//! finds all events.
+//! A graceful stop: accepted requests are answered, tails end with the code to reconnect, and the
+//! next start finds all events.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

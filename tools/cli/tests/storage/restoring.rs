@@ -62,7 +62,8 @@ impl Archive {
         Server::start_with(&[&self.settings()[..], &[FAST]].concat())
     }
 
-    /// Waits until it has a session's events up to `last`, and the server has nothing left to write.
+    /// Waits until it has a session's events up to `last`, and the server has nothing left to
+    /// write.
     fn await_events(&self, server: &Server, id: &str, last: usize) {
         await_that("the events are archived", || {
             let events = Ended::of(starcite().args(["archive", "cat", id]).envs(self.settings()));

@@ -1,5 +1,5 @@
-//! Counts what happened in a run: injected faults, and rare states that were reached. A simulator that never reaches
-//! them proves nothing.
+//! Counts what happened in a run: injected faults, and rare states that were reached. A simulator
+//! that never reaches them proves nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;

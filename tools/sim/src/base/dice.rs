@@ -1,4 +1,5 @@
-//! Random streams drawn from the seed, one for each concern. A new draw for one concern changes nothing for the others.
+//! Random streams drawn from the seed, one for each concern. A new draw for one concern changes
+//! nothing for the others.
 
 use histories::dice::Salt;
 pub(crate) use histories::dice::{Dice, Digest};

@@ -1,5 +1,5 @@
-//! The planned events, in order of time. Events at the same time happen in the order in which they were planned, so
-//! that the order of a run is deterministic.
+//! The planned events, in order of time. Events at the same time happen in the order in which they
+//! were planned, so that the order of a run is deterministic.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

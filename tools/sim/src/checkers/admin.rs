@@ -1,6 +1,6 @@
-//! Checks changes of sessions other than appends. It records what librarians requested and what clients were shown, and
-//! whether both can be true together. A patch writes its own number into the title and the metadata, so that each
-//! version of a session shows which patch made it.
+//! Checks changes of sessions other than appends. It records what librarians requested and what
+//! clients were shown, and whether both can be true together. A patch writes its own number into
+//! the title and the metadata, so that each version of a session shows which patch made it.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,8 @@ impl Admin {
         self.shown.push(Shown { start, end, version: row.version, by, may_be_old });
     }
 
-    /// Whether an answer to the client that sets the `archived` flag agrees with what that client knows.
+    /// Whether an answer to the client that sets the `archived` flag agrees with what that client
+    /// knows.
     pub(crate) fn agrees(&self, row: &SessionRow) -> bool {
         self.unsure || self.archived.is_none_or(|archived| archived == row.hidden)
     }
@@ -131,7 +132,8 @@ impl Admin {
         for patch in &self.patches {
             if let Change::Done { version } = patch.change {
                 ends.push((patch.end, version));
-                // A patch makes a version newer than what was known before it, so the version before may be as new.
+                // A patch makes a version newer than what was known before it, so the version
+                // before may be as new.
                 starts.push((patch.start, version - 1));
             }
         }

@@ -1,9 +1,9 @@
-//! Checks Raft's guarantees from outside, under the names of the paper: by the messages that nodes send and the data
-//! that reaches their disks. Messages and writes of a node's earlier processes count, whether the node remembers them
-//! or not.
+//! Checks Raft's guarantees from outside, under the names of the paper: by the messages that nodes
+//! send and the data that reaches their disks. Messages and writes of a node's earlier processes
+//! count, whether the node remembers them or not.
 //!
-//! Index and term of an entry determine the whole log before it (Log Matching). So one map of entries, each with the
-//! term of the one before, describes the log of every node.
+//! Index and term of an entry determine the whole log before it (Log Matching). So one map of
+//! entries, each with the term of the one before, describes the log of every node.
 
 mod children;
 mod rules;
@@ -34,7 +34,8 @@ pub(crate) const UNKNOWN: u64 = 0;
 pub(crate) struct RaftChecker {
     /// The first members of each group.
     first: Vec<Arc<Membership>>,
-    /// For each group that a division has made, the entry of its parent that did so, and the members at that entry.
+    /// For each group that a division has made, the entry of its parent that did so, and the
+    /// members at that entry.
     children: BTreeMap<u32, ((Term, Index), Arc<Membership>)>,
     groups: BTreeMap<u32, Group>,
     /// The process (by its count) in which a node used this number for a snapshot.
@@ -85,7 +86,8 @@ struct Node {
     floor_ever: Index,
     /// Term and vote on its disk.
     hard: (Term, Option<NodeId>),
-    /// The last index that it acknowledged to the newest leader that it answered, with that leader's term.
+    /// The last index that it acknowledged to the newest leader that it answered, with that
+    /// leader's term.
     acknowledged: (Term, Index),
 }
 
@@ -144,8 +146,8 @@ impl RaftChecker {
         }
     }
 
-    /// Checks that what a leader reports as committed is on the disks of a majority of the voters; during a membership
-    /// change, of the old and of the new ones.
+    /// Checks that what a leader reports as committed is on the disks of a majority of the voters;
+    /// during a membership change, of the old and of the new ones.
     fn check_held(&mut self, group: u32, term: Term) {
         let Some(known) = self.groups.get(&group) else { return };
         let Some((of, _)) = known.committed.last() else { return };
@@ -162,7 +164,8 @@ impl RaftChecker {
             let mut all = known.memberships.iter();
             all.any(|(place, other)| Arc::ptr_eq(other, members) && known.is_committed(place))
         };
-        // A leader finishes a change as soon as its first step is committed, before other nodes learn that.
+        // A leader finishes a change as soon as its first step is committed, before other nodes
+        // learn that.
         let agree = |members: &Arc<Membership>| {
             let outgoing = || majority(&members.outgoing) || is_committed(members);
             majority(&members.voters) && outgoing()
@@ -212,8 +215,9 @@ impl RaftChecker {
         earlier.next().map(|(_, members)| &**members)
     }
 
-    /// The leader of a term asks another node to start an election. That node must have everything that was committed
-    /// by then, or it cannot win. An old leader does not know what later leaders have committed.
+    /// The leader of a term asks another node to start an election. That node must have everything
+    /// that was committed by then, or it cannot win. An old leader does not know what later leaders
+    /// have committed.
     pub(crate) fn hands_over(&mut self, group: u32, term: Term, to: NodeId) {
         let committed = self.groups.get(&group).map_or(&[][..], |known| &known.committed);
         let known = committed.iter().rposition(|(_, by)| *by <= term);
@@ -273,15 +277,17 @@ impl RaftChecker {
         node
     }
 
-    /// A node acknowledges to the leader of a term that its disk holds that leader's log up to `matched`.
+    /// A node acknowledges to the leader of a term that its disk holds that leader's log up to
+    /// `matched`.
     pub(crate) fn accepts(&mut self, group: u32, term: Term, id: NodeId, matched: Index) {
         let (known, findings) = self.group(group);
         let last = known.leaders.get(&term).map(|leader| leader.last);
         let expected = last.and_then(|last| known.term_at(last, matched));
         let node = known.nodes.entry(id).or_default();
         node.acknowledged = node.acknowledged.max((term, matched));
-        // The acknowledgement is of a term that the node has left. One batch may hold both the entries that it accepted
-        // and those that replaced them; for the leader of that term it is merely a delayed message.
+        // The acknowledgement is of a term that the node has left. One batch may hold both the
+        // entries that it accepted and those that replaced them; for the leader of that term it is
+        // merely a delayed message.
         if matched <= node.floor || term < node.hard.0 {
             return;
         }
@@ -325,8 +331,8 @@ impl RaftChecker {
         known.see(group, entry, previous, findings);
     }
 
-    /// A node has installed a snapshot. Its log continues after `place`, with the entries that it has there if its
-    /// entry at `place` is the same.
+    /// A node has installed a snapshot. Its log continues after `place`, with the entries that it
+    /// has there if its entry at `place` is the same.
     pub(crate) fn restart(&mut self, group: u32, id: NodeId, place: (Term, Index)) {
         let (known, _) = self.group(group);
         let node = known.nodes.entry(id).or_default();
@@ -341,13 +347,15 @@ impl RaftChecker {
         node.floor_ever = node.floor_ever.max(node.floor);
     }
 
-    /// A node has dropped a group that has left it, and with it the entries behind the last one that it applied.
+    /// A node has dropped a group that has left it, and with it the entries behind the last one
+    /// that it applied.
     pub(crate) fn dropped(&mut self, group: u32, id: NodeId, applied: Index) {
         let (known, _) = self.group(group);
         let _dropped = known.nodes.entry(id).or_default().log.split_off(&applied.next());
     }
 
-    /// Checks what a new process finds on its disk. A disk without faults keeps what it reported as durable.
+    /// Checks what a new process finds on its disk. A disk without faults keeps what it reported as
+    /// durable.
     pub(crate) fn reopened(&mut self, group: u32, id: NodeId, found: FoundLog, honest: bool) {
         let (known, findings) = self.group(group);
         let FoundLog { floor, floor_term, log, hard } = found;
@@ -367,8 +375,8 @@ impl RaftChecker {
         (node.floor, node.floor_term) = (floor, floor_term);
         node.floor_ever = node.floor_ever.max(floor);
         let before = std::mem::replace(&mut node.log, log);
-        // A batch in flight may have replaced some of the log, or restarted it after a snapshot of another history.
-        // Nothing else shortens the log.
+        // A batch in flight may have replaced some of the log, or restarted it after a snapshot of
+        // another history. Nothing else shortens the log.
         let replaced = before.iter().any(|(index, term)| {
             let found = node.log.get(index).or((*index == floor).then_some(&floor_term));
             found.is_some_and(|found| found != term)
@@ -397,8 +405,8 @@ impl RaftChecker {
         known.memberships.entry(place).or_insert_with(|| Arc::clone(to));
     }
 
-    /// Whether a node is a voter after the newest committed and finished membership change of a group; `None` if the
-    /// members were never changed.
+    /// Whether a node is a voter after the newest committed and finished membership change of a
+    /// group; `None` if the members were never changed.
     pub(crate) fn is_voter(&self, group: u32, id: NodeId) -> Option<bool> {
         let known = self.groups.get(&group)?;
         let mut all = known.memberships.iter().rev();
@@ -415,9 +423,9 @@ impl RaftChecker {
         known.nodes.get(&id).is_some_and(|node| index <= node.floor || node.log.get(&index) == term)
     }
 
-    /// Whether a node's disk holds as much of a group's log as the node acknowledged to the newest leader. If not, it
-    /// may still be counted for entries that are not committed yet: that leader may not have processed the
-    /// acknowledgement.
+    /// Whether a node's disk holds as much of a group's log as the node acknowledged to the newest
+    /// leader. If not, it may still be counted for entries that are not committed yet: that leader
+    /// may not have processed the acknowledgement.
     pub(crate) fn holds_what_it_acknowledged(&self, group: u32, id: NodeId) -> bool {
         let Some(known) = self.groups.get(&group) else { return true };
         let newest = known.leaders.last_key_value().map(|(term, _)| *term);
@@ -446,8 +454,9 @@ impl Node {
         self.log.get(&before).copied().or(behind_floor)
     }
 
-    /// A node has forgotten that it was a candidate. Unless it has won already, it cannot win with its own vote any
-    /// more: it may vote for another node, and perhaps no node received its request.
+    /// A node has forgotten that it was a candidate. Unless it has won already, it cannot win with
+    /// its own vote any more: it may vote for another node, and perhaps no node received its
+    /// request.
     fn forget_standing(&mut self, id: NodeId, leaders: &BTreeMap<Term, Leader>) {
         let found = self.hard.0;
         let led = |term: &Term| leaders.get(term).is_some_and(|leader| leader.id == id);
@@ -536,8 +545,8 @@ impl Group {
         self.committed.extend(terms.into_iter().rev());
     }
 
-    /// Checks an entry that a node replaced on its disk: it must neither be committed nor be the node's own entry of
-    /// this term.
+    /// Checks an entry that a node replaced on its disk: it must neither be committed nor be the
+    /// node's own entry of this term.
     fn check_replaced(
         &self,
         group: u32,
@@ -548,8 +557,8 @@ impl Group {
     ) {
         let index = entry.index;
         let slot = usize::try_from(index.0).expect("an index in memory") - 1;
-        // A slow disk may write an older leader's entry after a newer leader has committed another one without this
-        // node.
+        // A slow disk may write an older leader's entry after a newer leader has committed another
+        // one without this node.
         let is_bad = |(there, by): &(Term, Term)| *there == before && *by <= entry.term;
         if self.committed.get(slot).is_some_and(is_bad) {
             let text =

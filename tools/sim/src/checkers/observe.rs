@@ -1,5 +1,5 @@
-//! Feeds the checker of Raft's guarantees: with each message as it is sent, and each batch of a log as it becomes
-//! durable.
+//! Feeds the checker of Raft's guarantees: with each message as it is sent, and each batch of a log
+//! as it becomes durable.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -85,8 +85,8 @@ pub(crate) fn said(
     }
 }
 
-/// Records the memberships in a batch that is submitted. It may reach the disk whatever happens to the node, and so
-/// take effect even if no other node ever learns of it.
+/// Records the memberships in a batch that is submitted. It may reach the disk whatever happens to
+/// the node, and so take effect even if no other node ever learns of it.
 pub(crate) fn may_be_written(checker: &mut RaftChecker, identity: LogIdentity, write: &LogWrite) {
     for_each_record(identity, write, |record| {
         if let RecordKind::Membership { term, index, payload } = record.kind {
@@ -105,7 +105,8 @@ pub(crate) fn for_each_record(
     let offset = usize::try_from(write.offset).expect("an offset fits the memory");
     assert!(offset.is_multiple_of(BLOCK_BYTES), "a batch begins a block");
     thread_local! {
-        /// A batch is decoded at its place in a segment. The bytes before it are not read, so they may be any.
+        /// A batch is decoded at its place in a segment. The bytes before it are not read, so they
+        /// may be any.
         static IMAGE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
     IMAGE.with_borrow_mut(|image| {

@@ -1,5 +1,5 @@
-//! One simulated client. It connects to any node, follows hints to other nodes, retries what is safe to retry, and
-//! records its requests and their answers.
+//! One simulated client. It connects to any node, follows hints to other nodes, retries what is
+//! safe to retry, and records its requests and their answers.
 
 use histories::history::{AttemptOutcome, Page, Read, Stored, stored};
 use model::api::{Appended, EventsPage, Reply, TailOpen, Visibility};
@@ -144,8 +144,8 @@ impl Client {
         self.call.is_none() && self.unresolved.is_none()
     }
 
-    /// Whether the client is served since `since`: a later request has succeeded, or its tail has reached the given
-    /// heads of the sessions.
+    /// Whether the client is served since `since`: a later request has succeeded, or its tail has
+    /// reached the given heads of the sessions.
     pub(crate) fn works(&self, since: Time, heads: &[u64]) -> bool {
         match self.role {
             Role::Tailer => self.stream.is_some() && heads[self.session] <= self.cursor,

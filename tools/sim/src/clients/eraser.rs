@@ -1,5 +1,5 @@
-//! Clients that fill sessions, delete them and create them anew under the same ids. Nothing of a deleted session may ever
-//! be shown again.
+//! Clients that fill sessions, delete them and create them anew under the same ids. Nothing of a
+//! deleted session may ever be shown again.
 
 use model::api::{Event, EventsPage, Reply, SessionRow};
 use model::ask::{Ask, Query};
@@ -59,7 +59,8 @@ pub(crate) struct Eraser {
     wanted: u64,
     padding: usize,
     may_expire: bool,
-    /// Whether the present session is to expire instead of being deleted, and how often it was looked at since.
+    /// Whether the present session is to expire instead of being deleted, and how often it was
+    /// looked at since.
     expires: Option<u32>,
     /// Whether an expired session may still be there.
     has_expired: bool,

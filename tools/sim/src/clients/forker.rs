@@ -1,5 +1,6 @@
-//! A client that forks a few sessions from each other, appends to them, deletes them and uses their ids again. Each must
-//! show exactly the events that it was given, whatever became of the sessions that it shares them with.
+//! A client that forks a few sessions from each other, appends to them, deletes them and uses their
+//! ids again. Each must show exactly the events that it was given, whatever became of the sessions
+//! that it shares them with.
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};

@@ -1,7 +1,9 @@
-//! Workers that compete for the runs of a session. Each writes what its run allows, is silent at times, and takes over from
-//! others. At the end each reads the whole session: every answer must be of one worker, complete, and in order.
+//! Workers that compete for the runs of a session. Each writes what its run allows, is silent at
+//! times, and takes over from others. At the end each reads the whole session: every answer must be
+//! of one worker, complete, and in order.
 //!
-//! In every second session they write as one producer of a stream instead. Its epochs take the place of runs.
+//! In every second session they write as one producer of a stream instead. Its epochs take the
+//! place of runs.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
-//! Simulates a crash at every boundary of every write. The files that a crash may leave are made from the durable ones,
-//! plus any sectors of the log write in flight, plus a prefix of the other operations, since each of those is durable
-//! before the next begins. The shipped code opens each such image. It must find exactly what was written: everything
-//! durable, the batch in flight as a whole or not at all, and nothing else.
+//! Simulates a crash at every boundary of every write. The files that a crash may leave are made
+//! from the durable ones, plus any sectors of the log write in flight, plus a prefix of the other
+//! operations, since each of those is durable before the next begins. The shipped code opens each
+//! such image. It must find exactly what was written: everything durable, the batch in flight as a
+//! whole or not at all, and nothing else.
 //!
-//! Some images are continued: the recovery crashes in turn, and a leader brings the node to the end of the script,
-//! where its state and its events must be those of the script.
+//! Some images are continued: the recovery crashes in turn, and a leader brings the node to the end
+//! of the script, where its state and its events must be those of the script.
 
 use std::fmt;
 
@@ -23,7 +24,8 @@ use crate::machines::files::{Files, SECTOR_BYTES};
 
 /// Writes with at most this many changed sectors are torn in every possible way.
 const SECTORS_MAX: usize = 8;
-/// Larger writes are torn in this many random ways, in addition to every prefix, every suffix and every gap.
+/// Larger writes are torn in this many random ways, in addition to every prefix, every suffix and
+/// every gap.
 const TEARS: usize = 64;
 /// Microseconds after `dawn` at which a crashed node restarts: later than the end of every script.
 const LATER: u64 = 1 << 40;

@@ -1,5 +1,6 @@
-//! Lets every kind of disk operation fail once, in every way, at every place of a script: at its first use, its second
-//! use, and so on. Each time the script must finish, every acknowledged event must exist, and all nodes must agree.
+//! Lets every kind of disk operation fail once, in every way, at every place of a script: at its
+//! first use, its second use, and so on. Each time the script must finish, every acknowledged event
+//! must exist, and all nodes must agree.
 
 use raft::NodeId;
 use shard::effect::DiskOp;
@@ -9,8 +10,8 @@ use crate::enumerate::script::{Script, play};
 use crate::enumerate::trio::{Member, Moment, Strike, Watch};
 use crate::machines::files::SECTOR_BYTES;
 
-/// Microseconds of a slow operation: longer than an election timeout, and than the time after which a leader with a
-/// stalled log steps down.
+/// Microseconds of a slow operation: longer than an election timeout, and than the time after which
+/// a leader with a stalled log steps down.
 const SLOW_MICROS: u64 = 1_300_000;
 /// Number of successive operations that find the disk full.
 const FULL_FOR: u64 = 6;

@@ -1,5 +1,5 @@
-//! Records what a node has written, batch by batch, and the state that its groups must recover from that. The script
-//! keeps this record; the node has no access to it.
+//! Records what a node has written, batch by batch, and the state that its groups must recover from
+//! that. The script keeps this record; the node has no access to it.
 
 use std::collections::BTreeMap;
 
@@ -104,8 +104,8 @@ impl Fold {
         }
     }
 
-    /// The last index of the log if a checkpoint covers everything up to `floor`: the end of the entries that continue
-    /// it without a gap or an older term.
+    /// The last index of the log if a checkpoint covers everything up to `floor`: the end of the
+    /// entries that continue it without a gap or an older term.
     pub(crate) fn last_behind(&self, floor: (u64, u64)) -> u64 {
         let mut last = floor;
         for (index, (term, _)) in self.entries.range(floor.1 + 1..) {

@@ -1,4 +1,5 @@
-//! A single shard with an immediate disk. The test plays its leader, and the shard believes whatever that leader sends.
+//! A single shard with an immediate disk. The test plays its leader, and the shard believes
+//! whatever that leader sends.
 
 use std::collections::BTreeMap;
 
@@ -147,7 +148,8 @@ impl Puppet {
         }
     }
 
-    /// Another candidate requests the shard's vote, in a term in which the shard may have voted before its restart.
+    /// Another candidate requests the shard's vote, in a term in which the shard may have voted
+    /// before its restart.
     ///
     /// # Errors
     /// If the shard grants it.

@@ -1,5 +1,5 @@
-//! Damages files at rest: every bit, every length, every sector, and every batch that was written to another place. The
-//! result must be one of these:
+//! Damages files at rest: every bit, every length, every sector, and every batch that was written
+//! to another place. The result must be one of these:
 //!
 //! ```text
 //! harmless   everything that was written is found: the damaged bytes have no meaning

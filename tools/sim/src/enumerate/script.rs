@@ -1,5 +1,5 @@
-//! The script of an enumeration: appends, and all the events that shape a log. Its client is persistent: it retries
-//! each append with the same producer seq until it is acknowledged.
+//! The script of an enumeration: appends, and all the events that shape a log. Its client is
+//! persistent: it retries each append with the same producer seq until it is acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,8 @@ impl Script {
 enum Operation {
     /// Wait until logs are marked and groups are quiet.
     Wait,
-    /// Isolate the leader of the first group, which continues to write entries that no other node gets.
+    /// Isolate the leader of the first group, which continues to write entries that no other node
+    /// gets.
     CutLeader,
     /// Isolate the last node, until it needs a snapshot to catch up.
     CutLast,

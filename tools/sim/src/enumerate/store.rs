@@ -1,6 +1,7 @@
-//! The files of one shard during a script: the durable ones, and the operations in flight. The log has one write in
-//! flight. All other operations are done one after the other, each durable before the next begins. So a crash leaves
-//! any sectors of the log write, and a prefix of the other operations.
+//! The files of one shard during a script: the durable ones, and the operations in flight. The log
+//! has one write in flight. All other operations are done one after the other, each durable before
+//! the next begins. So a crash leaves any sectors of the log write, and a prefix of the other
+//! operations.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -52,8 +52,8 @@ pub(crate) enum Moment {
 /// A fault of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Strike {
-    /// It fails, and the process ends. Of a log write, this many sectors have landed. Any other operation is carried
-    /// out if the number is not 0.
+    /// It fails, and the process ends. Of a log write, this many sectors have landed. Any other
+    /// operation is carried out if the number is not 0.
     Fatal(usize),
     /// All processes end.
     PowerCut,

@@ -1,6 +1,6 @@
-//! The expected result of a script: the committed entries of each group, the state of the sessions after each entry,
-//! and the events that they must hold. The states come from the shipped code, which applies one entry at a time. The
-//! events come from a separate model of a few lines.
+//! The expected result of a script: the committed entries of each group, the state of the sessions
+//! after each entry, and the events that they must hold. The states come from the shipped code,
+//! which applies one entry at a time. The events come from a separate model of a few lines.
 
 use std::collections::BTreeMap;
 
@@ -65,8 +65,8 @@ pub(crate) struct Truth {
 }
 
 impl Truth {
-    /// Made from the entries that leaders sent, and the last committed entry of each group: its index and term
-    /// determine all entries before it.
+    /// Made from the entries that leaders sent, and the last committed entry of each group: its
+    /// index and term determine all entries before it.
     pub(crate) fn of(size: Size, ears: &Ears, ends: &BTreeMap<u32, (u64, u64)>) -> Truth {
         let mut truth = Truth::default();
         for (group, end) in ends {
@@ -85,8 +85,8 @@ impl Truth {
         truth
     }
 
-    /// Computes the events with a separate model: a session exists once it is created, and an append of a producer
-    /// counts once.
+    /// Computes the events with a separate model: a session exists once it is created, and an
+    /// append of a producer counts once.
     fn model(&mut self, size: Size) {
         let mut counters: BTreeMap<(String, String), u64> = BTreeMap::new();
         for (group, chain) in &self.chains {
@@ -152,7 +152,8 @@ impl Truth {
         })
     }
 
-    /// Compares the events of a session at a node with those that it must hold once `index` of its group is applied.
+    /// Compares the events of a session at a node with those that it must hold once `index` of its
+    /// group is applied.
     pub(crate) fn check(
         &self,
         session: &str,

@@ -1,12 +1,14 @@
-//! Which nodes' disks are damaged. No protocol survives the loss of every copy. So before the nemesis damages a disk,
-//! it checks here that enough nodes keep an intact copy of each committed entry.
+//! Which nodes' disks are damaged. No protocol survives the loss of every copy. So before the
+//! nemesis damages a disk, it checks here that enough nodes keep an intact copy of each committed
+//! entry.
 //!
 //! Two kinds of damage have different needs:
 //!
-//! - *Known.* The node notices the damage and does not start, or it returns as another member with an empty disk. That
-//!   is as if it had died for good: a minority may be in this state.
-//! - *Unknown.* The node may have lost the end of its log, and cannot tell from its own disk. It has to ask its peers.
-//!   So during that time the peers that remember must be up, and no other node may be damaged.
+//! - *Known.* The node notices the damage and does not start, or it returns as another member with
+//!   an empty disk. That is as if it had died for good: a minority may be in this state.
+//! - *Unknown.* The node may have lost the end of its log, and cannot tell from its own disk. It
+//!   has to ask its peers. So during that time the peers that remember must be up, and no other
+//!   node may be damaged.
 
 use std::collections::BTreeSet;
 

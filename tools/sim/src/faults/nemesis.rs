@@ -47,15 +47,19 @@ pub(crate) enum Operation {
     Drift { node: usize, drift: i64 },
     /// A node restarts with an empty disk.
     Empty { node: usize, down: u64 },
-    /// A node's disk is copied now, as a backup or without its mark, and replaced by the copy after `age` microseconds.
+    /// A node's disk is copied now, as a backup or without its mark, and replaced by the copy after
+    /// `age` microseconds.
     Copy { node: usize, marked: bool, age: u64, down: u64 },
     /// A node restarts with the copy of its disk.
     Restore { node: usize, down: u64 },
-    /// A node is asked to hand over its leadership. The request ends so soon that the transfer may still be running.
+    /// A node is asked to hand over its leadership. The request ends so soon that the transfer may
+    /// still be running.
     Transfer { node: usize, lasts: u64 },
-    /// From now on the nodes in this bit set should hold groups. Each node is restarted to read the new configuration.
+    /// From now on the nodes in this bit set should hold groups. Each node is restarted to read the
+    /// new configuration.
     Configure { write: u64, gap: u64 },
-    /// A node is drained for a while. `looked_at`: whether to check at the end that it leads nothing.
+    /// A node is drained for a while. `looked_at`: whether to check at the end that it leads
+    /// nothing.
     Drain { node: usize, lasts: u64, looked_at: bool },
     /// A fault that is triggered by a certain message.
     TriggeredFault(TriggeredFault),

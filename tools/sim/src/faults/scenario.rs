@@ -7,7 +7,8 @@ use crate::faults::nemesis::{Operation, links};
 pub(crate) enum Scenario {
     /// Every set of directed links of three nodes is cut for a while, one after the other.
     AllLinksOfThree,
-    /// Sets of links between five nodes are cut for a while, in both directions; the seed selects a part of all sets.
+    /// Sets of links between five nodes are cut for a while, in both directions; the seed selects a
+    /// part of all sets.
     LinksOfFive,
     /// The leader of some group is killed again and again.
     KillLoop,

@@ -1,5 +1,5 @@
-//! Faults that are triggered by a certain message. Chance alone rarely hits the few microseconds in which one node
-//! knows of a membership change, a new leader or a snapshot, and the others do not.
+//! Faults that are triggered by a certain message. Chance alone rarely hits the few microseconds in
+//! which one node knows of a membership change, a new leader or a snapshot, and the others do not.
 
 use crate::base::dice::Dice;
 use crate::base::queue::MILLI;
@@ -54,24 +54,27 @@ pub(crate) enum Strike {
     Isolate,
     /// Its messages are lost.
     Silence,
-    /// The sender and the joining voters are cut off from the other old voters. Each side may have a majority of the
-    /// voters that it knows of. The cut lasts until long after a new leader was elected.
+    /// The sender and the joining voters are cut off from the other old voters. Each side may have
+    /// a majority of the voters that it knows of. The cut lasts until long after a new leader was
+    /// elected.
     Sunder,
-    /// The sender and half of the others are cut off from the rest. If the message changes the members, the leaving
-    /// nodes are cut off from the remaining ones.
+    /// The sender and half of the others are cut off from the rest. If the message changes the
+    /// members, the leaving nodes are cut off from the remaining ones.
     Split,
     /// The receiver gets no more messages.
     Deafen,
-    /// The sender is paused until the others have another leader, and then continues alone for a while. Clients may
-    /// find a leader that was deposed.
+    /// The sender is paused until the others have another leader, and then continues alone for a
+    /// while. Clients may find a leader that was deposed.
     Sleep,
-    /// Only the receiver is connected to the sender, and soon no node is. The receiver's disk stalls until about the
-    /// time when the others have another leader.
+    /// Only the receiver is connected to the sender, and soon no node is. The receiver's disk
+    /// stalls until about the time when the others have another leader.
     Strand,
-    /// The same, but then the receiver's disk is slow, so that what it had accepted is written bit by bit.
+    /// The same, but then the receiver's disk is slow, so that what it had accepted is written bit
+    /// by bit.
     Trickle,
-    /// Only the receiver hears the sender, and the receiver's disk forgets what it accepts. Then the sender is paused
-    /// for about as long as the others need to elect another leader, but not so long that it counts as lost.
+    /// Only the receiver hears the sender, and the receiver's disk forgets what it accepts. Then
+    /// the sender is paused for about as long as the others need to elect another leader, but not
+    /// so long that it counts as lost.
     Forget,
 }
 

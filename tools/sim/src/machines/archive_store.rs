@@ -1,6 +1,6 @@
-//! The object store of the archive. Objects are written as a whole and conditionally. The store may be unavailable or
-//! slow, or lose the answer to a request that it carried out. It may also be replaced by an empty one, and restored
-//! later.
+//! The object store of the archive. Objects are written as a whole and conditionally. The store may
+//! be unavailable or slow, or lose the answer to a request that it carried out. It may also be
+//! replaced by an empty one, and restored later.
 
 use std::collections::BTreeMap;
 

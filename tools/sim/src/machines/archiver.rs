@@ -1,5 +1,6 @@
-//! A node's archiver: it copies events of the groups that its shards lead, reports how far, and reads events that have
-//! left the disks. The shipped code decides what is copied, how it is stored, and what counts as equal.
+//! A node's archiver: it copies events of the groups that its shards lead, reports how far, and
+//! reads events that have left the disks. The shipped code decides what is copied, how it is
+//! stored, and what counts as equal.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,7 +48,8 @@ pub(crate) struct Archiver {
     known: Cell<Option<Identity>>,
     is_fresh: Cell<bool>,
     placement: Placement,
-    /// The most doublings of the run. Marks of sessions that are in one group even then are sent together.
+    /// The most doublings of the run. Marks of sessions that are in one group even then are sent
+    /// together.
     doublings: u8,
     /// Sessions that are being written: one job at a time.
     busy: RefCell<BTreeSet<SessionId>>,
@@ -173,8 +175,8 @@ impl Archiver {
         }
     }
 
-    /// Reads lives while their ids are erased and used again, as a node does that was restored from a backup. A read
-    /// may fail, but must not return an event of another life.
+    /// Reads lives while their ids are erased and used again, as a node does that was restored from
+    /// a backup. A read may fail, but must not return an event of another life.
     pub(crate) async fn read_earlier_lives(self: Rc<Archiver>) {
         for turn in 0_usize.. {
             self.desk.rest(LIFE_READ_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! A node's clocks. The monotonic one runs a little fast or slow. The wall clock may also jump or stop.
+//! A node's clocks. The monotonic one runs a little fast or slow. The wall clock may also jump or
+//! stop.
 
 use model::ids::{Micros, Now};
 

@@ -1,6 +1,6 @@
-//! The disk of one shard, with worse faults than a real one. Of writes that were not synced, any subset of the sectors
-//! may persist. A sync may lie, a write may be lost or go to another place, bits may rot, space may run out, and the
-//! disk may be slow or stall.
+//! The disk of one shard, with worse faults than a real one. Of writes that were not synced, any
+//! subset of the sectors may persist. A sync may lie, a write may be lost or go to another place,
+//! bits may rot, space may run out, and the disk may be slow or stall.
 //!
 //! ```text
 //!  submit -> in flight -> finish: what the process sees
@@ -175,8 +175,8 @@ impl Disk {
             .collect()
     }
 
-    /// Drops late writes to segments that a starting process has removed. They go to the old file, even if a new one has
-    /// its name.
+    /// Drops late writes to segments that a starting process has removed. They go to the old file,
+    /// even if a new one has its name.
     pub(crate) fn forget_late_writes(&mut self, segments: &[SegmentNumber]) {
         self.late.retain(|patch| !segments.contains(&patch.segment));
     }
@@ -457,8 +457,8 @@ impl Disk {
         self.land(&patch);
     }
 
-    /// Flips a bit at rest, in a segment or in another file. Returns whether it was in another file; `None` if there is
-    /// nothing to change.
+    /// Flips a bit at rest, in a segment or in another file. Returns whether it was in another
+    /// file; `None` if there is nothing to change.
     pub(crate) fn rot(&mut self, counters: &mut Counters) -> Option<bool> {
         let written = |(_, bytes): &(bool, &mut Arc<Vec<u8>>)| bytes.iter().any(|byte| *byte != 0);
         let segments = self.files.segments.values_mut().map(|bytes| (false, bytes));
@@ -475,8 +475,8 @@ impl Disk {
         Some(in_file)
     }
 
-    /// Whether a power cut may lose data that was reported as durable, now or after the next write. A disk that has
-    /// stopped lying may still lose its earlier claims, until it writes again.
+    /// Whether a power cut may lose data that was reported as durable, now or after the next write.
+    /// A disk that has stopped lying may still lose its earlier claims, until it writes again.
     pub(crate) fn may_forget(&self) -> bool {
         self.health.lies || self.mishap.is_some() || !self.promised.is_empty()
     }

@@ -1,4 +1,5 @@
-//! The files of one shard, in memory. `disk` adds the faults of a disk, `enumerate::store` operations in flight.
+//! The files of one shard, in memory. `disk` adds the faults of a disk, `enumerate::store`
+//! operations in flight.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,5 +1,6 @@
-//! The network between nodes. Messages are delayed, lost, duplicated, reordered, or held back for so long that their
-//! sender has restarted by then. Each direction between two nodes is a separate link.
+//! The network between nodes. Messages are delayed, lost, duplicated, reordered, or held back for
+//! so long that their sender has restarted by then. Each direction between two nodes is a separate
+//! link.
 
 use crate::base::count::{Counters, Fault};
 use crate::base::dice::Dice;

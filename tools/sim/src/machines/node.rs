@@ -94,7 +94,8 @@ pub(crate) struct Node {
     pub(crate) stalled_until: Vec<Time>,
     /// Why its files could not be opened.
     pub(crate) broken: Option<String>,
-    /// Whether its disk was damaged since it was new. Damaged files may fail to open, or to be read.
+    /// Whether its disk was damaged since it was new. Damaged files may fail to open, or to be
+    /// read.
     pub(crate) scarred: bool,
     /// Whether a bit of a chunk or checkpoint has changed.
     pub(crate) rotten: bool,
@@ -190,7 +191,8 @@ pub(crate) fn log_id(own: NodeId) -> u64 {
     own.0 ^ 0x51
 }
 
-/// Whether a group of a shard has other members than its node. The server checks the same before it starts on a copy.
+/// Whether a group of a shard has other members than its node. The server checks the same before it
+/// starts on a copy.
 ///
 /// # Errors
 /// What cannot be decoded.
@@ -280,8 +282,9 @@ impl FoundLog {
         (self.floor, self.floor_term) = (index, term);
     }
 
-    /// Removes entries that do not continue the log from the floor: their term is older, or the entries before them are
-    /// missing. A group that a division has made begins without a floor, after an entry of its parent.
+    /// Removes entries that do not continue the log from the floor: their term is older, or the
+    /// entries before them are missing. A group that a division has made begins without a floor,
+    /// after an entry of its parent.
     fn cut(&mut self, is_child: bool) {
         let first = self.log.keys().next().filter(|_| is_child && self.floor == Index(0));
         let mut last = (first.map_or(self.floor, |first| Index(first.0 - 1)), self.floor_term);

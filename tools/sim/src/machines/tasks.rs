@@ -1,5 +1,5 @@
-//! Tasks of a node with several steps that wait in between, like the archiver's. The shipped code is asynchronous, and
-//! here the world completes what it waits for.
+//! Tasks of a node with several steps that wait in between, like the archiver's. The shipped code
+//! is asynchronous, and here the world completes what it waits for.
 //!
 //! ```text
 //! a task makes a request -> the world handles it, in its time -> the answer resumes the task
@@ -142,7 +142,8 @@ impl Tasks {
         self.desk.0.borrow_mut().answers.insert(number, answer);
     }
 
-    /// Runs all tasks as far as they can go. Returns their new requests, and their messages to shards.
+    /// Runs all tasks as far as they can go. Returns their new requests, and their messages to
+    /// shards.
     pub(crate) fn go_on(&mut self) -> (TaskRequests, Words) {
         let mut context = Context::from_waker(Waker::noop());
         self.running.retain_mut(|task| task.as_mut().poll(&mut context).is_pending());

@@ -13,7 +13,8 @@ pub(crate) enum Scene {
     Resize,
     /// All nodes restart, one after the other.
     Restarts,
-    /// The three others in a row. They share the founding and the audit, which take a third of each one's time.
+    /// The three others in a row. They share the founding and the audit, which take a third of each
+    /// one's time.
     All,
 }
 
@@ -38,8 +39,8 @@ impl Scene {
         }
     }
 
-    /// The options of a seed at full size. Wires and disks are those of a good data center, so that the figures mean
-    /// something; the seed chooses among such.
+    /// The options of a seed at full size. Wires and disks are those of a good data center, so that
+    /// the figures mean something; the seed chooses among such.
     pub(crate) fn options(self, seed: u64) -> Options {
         let mut dice = Dice::new(seed, Concern::Scene);
         let mut options = Options {
@@ -52,7 +53,8 @@ impl Scene {
             rate: 100,
             segment_bytes: 256 * 1024,
             hot_bytes_max: dice.pick(&[1, 4]) * 1024 * 1024,
-            // A group's log has about 10 KiB. So members get snapshots in some runs, and the log in others.
+            // A group's log has about 10 KiB. So members get snapshots in some runs, and the log in
+            // others.
             log_kept_bytes: dice.pick(&[1, 16]) * 1024,
             election_ticks: 12,
             weather: Weather { delay_max: dice.pick(&[1, 2]) * MILLI, ..Weather::calm() },

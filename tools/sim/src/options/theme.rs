@@ -1,5 +1,5 @@
-//! Themes: sets of options that combine faults of one kind. Chance alone spreads them so thinly that the rarest states
-//! are never reached. Each theme is a part of the seed space.
+//! Themes: sets of options that combine faults of one kind. Chance alone spreads them so thinly
+//! that the rarest states are never reached. Each theme is a part of the seed space.
 
 use crate::base::acts::Act;
 use crate::base::dice::Dice;
@@ -12,7 +12,8 @@ use crate::options::Options;
 pub(crate) enum Theme {
     /// Nodes join and leave while others fail, if possible at the very same moment.
     Members,
-    /// Disks lose data that they reported as durable, and the nodes that still have it are hard to reach.
+    /// Disks lose data that they reported as durable, and the nodes that still have it are hard to
+    /// reach.
     Doubt,
     /// Leaders keep little of their log, and followers fall behind or diverge.
     ShortMemory,
@@ -28,16 +29,19 @@ pub(crate) enum Theme {
     Replacement,
     /// Leaders are paused until they are deposed, and do not know it.
     StaleLeader,
-    /// Most of a group's voters are replaced at once, and the leaving ones are cut off from the joining ones.
+    /// Most of a group's voters are replaced at once, and the leaving ones are cut off from the
+    /// joining ones.
     Exchange,
-    /// Isolated leaders return with entries of their own, and the entries that the others have instead have left
-    /// memory. At the end no client writes until the logs agree again.
+    /// Isolated leaders return with entries of their own, and the entries that the others have
+    /// instead have left memory. At the end no client writes until the logs agree again.
     Diverged,
-    /// Leaders reach one follower only. Its disk is behind when another leader replaces the entries that it accepted.
+    /// Leaders reach one follower only. Its disk is behind when another leader replaces the entries
+    /// that it accepted.
     Stranded,
     /// The same, and what that follower had accepted is written bit by bit.
     Trickle,
-    /// The first node that learns of new voters is cut off, together with the joining ones, from the old voters.
+    /// The first node that learns of new voters is cut off, together with the joining ones, from
+    /// the old voters.
     Sundered,
 }
 
@@ -62,7 +66,8 @@ impl Theme {
     /// Themes for some of the seeds that have no other theme.
     pub(crate) const RARE: &[Theme] = &[Theme::Sundered, Theme::Trickle, Theme::Trickle];
 
-    /// Themes that a seed chooses from. Those that need many runs to reach their states are listed more than once.
+    /// Themes that a seed chooses from. Those that need many runs to reach their states are listed
+    /// more than once.
     pub(crate) const DRAWN: &[Theme] = &[
         Theme::Members,
         Theme::Doubt,
@@ -269,8 +274,8 @@ impl Theme {
     }
 }
 
-/// Batches are small and clients write much, so that a node's disk writes only a little of what it accepts at a time.
-/// The disks are fast enough for that.
+/// Batches are small and clients write much, so that a node's disk writes only a little of what it
+/// accepts at a time. The disks are fast enough for that.
 fn trickle(options: &mut Options, dice: &mut Dice) {
     options.resize(5);
     options.shards.fill(1);
@@ -284,8 +289,9 @@ fn trickle(options: &mut Options, dice: &mut Dice) {
     options.safety = 10 * SECOND;
 }
 
-/// Clients write little enough that a node that has lost data can catch up. Messages arrive in order, as on a
-/// connection: what a node acknowledged before it lost the data arrives before its later questions, or never.
+/// Clients write little enough that a node that has lost data can catch up. Messages arrive in
+/// order, as on a connection: what a node acknowledged before it lost the data arrives before its
+/// later questions, or never.
 fn forget(options: &mut Options, dice: &mut Dice) {
     options.resize(3);
     (options.groups, options.sessions) = (3, 4);
@@ -296,8 +302,8 @@ fn forget(options: &mut Options, dice: &mut Dice) {
     options.calm = dice.pick(&[50, 100]) * MILLI;
 }
 
-/// Checkpoints follow each other so closely, and the log is so slow, that some checkpoints are durable before the batch
-/// with the votes that they contain.
+/// Checkpoints follow each other so closely, and the log is so slow, that some checkpoints are
+/// durable before the batch with the votes that they contain.
 fn lose_power(options: &mut Options) {
     options.segment_bytes = 16 * 1_024;
     (options.hot_bytes_max, options.padding_max) = (16 * 1_024, 3_000);

@@ -1,5 +1,6 @@
-//! Reads every session from every member, and lists all sessions. It checks what the audit of other runs does, but has
-//! many requests in flight: one after the other they would take longer than the scene.
+//! Reads every session from every member, and lists all sessions. It checks what the audit of other
+//! runs does, but has many requests in flight: one after the other they would take longer than the
+//! scene.
 
 use histories::history::{Stored, stored};
 use histories::verdict::Kind;

@@ -9,8 +9,8 @@ use crate::scene::Failed;
 use crate::world::World;
 use crate::world::stage::meter::Sent;
 
-/// Election timeouts that an append may wait in a scene: for a silent leader, for an election, and for some more after
-/// split votes.
+/// Election timeouts that an append may wait in a scene: for a silent leader, for an election, and
+/// for some more after split votes.
 const WAIT_TIMEOUTS_MAX: u64 = 20;
 
 /// A part of a scene that is measured.

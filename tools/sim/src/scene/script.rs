@@ -18,7 +18,8 @@ const SETTLE: u64 = 120 * SECOND;
 const READY: u64 = 20 * SECOND;
 /// Sessions that are being created at a time.
 const FILL_WINDOW: usize = 8_192;
-/// One of so many nodes is drained before it restarts. That takes seconds, so the others are killed.
+/// One of so many nodes is drained before it restarts. That takes seconds, so the others are
+/// killed.
 const DRAINED_EACH: usize = 20;
 
 /// How nodes are lost.
@@ -138,8 +139,8 @@ impl World {
         self.end_span(span, "they are stopped", None)
     }
 
-    /// Tells all nodes that some were added to those with data, or removed, and waits until the groups have moved. The
-    /// least that can move is what those nodes hold, afterwards or before.
+    /// Tells all nodes that some were added to those with data, or removed, and waits until the
+    /// groups have moved. The least that can move is what those nodes hold, afterwards or before.
     fn move_groups(&mut self, nodes: &[usize], how: &str) -> Result<(), Failed> {
         let (span, before) = (self.begin_span(), self.staged().wanted.clone());
         let bytes_before = self.held_bytes(nodes);
@@ -265,7 +266,8 @@ impl World {
         held.sum()
     }
 
-    /// Waits for the requests that have begun. The first append of a new session counts as a part of its creation.
+    /// Waits for the requests that have begun. The first append of a new session counts as a part
+    /// of its creation.
     fn await_load(&mut self) -> Result<(), Failed> {
         let now = self.now();
         self.wait("the load", Kind::Unanswered, READY, |world| world.staged().load.has_served(now))

@@ -13,7 +13,8 @@ fn shown(times: (u64, u64), version: u64, by: Option<u64>) -> Shown {
     Shown { start: Time(times.0), end: Time(times.1), version, by, may_be_old: false }
 }
 
-/// A possible history: two patches, of which the second required the first one's version, and reads around them.
+/// A possible history: two patches, of which the second required the first one's version, and reads
+/// around them.
 fn true_story() -> Admin {
     Admin {
         patches: vec![

@@ -1,5 +1,5 @@
-//! The runs for every change: a fixed set, and some seeds that depend on the commit. They are tests because a separate
-//! program would have to be compiled for them.
+//! The runs for every change: a fixed set, and some seeds that depend on the commit. They are tests
+//! because a separate program would have to be compiled for them.
 
 use std::process::Command;
 
@@ -9,7 +9,8 @@ use crate::runner;
 /// Scenarios that are known to be hard.
 const PLANS: [&str; 5] =
     ["all-links-of-three", "links-of-five", "power-loop", "replace-each", "long-pause"];
-/// Numbers of seeds that depend on the commit: those that choose their features, and those with all.
+/// Numbers of seeds that depend on the commit: those that choose their features, and those with
+/// all.
 const OWN_SEEDS: u64 = 6;
 const OWN_SEEDS_WITH_ALL: u64 = 6;
 

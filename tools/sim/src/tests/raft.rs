@@ -1,4 +1,5 @@
-//! The checker accepts a correct run of a group of three, and reports each violation of Raft's guarantees.
+//! The checker accepts a correct run of a group of three, and reports each violation of Raft's
+//! guarantees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ fn nodes() -> [NodeId; 3] {
     [NodeId(1), NodeId(2), NodeId(3)]
 }
 
-/// A correct run over several terms, in each of which all nodes replicate the leader's log, and the state from which
-/// the last leader continues.
+/// A correct run over several terms, in each of which all nodes replicate the leader's log, and the
+/// state from which the last leader continues.
 struct Run {
     checker: RaftChecker,
     log: Vec<Seen>,
@@ -186,7 +187,8 @@ const FORGERIES_OF_RAFT: [(Kind, Forgery); 17] = [
         run.checker.hard_state(0, node, (Term(run.term.0 - 1), None));
     }),
     (Kind::CountedOlder, |dice, run| {
-        // The next leader reports the last leader's entry as committed before it has committed one of its own term.
+        // The next leader reports the last leader's entry as committed before it has committed one
+        // of its own term.
         let previous = run.last();
         let entry = run.hand_out(dice.bits());
         nodes().iter().for_each(|node| run.checker.wrote(0, *node, &entry));
@@ -228,8 +230,8 @@ const TRUTHS_OF_RAFT: [Forgery; 6] = [
         assert_eq!(run.checker.committed(0), own.index);
     },
     |dice, run| {
-        // A node becomes a candidate, and its disk forgets that before any node has received its request, except in a
-        // delayed message. Then it votes for another node in that term.
+        // A node becomes a candidate, and its disk forgets that before any node has received its
+        // request, except in a delayed message. Then it votes for another node in that term.
         let (found, other) = (run.term, run.another());
         let node = nodes()[dice.index(3)];
         let candidate = if node == other { run.leader } else { other };
@@ -252,8 +254,8 @@ const TRUTHS_OF_RAFT: [Forgery; 6] = [
         run.checker.hands_state(GroupId(0), (run.leader, 1), &offer);
     },
     |dice, run| {
-        // A slow disk replaces an entry for the leader of a past term, after the next leader has committed that entry
-        // without this node.
+        // A slow disk replaces an entry for the leader of a past term, after the next leader has
+        // committed that entry without this node.
         let (previous, first, slow) = (run.last(), run.leader, run.another());
         let entry = run.hand_out(dice.bits());
         run.checker.wrote(0, slow, &entry);
@@ -276,8 +278,9 @@ const TRUTHS_OF_RAFT: [Forgery; 6] = [
         run.checker.wrote(0, slow, &late);
     },
     |dice, run| {
-        // A single voter sends its entries to no other node, and the checker did not see the write that was in flight
-        // when it was killed. The first node that joins receives only the newest entry.
+        // A single voter sends its entries to no other node, and the checker did not see the write
+        // that was in flight when it was killed. The first node that joins receives only the newest
+        // entry.
         run.checker =
             RaftChecker::new(vec![Arc::new(Membership::new(vec![run.leader], Vec::new()))]);
         run.elect(run.term, run.leader);

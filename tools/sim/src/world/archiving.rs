@@ -1,5 +1,5 @@
-//! The archive in the world: the tasks of the nodes' archivers, the object store and its faults, and the final check
-//! that the archive holds every event that it should.
+//! The archive in the world: the tasks of the nodes' archivers, the object store and its faults,
+//! and the final check that the archive holds every event that it should.
 
 use std::rc::Rc;
 
@@ -131,8 +131,9 @@ impl World {
         }
     }
 
-    /// Bytes by which a node's disks exceed their limit. While another archive is in place, nothing is evicted: events
-    /// that leave the disks for that archive could not be read once the first one is back.
+    /// Bytes by which a node's disks exceed their limit. While another archive is in place, nothing
+    /// is evicted: events that leave the disks for that archive could not be read once the first
+    /// one is back.
     fn excess(&self, node: usize) -> u64 {
         let bytes: u64 =
             self.nodes[node].disks.iter().map(crate::machines::disk::Disk::file_bytes).sum();
@@ -154,8 +155,8 @@ impl World {
     /// Starts a fault of the store, for a while.
     pub(crate) fn befall(&mut self, plight: Plight, lasts: u64) {
         let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
-        // A store without conditional writes lets late requests overwrite anything, even the archive's id, so it is
-        // never exchanged.
+        // A store without conditional writes lets late requests overwrite anything, even the
+        // archive's id, so it is never exchanged.
         if plight == Plight::Exchanged && !keeps_conditions {
             return;
         }
@@ -175,8 +176,8 @@ impl World {
         self.queue.plan(self.now() + lasts, Event::Mend(mend));
     }
 
-    /// Checks the archive when all faults have ended and no client appends: it must receive the missing events, and
-    /// hold each event as clients see it.
+    /// Checks the archive when all faults have ended and no client appends: it must receive the
+    /// missing events, and hold each event as clients see it.
     pub(crate) fn audit_archive(&mut self, logs: &[Option<Vec<Stored>>]) {
         let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
         let bound = self.now() + TIMEOUT;

@@ -1,4 +1,5 @@
-//! An operator who doubles the groups while faults happen, and the node that records when all have divided.
+//! An operator who doubles the groups while faults happen, and the node that records when all have
+//! divided.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Checks that a shard stays within its limits, and that the groups of a cluster are healthy: each has one leader, and
-//! all replicas have all committed entries.
+//! Checks that a shard stays within its limits, and that the groups of a cluster are healthy: each
+//! has one leader, and all replicas have all committed entries.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -32,8 +32,9 @@ impl World {
         };
         // A follower accepts committed entries, however much it holds already.
         over("hot bytes", gauges.hot_bytes, 8 * hot_max + 1024 * 1024);
-        // Raft's own records are limited by the disk alone, since Raft could not continue without them. Processes that
-        // run without a quorum leave some behind, which add up until there is a quorum.
+        // Raft's own records are limited by the disk alone, since Raft could not continue without
+        // them. Processes that run without a quorum leave some behind, which add up until there is
+        // a quorum.
         over("log segments", segments, 8 * SEGMENTS_MAX as u64 + 2 * lives);
         over("tails", gauges.tails, 4 * waiting);
         over("inputs", inbox as u64, 1 << 20);
@@ -75,8 +76,8 @@ impl World {
         disks.for_each(|disk| disk.log_micros = 0);
     }
 
-    /// Whether each group with an unfinished membership change has a learner whose log was written for nearly all of
-    /// the last `micros`. Such a learner is limited by its disk.
+    /// Whether each group with an unfinished membership change has a learner whose log was written
+    /// for nearly all of the last `micros`. Such a learner is limited by its disk.
     pub(crate) fn learners_never_wait(&self, micros: u64) -> bool {
         self.unsettled().into_iter().all(|group| {
             let learners = &self.checker.members(group).learners;

@@ -1,5 +1,6 @@
-//! The connections between nodes. A node retries each connection until it is up. If a link is cut, the nodes notice the
-//! loss of the connection only after a while. The end of a process is noticed at once, unless the link is cut.
+//! The connections between nodes. A node retries each connection until it is up. If a link is cut,
+//! the nodes notice the loss of the connection only after a while. The end of a process is noticed
+//! at once, unless the link is cut.
 
 use raft::NodeId;
 
@@ -17,7 +18,8 @@ const KEEP_ALIVE: u64 = 2 * SECOND;
 /// One direction of a connection, as the receiver sees it.
 #[derive(Debug, Clone, Copy, Default)]
 struct Connection {
-    /// The processes of receiver and sender that it connects, and the sender's id; `None` if it is down.
+    /// The processes of receiver and sender that it connects, and the sender's id; `None` if it is
+    /// down.
     lives: Option<(u32, u32, NodeId)>,
     /// Time of the last notification to the receiver, since notifications arrive in order.
     notified_at: Time,

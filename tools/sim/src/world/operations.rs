@@ -140,7 +140,8 @@ impl World {
         }
     }
 
-    /// Ends a process, which restarts later. Not done while a node with unknown damage needs this one.
+    /// Ends a process, which restarts later. Not done while a node with unknown damage needs this
+    /// one.
     fn stop(&mut self, node: usize, end: End, fault: Fault, down: u64) {
         if self.nodes[node].is_up() && self.damage.allows_absence(node) {
             self.counters.count(fault);
@@ -252,7 +253,8 @@ impl World {
         this.copy = disks.map(|disks| NodeCopy { incarnation, log_id, marked, disks });
     }
 
-    /// Restarts a node with the copy, which lacks the votes and acknowledgements that the node has given since.
+    /// Restarts a node with the copy, which lacks the votes and acknowledgements that the node has
+    /// given since.
     fn restore_disk(&mut self, node: usize, down: u64) {
         let Some(copy) = self.nodes[node].copy.take() else { return };
         // Other nodes refuse a member if they know its successor.
@@ -266,7 +268,8 @@ impl World {
         self.queue.plan(self.now() + down, Event::Start { node });
     }
 
-    /// Clears the damage of nodes that hold all committed entries again, and all that they ever acknowledged.
+    /// Clears the damage of nodes that hold all committed entries again, and all that they ever
+    /// acknowledged.
     pub(crate) fn note_healing(&mut self) {
         let damaged: Vec<usize> = self.damage.damaged().collect();
         for node in damaged {
@@ -301,7 +304,8 @@ impl World {
             Mend::Disk { node } => self.well(node),
             Mend::Lie { node, down } => {
                 self.well(node);
-                // Since the lie began, another node may have lost data that only this one remembers.
+                // Since the lie began, another node may have lost data that only this one
+                // remembers.
                 if !self.healed && self.damage.allows_absence(node) {
                     self.end(node, End::PowerCut, Some(down));
                 }

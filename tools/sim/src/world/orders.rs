@@ -154,8 +154,8 @@ impl World {
         self.groups().filter(|group| !settled(group)).collect()
     }
 
-    /// Whether each group survives the loss of a node's disk: in every set of voters that may be in effect, at most a
-    /// minority would have lost data.
+    /// Whether each group survives the loss of a node's disk: in every set of voters that may be in
+    /// effect, at most a minority would have lost data.
     pub(crate) fn bears_loss_of(&self, node: usize) -> bool {
         let lost = |id: &NodeId| self.has_lost(*id) || *id == self.nodes[node].id();
         let loses = |place: usize| place == node || self.damage.is_damaged(place);
@@ -172,7 +172,8 @@ impl World {
         })
     }
 
-    /// Whether a node's disk may lose data without the node noticing: all other nodes that may have to tell it are up.
+    /// Whether a node's disk may lose data without the node noticing: all other nodes that may have
+    /// to tell it are up.
     pub(crate) fn may_forget(&self, node: usize) -> bool {
         let (own, tag) = (self.nodes[node].id(), self.nodes[node].tag);
         let all_up = self.nodes.iter().all(|node| node.is_up()) && !self.network.has_cuts();

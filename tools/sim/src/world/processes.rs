@@ -50,7 +50,8 @@ impl World {
         }
     }
 
-    /// Starts a process on its disks. If that fails, the node stays down until it gets another disk.
+    /// Starts a process on its disks. If that fails, the node stays down until it gets another
+    /// disk.
     pub(crate) fn start(&mut self, node: usize) {
         if self.nodes[node].is_up() || self.nodes[node].broken.is_some() {
             return;
@@ -153,8 +154,8 @@ impl World {
         this.disks.iter_mut().for_each(crate::machines::disk::Disk::empty);
     }
 
-    /// Gives a node disks with an older copy of its data. If the copy is marked as a backup, the node becomes another
-    /// member, unless it is the only member of all its groups.
+    /// Gives a node disks with an older copy of its data. If the copy is marked as a backup, the
+    /// node becomes another member, unless it is the only member of all its groups.
     pub(crate) fn restore(&mut self, node: usize, copy: NodeCopy) {
         assert!(!self.nodes[node].is_up(), "only disks that no process uses are changed");
         let NodeCopy { incarnation, log_id, marked, disks } = copy;

@@ -1,5 +1,5 @@
-//! One run: a cluster is created, faults happen (safety), faults end (liveness), and all messages, writes and answers
-//! are checked.
+//! One run: a cluster is created, faults happen (safety), faults end (liveness), and all messages,
+//! writes and answers are checked.
 
 use std::fmt;
 
@@ -30,8 +30,8 @@ use crate::options::Options;
 use crate::world::event::Event;
 use crate::world::{HARNESS, World};
 
-/// Election timeouts within which the cluster must recover after the faults have ended: enough for an election or two,
-/// and for a slow replica to catch up.
+/// Election timeouts within which the cluster must recover after the faults have ended: enough for
+/// an election or two, and for a slow replica to catch up.
 const TIMEOUTS_MAX: u64 = 20;
 /// Microseconds that successive membership changes may take.
 const MEMBERS: u64 = 30 * SECOND;
@@ -217,8 +217,8 @@ impl World {
         self.options.safety.max(last + 2 * SECOND)
     }
 
-    /// Checks that all replicas get the committed entries while clients send nothing, after the faults have ended. Then
-    /// the clients continue.
+    /// Checks that all replicas get the committed entries while clients send nothing, after the
+    /// faults have ended. Then the clients continue.
     fn come_level(&mut self) {
         if self.ground.hushed {
             let marks = self.marks();
@@ -242,8 +242,9 @@ impl World {
         TIMEOUTS_MAX * self.options.election() + 5 * SECOND + members
     }
 
-    /// Checks that everything works within some election timeouts after the faults have ended. If clients write more
-    /// than a learner's disk can take, membership changes may wait until the clients pause once.
+    /// Checks that everything works within some election timeouts after the faults have ended. If
+    /// clients write more than a learner's disk can take, membership changes may wait until the
+    /// clients pause once.
     pub(crate) fn check_liveness(&mut self, healed: Time) {
         let since = healed + 3 * MILLI;
         let (marks, heads) = (self.marks(), self.ground.heads.clone());
@@ -351,8 +352,8 @@ impl World {
         for script in self.scripts.iter().filter(|script| !script.is_done()) {
             self.findings.add(Kind::Unanswered, format!("{script:?}"));
         }
-        // An append that a client gave up may still be committed. The audit must not begin before, since it would see
-        // the event at one node and not at another.
+        // An append that a client gave up may still be committed. The audit must not begin before,
+        // since it would see the event at one node and not at another.
         let mut looks = 0;
         while self.now() < bound && looks < 2 {
             looks = if self.all_is_committed() { looks + 1 } else { 0 };

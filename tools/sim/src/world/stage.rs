@@ -73,8 +73,8 @@ impl World {
         None
     }
 
-    /// The node that serves a request for a session which arrives at `node`. In a scene few nodes hold the session, so
-    /// any other node passes the request on to one of them.
+    /// The node that serves a request for a session which arrives at `node`. In a scene few nodes
+    /// hold the session, so any other node passes the request on to one of them.
     pub(crate) fn serving(&self, node: usize, session: &str) -> usize {
         if self.stage.is_none() {
             return node;

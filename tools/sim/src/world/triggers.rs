@@ -24,8 +24,8 @@ impl World {
         }
     }
 
-    /// Isolates the next leader that sends commands, together with its entries, and silences the clients. No other
-    /// faults happen any more.
+    /// Isolates the next leader that sends commands, together with its entries, and silences the
+    /// clients. No other faults happen any more.
     pub(crate) fn hush(&mut self) {
         let lasts = self.options.safety;
         let (trigger, strike) = (Trigger::Commands, Strike::Isolate);
@@ -125,7 +125,8 @@ impl World {
             return links(self.nodes.len(), |one, other| stays(one) != stays(other));
         }
         let side = |node: usize| match &leaving {
-            // The remaining nodes are cut off from the leaving ones. The sender may be on either side.
+            // The remaining nodes are cut off from the leaving ones. The sender may be on either
+            // side.
             Some(leaving) if bits & 3 != 0 => leaving[node] || (node == from && bits & 4 == 0),
             _ => bits >> (8 + node) & 1 == u64::from(node != from),
         };

@@ -1,6 +1,7 @@
-//! Distinguishes a copy of a data directory from its original. Since the copy was made, the original may have voted and
-//! acknowledged events. A copy that continued as the same member would not know of that: it could vote twice in a term,
-//! and events that only it and one other node held would be lost.
+//! Distinguishes a copy of a data directory from its original. Since the copy was made, the
+//! original may have voted and acknowledged events. A copy that continued as the same member would
+//! not know of that: it could vote twice in a term, and events that only it and one other node held
+//! would be lost.
 //!
 //! ```text
 //! data directory/
@@ -8,9 +9,9 @@
 //!   origin   names the inode and the time of birth that this file has in the original
 //! ```
 //!
-//! The mark `backup` becomes invalid with a new incarnation, so in the same write as the manifest, or when it is
-//! removed. The file `origin` is copied by other tools too, but the copy has another inode or time of birth. Neither
-//! notices a copy of the whole file system.
+//! The mark `backup` becomes invalid with a new incarnation, so in the same write as the manifest,
+//! or when it is removed. The file `origin` is copied by other tools too, but the copy has another
+//! inode or time of birth. Neither notices a copy of the whole file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -40,7 +41,8 @@ pub enum Provenance {
     Original,
     /// Made by `starcite backup`. The node may have continued since.
     Backup,
-    /// A copy that was made in another way. It may be the newest one, if the node was moved to another disk.
+    /// A copy that was made in another way. It may be the newest one, if the node was moved to
+    /// another disk.
     Moved,
 }
 
@@ -74,7 +76,8 @@ impl Place {
         Some(Place { inode, born })
     }
 
-    /// Compares the times of birth if both are known, since some file systems assign new inode numbers at each mount.
+    /// Compares the times of birth if both are known, since some file systems assign new inode
+    /// numbers at each mount.
     fn is_same(self, other: Place) -> bool {
         match (self.born, other.born) {
             (Some(one), Some(other)) => one == other,
@@ -102,7 +105,8 @@ pub(crate) fn find(path: &Path, incarnation: u32) -> io::Result<Provenance> {
     Ok(if is_here { Provenance::Original } else { Provenance::Moved })
 }
 
-/// Marks a copy of a directory with this incarnation. The mark's content is durable, its name not yet.
+/// Marks a copy of a directory with this incarnation. The mark's content is durable, its name not
+/// yet.
 pub(crate) fn mark(path: &Path, incarnation: u32) -> io::Result<()> {
     let mut file = create(&path.join(BACKUP))?;
     writeln!(file, "{incarnation:08x}")?;

@@ -1,4 +1,5 @@
-//! Reads of contexts and conversations, once the applied state is new enough, and messages to their watches.
+//! Reads of contexts and conversations, once the applied state is new enough, and messages to their
+//! watches.
 
 use model::api::{Reply, TailMessage, Watch};
 use model::ask::ContextQuery;
@@ -16,7 +17,8 @@ use crate::state::context::{not_found, record};
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
-/// Contexts and conversations may use memory beside their events: the limit for events, divided by this.
+/// Contexts and conversations may use memory beside their events: the limit for events, divided by
+/// this.
 const MEMORY_SHARE: u64 = 4;
 
 impl Shard {
@@ -45,8 +47,8 @@ impl Shard {
         self.queries.pages.open(ticket, page, &self.machine, &mut self.reads)
     }
 
-    /// The present progress of a watched context or conversation. It is empty for a group's sessions, and for a subject
-    /// that does not exist.
+    /// The present progress of a watched context or conversation. It is empty for a group's
+    /// sessions, and for a subject that does not exist.
     pub(crate) fn progress_of(&self, watch: &Watch) -> Progress {
         let Watch::Context(kind, id) = watch else { return Progress::default() };
         let found = self.machine.find(id.as_str(), Some(*kind));
@@ -73,8 +75,8 @@ impl Shard {
         self.tails.notify(&Subject::Context(kind, id), &TailMessage::Notice(Box::new(notice)));
     }
 
-    /// Whether contexts and conversations use too much memory for this command: one that adds a context or a message,
-    /// or a window that is larger than the one it replaces.
+    /// Whether contexts and conversations use too much memory for this command: one that adds a
+    /// context or a message, or a window that is larger than the one it replaces.
     pub(crate) fn refuses_to_grow(&self, command: &Command) -> bool {
         let grows = match command {
             Command::Import(part) => part.kind.is_some(),

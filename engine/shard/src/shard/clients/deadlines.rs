@@ -1,5 +1,5 @@
-//! Ends what its time has come for: runs whose workers are silent, and sessions that expire. The group's leader decides,
-//! and every replica applies the same command.
+//! Ends what its time has come for: runs whose workers are silent, and sessions that expire. The
+//! group's leader decides, and every replica applies the same command.
 
 use model::cluster::PROTOCOL_4;
 use model::command::Command;
@@ -12,8 +12,8 @@ use crate::cluster::peer::PeerMessage;
 use crate::shard::Shard;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds after which a session is looked at again whose command was proposed, or must be proposed by
-/// another node.
+/// Monotonic microseconds after which a session is looked at again whose command was proposed, or
+/// must be proposed by another node.
 const AGAIN_MICROS: u64 = 500_000;
 /// The same between two messages about this node's clock.
 const CLOCK_MICROS: u64 = 10_000_000;
@@ -40,8 +40,8 @@ impl Shard {
         }
     }
 
-    /// Has a stream whose time is over marked before an append to it, and not only at the next tick: readers already
-    /// take it for gone.
+    /// Has a stream whose time is over marked before an append to it, and not only at the next
+    /// tick: readers already take it for gone.
     pub(crate) fn expire_before(&mut self, command: &Command, now: Now) {
         let Command::AppendWith(with) = command else { return };
         let Appends::Stream(append) = &with.events else { return };

@@ -1,7 +1,7 @@
-//! Limits the memory that sessions use beside their events: it has a budget of its own. Beyond it, the leader refuses
-//! commands that would make sessions grow, before it proposes them. Replicas may have different budgets, but must agree
-//! on what an entry does. Appends continue. Each may add a producer, but the table of producers is bounded for each
-//! session.
+//! Limits the memory that sessions use beside their events: it has a budget of its own. Beyond it,
+//! the leader refuses commands that would make sessions grow, before it proposes them. Replicas may
+//! have different budgets, but must agree on what an entry does. Appends continue. Each may add a
+//! producer, but the table of producers is bounded for each session.
 
 use model::command::{Command, Patch, TitleChange};
 use model::error::Code;

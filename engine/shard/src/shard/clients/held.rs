@@ -1,5 +1,6 @@
-//! Requests that wait while their sessions move to a new group: from the proposal of a division until the new group
-//! has a leader. That takes a few writes of the log. A node that is alone has no other node to send them to.
+//! Requests that wait while their sessions move to a new group: from the proposal of a division
+//! until the new group has a leader. That takes a few writes of the log. A node that is alone has
+//! no other node to send them to.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,8 @@ use crate::shard::groups::group::{Read, Reserved};
 /// Monotonic microseconds for which a request waits.
 const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
 
-/// The requests in the order of their arrival, and until when each waits. They count against the bounds of proposals.
+/// The requests in the order of their arrival, and until when each waits. They count against the
+/// bounds of proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Held(VecDeque<(u64, Read)>);
 
@@ -49,7 +51,8 @@ impl Shard {
         }
     }
 
-    /// Carries out the requests that need not wait any more. `has_ended` is set if a division has ended in this turn.
+    /// Carries out the requests that need not wait any more. `has_ended` is set if a division has
+    /// ended in this turn.
     pub(crate) fn release_held(&mut self, has_ended: bool, now: Now) {
         let is_late = |(until, _): &(u64, Read)| *until <= now.monotonic;
         if !has_ended && !self.held.0.front().is_some_and(is_late) {

@@ -1,8 +1,9 @@
 //! Holds back a request for a new session while the session that has its id is about to go.
 //!
-//! The leader checks a client's fence against the applied state. If a new session were proposed right behind the end of
-//! the old one, a command that was checked against the old one could follow it in the log, and change a session of
-//! another tenant. A deleted session with forks also keeps its id until a [keeper](crate::state::forks::keepers) has its events.
+//! The leader checks a client's fence against the applied state. If a new session were proposed
+//! right behind the end of the old one, a command that was checked against the old one could follow
+//! it in the log, and change a session of another tenant. A deleted session with forks also keeps
+//! its id until a [keeper](crate::state::forks::keepers) has its events.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,8 @@ const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct IdReuse {
-    /// Sessions whose end this node has proposed and not applied yet: the slot of the group, and the entry.
+    /// Sessions whose end this node has proposed and not applied yet: the slot of the group, and
+    /// the entry.
     ending: BTreeMap<SessionId, (usize, Index)>,
     /// The requests, and until when each waits.
     waiters: Vec<(u64, Ticket, Ask)>,

@@ -1,5 +1,6 @@
-//! The leader's part in the deletion of sessions that share events: it reads their events and proposes them for
-//! [keepers](crate::state::forks::keepers). All progress is in the replicated state, so the next leader goes on where this one ends.
+//! The leader's part in the deletion of sessions that share events: it reads their events and
+//! proposes them for [keepers](crate::state::forks::keepers). All progress is in the replicated
+//! state, so the next leader goes on where this one ends.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -19,7 +20,8 @@ use crate::state::forks::Source;
 use crate::state::forks::keepers::NextStep;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds before a step is tried again that found no room, or could not read its events.
+/// Monotonic microseconds before a step is tried again that found no room, or could not read its
+/// events.
 const RETRY_MICROS: u64 = 500_000;
 /// Sessions that are looked at in one turn.
 const LOOKED_AT_PER_TURN: usize = 64;

@@ -43,7 +43,8 @@ impl Proposals {
         self.growth += reserved.growth;
     }
 
-    /// Frees what a request reserved: its entry is applied or lost, or its client has stopped waiting.
+    /// Frees what a request reserved: its entry is applied or lost, or its client has stopped
+    /// waiting.
     pub(crate) fn release(&mut self, reserved: Reserved) {
         self.requests -= 1;
         self.bytes -= reserved.bytes;
@@ -52,8 +53,8 @@ impl Proposals {
 }
 
 impl Shard {
-    /// Proposes a command, unless there is no room. Room is checked here and never when a command is
-    /// applied: replicas must agree on what an entry does.
+    /// Proposes a command, unless there is no room. Room is checked here and never when a command
+    /// is applied: replicas must agree on what an entry does.
     pub(crate) fn propose(&mut self, slot: usize, ticket: Ticket, mut command: Command, now: Now) {
         if !self.all_members_speak(slot, PROTOCOL_5) {
             command = command.into_older_form();
@@ -95,7 +96,8 @@ impl Shard {
         self.wake(slot);
     }
 
-    /// Proposes a command of the shard itself, if this node leads the group. No client waits for it.
+    /// Proposes a command of the shard itself, if this node leads the group. No client waits for
+    /// it.
     pub(crate) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
         let frees = matches!(&command, Command::KeepShared(step) if step.events.is_empty());
         if !self.groups[slot].is_serving() || !(frees || self.wal.has_room()) {
@@ -150,8 +152,8 @@ impl Shard {
             && self.wal.has_room()
     }
 
-    /// Ends requests whose entries another leader may or may not commit: this node will not learn their outcome in
-    /// time. Takes `all` of them, or only those that a client may retry.
+    /// Ends requests whose entries another leader may or may not commit: this node will not learn
+    /// their outcome in time. Takes `all` of them, or only those that a client may retry.
     pub(crate) fn give_up_waiting(&mut self, slot: usize, all: bool) {
         for resolved in self.groups[slot].give_up_waiting(all) {
             self.proposals.release(resolved.reserved);

@@ -1,5 +1,5 @@
-//! Client requests: commands are proposed by the group's leader. Reads wait until the applied state is as new as any
-//! acknowledged write.
+//! Client requests: commands are proposed by the group's leader. Reads wait until the applied state
+//! is as new as any acknowledged write.
 
 use std::collections::VecDeque;
 
@@ -161,8 +161,8 @@ impl Shard {
         };
         let slot = self.home_of(&read);
         let group = &self.groups[slot];
-        // Without a leader no write is acknowledged. Later entries are applied here too, so the watch misses none. It
-        // may first report changes that are older than itself.
+        // Without a leader no write is acknowledged. Later entries are applied here too, so the
+        // watch misses none. It may first report changes that are older than itself.
         if group.leaderless_too_long
             && group.is_hosted(self.options.cluster.own)
             && matches!(read, Read::Watch(_, Watch::Group(_) | Watch::Activity(_)))
@@ -201,8 +201,8 @@ impl Shard {
         }
     }
 
-    /// Proposes a command if its session is known and within the client's fence. If not, a newer leader may have
-    /// changed the session, so the applied state must first be proven new enough.
+    /// Proposes a command if its session is known and within the client's fence. If not, a newer
+    /// leader may have changed the session, so the applied state must first be proven new enough.
     fn command(&mut self, slot: usize, ticket: Ticket, ask: Ask, now: Now) {
         if ask.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
             return self.hold(Read::Ask(ticket, Box::new(ask)), now);
@@ -265,7 +265,8 @@ impl Shard {
         sessions.find(id.as_str()).map(|slot| sessions.get(slot)).filter(|it| !it.has_ended())
     }
 
-    /// Whether a session with the same id was deleted so lately that an earlier attempt may have been for that one.
+    /// Whether a session with the same id was deleted so lately that an earlier attempt may have
+    /// been for that one.
     fn may_hit_another(&self, slot: usize, ask: &Ask, now: Now) -> bool {
         let Some(session) = ask.session() else { return false };
         let newest = self.machine.deletion(self.groups[slot].id, session, None);
@@ -273,8 +274,8 @@ impl Shard {
         newest.is_some_and(|(_, record)| now.wall.0 < record.deleted_at.0 + patience)
     }
 
-    /// The session that a client wants to delete, unless that was created at another time. Tokens reach sessions alone;
-    /// without them, contexts and conversations can be deleted as well.
+    /// The session that a client wants to delete, unless that was created at another time. Tokens
+    /// reach sessions alone; without them, contexts and conversations can be deleted as well.
     pub(crate) fn to_delete(&self, delete: &Delete, is_fenced: bool) -> Option<Slot> {
         let slot = self.machine.sessions.find(delete.session.as_str())?;
         let session = self.machine.sessions.get(slot);
@@ -310,8 +311,8 @@ impl Shard {
         Reply::Deletion(Box::new(Deletion { waiting_for, ..deletion(key, record) }))
     }
 
-    /// Checks that a session is within the client's fence, according to the applied state. An unknown session is
-    /// refused for that reason.
+    /// Checks that a session is within the client's fence, according to the applied state. An
+    /// unknown session is refused for that reason.
     fn is_admitted(&self, ask: &Ask) -> Result<(), Code> {
         let (Some(fence), Some(session)) = (&ask.fence, ask.session()) else { return Ok(()) };
         let found = self.machine.sessions.find(session.as_str());
@@ -362,7 +363,8 @@ impl Shard {
     /// Answers a read once the applied state is new enough.
     pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
         if 0 < self.machine.divisions.most() && self.home_of(&read) != slot {
-            // The group has divided since. The round says nothing about the writes of the other half.
+            // The group has divided since. The round says nothing about the writes of the other
+            // half.
             return self.ask_again(self.home_of(&read), read, now);
         }
         let (ticket, ask) = match read {
@@ -425,7 +427,8 @@ impl Shard {
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
             Query::Context(query) => self.answer_context(ticket, query),
-            // Until this run has written to the log, a write of an earlier run may still reach the disk.
+            // Until this run has written to the log, a write of an earlier run may still reach the
+            // disk.
             Query::AppendOutcome(_) | Query::RunAppendOutcome(..)
                 if self.groups[slot].node.knows_all() =>
             {

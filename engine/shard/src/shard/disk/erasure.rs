@@ -1,23 +1,25 @@
 //! Erases what is left of deleted sessions.
 //!
-//! Each node makes passes over its own files. A pass covers the deletions that it finds at its beginning, those
-//! that [others have completed](crate::state::ending::unerased), and the [leftovers](crate::state::ending::leftovers) of groups that have left the node:
+//! Each node makes passes over its own files. A pass covers the deletions that it finds at its
+//! beginning, those that [others have completed](crate::state::ending::unerased), and the
+//! [leftovers](crate::state::ending::leftovers) of groups that have left the node:
 //!
-//! 1. It waits until the log has them durably, and until all files that were begun before are complete: a flush, an
-//!    eviction, a repair or a snapshot may still have brought events of those sessions to the disk.
-//! 2. Their blocks in chunks are overwritten, whose directories name the session of each block. This needs no free
-//!    space, and frees some.
-//! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and not recycled, and so
-//!    is the checkpoint before.
-//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the sessions whose
-//!    deletions wait for it.
+//! 1. It waits until the log has them durably, and until all files that were begun before are
+//!    complete: a flush, an eviction, a repair or a snapshot may still have brought events of those
+//!    sessions to the disk.
+//! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
+//!    This needs no free space, and frees some.
+//! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
+//!    not recycled, and so is the checkpoint before.
+//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
+//!    sessions whose deletions wait for it.
 //!
-//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The next
-//! pass covers the same deletions again.
+//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The
+//! next pass covers the same deletions again.
 //!
-//! Otherwise the node reports to the leader of each group. Once all members have done so, the leader empties the archive, and
-//! has the group record that nothing is left. It does that last: the archiver of a deposed leader could write an object
-//! anew.
+//! Otherwise the node reports to the leader of each group. Once all members have done so, the
+//! leader empties the archive, and has the group record that nothing is left. It does that last:
+//! the archiver of a deposed leader could write an object anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,13 +46,15 @@ const LOOK_MICROS: u64 = 1_000_000;
 const FULL_PAUSE_MICROS: u64 = 5_000_000;
 /// Deletions that are looked at in one turn, to forget the old ones.
 const LOOKED_AT_PER_TURN: usize = 1024;
-/// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and uploads.
+/// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and
+/// uploads.
 const ARCHIVER_REQUESTS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
     pass: Option<Pass>,
-    /// For each group and other member the entry up to which nothing is left there of deleted sessions.
+    /// For each group and other member the entry up to which nothing is left there of deleted
+    /// sessions.
     reports: BTreeMap<(GroupId, NodeId), Index>,
     /// When the next pass may begin, and when deletions are checked next.
     rests_until: u64,
@@ -62,7 +66,8 @@ pub(crate) struct Erasure {
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
-    /// Whether a checkpoint is needed that has the present places of blocks, or lacks the sessions that a pass has erased.
+    /// Whether a checkpoint is needed that has the present places of blocks, or lacks the sessions
+    /// that a pass has erased.
     pub(crate) needs_flush: bool,
     /// Why a chunk could not be erased, until a pass succeeds.
     chunk_error: Option<String>,
@@ -75,7 +80,8 @@ pub(crate) struct Erasure {
 struct Pass {
     /// The last deletion of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
-    /// The last entry of each group that was dropped, or had a session whose deletion others have completed.
+    /// The last entry of each group that was dropped, or had a session whose deletion others have
+    /// completed.
     applied: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
     /// Sessions that the archiver has yet to forget.
@@ -123,8 +129,8 @@ impl Erasure {
         }
     }
 
-    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to another group. The
-    /// leaders ask again.
+    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to
+    /// another group. The leaders ask again.
     pub(crate) fn forget_requests(&mut self, group: GroupId) {
         self.in_archive.retain(|_, key| key.0 != group);
         self.out_of_archive.retain(|key| key.0 != group);
@@ -201,7 +207,8 @@ impl Shard {
         self.erasure.pass.is_some() && self.machine.leftovers.are_in_pass()
     }
 
-    /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former state.
+    /// Frees the memory of deleted sessions, once no flush and no snapshot needs their former
+    /// state.
     fn free_deleted(&mut self) {
         if self.flush.is_running() || self.replaces_sessions() {
             return;
@@ -265,7 +272,8 @@ impl Shard {
         self.turn.more_work = true;
     }
 
-    /// Overwrites blocks in the next chunk, if everything that was begun before the pass is complete.
+    /// Overwrites blocks in the next chunk, if everything that was begun before the pass is
+    /// complete.
     fn erase_next_chunk(&mut self, pass: &mut Pass, next: u64) {
         let import = self.imports.unplaced();
         let unplaced = [self.flush.unplaced(), self.eviction.unplaced(), self.repairs.unplaced()];
@@ -277,8 +285,8 @@ impl Shard {
         let Some(chunk) = self.flush.chunks().filter(earlier).find(|chunk| next <= *chunk) else {
             let chunks = self.flush.chunks().filter(earlier).collect();
             self.eviction.look_for_unused(chunks);
-            // All batches that may have the events are durable by now. Before, a slow disk could still bring them to a
-            // segment that did not exist yet.
+            // All batches that may have the events are durable by now. Before, a slow disk could
+            // still bring them to a segment that did not exist yet.
             let (last, ops) = self.wal.renew();
             self.turn.ops.extend(ops);
             pass.step = Step::Log(last);
@@ -319,8 +327,8 @@ impl Shard {
         self.turn.more_work = true;
     }
 
-    /// Drops entries of a group from memory. Returns whether that is done: a follower that answers may still need them. One
-    /// that is away gets a snapshot.
+    /// Drops entries of a group from memory. Returns whether that is done: a follower that answers
+    /// may still need them. One that is away gets a snapshot.
     fn forget_entries(&mut self, group: GroupId, up_to: Index) -> bool {
         // The entries before a division are those of the parent.
         let placement = self.options.placement;
@@ -357,8 +365,8 @@ impl Shard {
         true
     }
 
-    /// Has this node's archiver write nothing more of the sessions, a limited number at a time. Returns whether that is
-    /// done for all.
+    /// Has this node's archiver write nothing more of the sessions, a limited number at a time.
+    /// Returns whether that is done for all.
     fn archiver_has_forgotten(&mut self, pass: &mut Pass) -> bool {
         if !self.options.has_archive {
             return true;
@@ -393,7 +401,8 @@ impl Shard {
         }
     }
 
-    /// Reports to leaders what is erased here, and completes the deletions of groups that this node leads.
+    /// Reports to leaders what is erased here, and completes the deletions of groups that this node
+    /// leads.
     pub(crate) fn check_erasures(&mut self, now: Now) {
         if now.monotonic < self.erasure.look_at {
             return;
@@ -416,7 +425,8 @@ impl Shard {
         }
     }
 
-    /// Empties the archive of sessions that no member holds any more, and records those of which nothing is left.
+    /// Empties the archive of sessions that no member holds any more, and records those of which
+    /// nothing is left.
     fn complete_deletions(&mut self, slot: usize, now: Now) {
         let group = self.groups[slot].id;
         let members = self.groups[slot].node.membership().members();
@@ -482,7 +492,8 @@ impl Shard {
         false
     }
 
-    /// Deletions that are not complete. Those of groups that have left this node do not count: it never learns their end.
+    /// Deletions that are not complete. Those of groups that have left this node do not count: it
+    /// never learns their end.
     pub(crate) fn deletions_pending(&self) -> usize {
         let Machine { deletions, forks, sessions, .. } = &self.machine;
         let is_hosted =

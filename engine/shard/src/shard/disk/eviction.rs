@@ -1,12 +1,13 @@
 //! Eviction: archived events leave the disk when the node's data directory exceeds its bound.
 //!
 //! 1. A survey visits all sessions: how much of each chunk could leave, and how much would stay.
-//! 2. The oldest chunks of which enough could leave are read, some blocks at a time. Events of objects that are
-//!    complete in the archive are compared with the archive's copy. Only identical events leave, whatever the
-//!    replicated progress of the archive says. The others are written to a new chunk. A session's blocks are compared
-//!    together, since an object holds the events of several blocks.
-//! 3. Once the new chunk is durable, the sessions get the new extents. No flush runs then, and no snapshot is
-//!    installed: both hold extents that were copied earlier.
+//! 2. The oldest chunks of which enough could leave are read, some blocks at a time. Events of
+//!    objects that are complete in the archive are compared with the archive's copy. Only identical
+//!    events leave, whatever the replicated progress of the archive says. The others are written to
+//!    a new chunk. A session's blocks are compared together, since an object holds the events of
+//!    several blocks.
+//! 3. Once the new chunk is durable, the sessions get the new extents. No flush runs then, and no
+//!    snapshot is installed: both hold extents that were copied earlier.
 //! 4. All sessions are visited again: a chunk that one of them still refers to stays.
 //! 5. The next checkpoint no longer names the chunks. When it is durable, they are removed.
 //!
@@ -33,7 +34,8 @@ use crate::state::unarchived::left_to_others;
 const SESSIONS_PER_TURN: usize = 512;
 /// Blocks whose sessions get the new extents in one turn.
 const MOVES_PER_TURN: usize = 4096;
-/// A chunk is emptied if at least this fraction of it can leave, as a divisor: the rest must be rewritten.
+/// A chunk is emptied if at least this fraction of it can leave, as a divisor: the rest must be
+/// rewritten.
 const LEAVING_SHARE: u64 = 4;
 
 #[derive(Debug, Default)]
@@ -41,7 +43,8 @@ pub(crate) struct Eviction {
     /// The node's request, until it is begun.
     order: Option<EvictionOrder>,
     stage: Stage,
-    /// The newest block number. Numbers are not reused, so a late answer to an abandoned sweep matches no block.
+    /// The newest block number. Numbers are not reused, so a late answer to an abandoned sweep
+    /// matches no block.
     newest: u64,
     /// Chunks that no session refers to. They stay until a durable checkpoint no longer names them.
     emptied: Vec<u64>,
@@ -188,7 +191,8 @@ impl Eviction {
         self.saved_by.is_none_or(|number| flush.has_published(number))
     }
 
-    /// Looks for chunks to which no session refers, unless an eviction is in progress, which does so itself.
+    /// Looks for chunks to which no session refers, unless an eviction is in progress, which does
+    /// so itself.
     pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>) {
         if matches!(self.stage, Stage::Idle) && self.emptied.is_empty() {
             self.stage = Stage::Check(Check { cursor: None, chunks });
@@ -220,13 +224,14 @@ impl Eviction {
         self.writer()?.stream(file)
     }
 
-    /// Notes that the new chunk is durable under its name. Returns whether the file was the new chunk.
+    /// Notes that the new chunk is durable under its name. Returns whether the file was the new
+    /// chunk.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
         self.writer().is_some_and(|writer| writer.published(file))
     }
 
-    /// Stops, since there was no room for the new chunk: all blocks stay as they are. Returns whether the file was the
-    /// new chunk.
+    /// Stops, since there was no room for the new chunk: all blocks stay as they are. Returns
+    /// whether the file was the new chunk.
     pub(crate) fn give_up(&mut self, file: FileName) -> bool {
         let is_its = self.stream(file).is_some();
         if is_its {
@@ -316,8 +321,8 @@ fn visit(
     cursor.is_none()
 }
 
-/// Replaces the extents of moved blocks. Both lists are in seq order. A block that is not found was replaced meanwhile,
-/// by a repair.
+/// Replaces the extents of moved blocks. Both lists are in seq order. A block that is not found was
+/// replaced meanwhile, by a repair.
 fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
     let mut moves = moves.iter().peekable();
     let before = std::mem::take(extents);
@@ -482,7 +487,8 @@ impl Shard {
                 sweep.read.push(block);
             }
             None => {
-                // The next reader of the block starts its repair. The chunk stays until the next start.
+                // The next reader of the block starts its repair. The chunk stays until the next
+                // start.
                 self.eviction.unreadable.insert(block.extent.chunk);
             }
         }
@@ -545,7 +551,8 @@ impl Shard {
             let begin = sweep.moves.partition_point(|known| known.slot < slot);
             let moves = sweep.moves.split_off(begin);
             left = left.saturating_sub(moves.len());
-            // A session that was deleted since may have lost its slot. Its blocks are erased with the others.
+            // A session that was deleted since may have lost its slot. Its blocks are erased with
+            // the others.
             if let Some(session) = self.machine.sessions.get_mut_if(slot) {
                 replace(&mut session.extents, &moves);
             }
@@ -553,7 +560,8 @@ impl Shard {
         }
     }
 
-    /// Removes chunks from the list that a session still refers to. The rest go with the next checkpoint.
+    /// Removes chunks from the list that a session still refers to. The rest go with the next
+    /// checkpoint.
     fn check_chunks(&mut self, mut check: Check) -> Stage {
         let mut cursor = check.cursor.take();
         let chunks = &mut check.chunks;

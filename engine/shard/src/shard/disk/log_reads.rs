@@ -1,7 +1,8 @@
-//! Reads entries that stayed on disk when the shard was opened. A log can be longer than memory should hold, and it is
-//! known only later which entries are committed. They are read once they are committed, in the order of the log for all
-//! groups together, as fast as flushes free the memory of earlier ones. An append message to another node waits here
-//! for the entries that it must carry.
+//! Reads entries that stayed on disk when the shard was opened. A log can be longer than memory
+//! should hold, and it is known only later which entries are committed. They are read once they are
+//! committed, in the order of the log for all groups together, as fast as flushes free the memory
+//! of earlier ones. An append message to another node waits here for the entries that it must
+//! carry.
 //!
 //! ```text
 //! settle:  the next piece of the log that is needed ---> disk
@@ -50,7 +51,8 @@ struct Piece {
 }
 
 impl Piece {
-    /// The record of an entry, if it is completely in this piece. The inner `None` means that the record is damaged.
+    /// The record of an entry, if it is completely in this piece. The inner `None` means that the
+    /// record is damaged.
     fn find<'a>(&self, piece: &'a [u8], group: GroupId, entry: &Entry) -> Option<Option<&'a [u8]>> {
         let Content::Stored { place, bytes } = entry.content else { return None };
         let place = LogPlace::from_number(place);
@@ -91,8 +93,8 @@ impl LogReads {
         read == READ
     }
 
-    /// Queues an append message until it has all its entries. If the queue is full, it is dropped: the leader sends it
-    /// again.
+    /// Queues an append message until it has all its entries. If the queue is full, it is dropped:
+    /// the leader sends it again.
     pub(crate) fn complete(&mut self, slot: usize, append: Message) {
         if self.appends.len() < APPENDS_WAITING_FOR_LOG_MAX {
             self.appends.push_back((slot, append));
@@ -119,8 +121,8 @@ impl Shard {
         has_stored
     }
 
-    /// Drops waiting append messages of earlier terms: no follower would accept them, and a node never returns to an
-    /// older term.
+    /// Drops waiting append messages of earlier terms: no follower would accept them, and a node
+    /// never returns to an older term.
     fn drop_old_appends(&mut self) {
         let groups = &self.groups;
         let is_current =
@@ -136,8 +138,8 @@ impl Shard {
         if reads.is_over() || reads.in_flight.is_some() || rests {
             return;
         }
-        // If the disk has no room for a flush, memory cannot be freed, but the node must still start. Entries that were
-        // read before are applied first.
+        // If the disk has no room for a flush, memory cannot be freed, but the node must still
+        // start. Entries that were read before are applied first.
         let is_full = !self.active_groups.behind.is_empty()
             || (self.options.hot_bytes_max <= self.machine.hot_bytes
                 && self.flush.retry_at.is_none());
@@ -153,7 +155,8 @@ impl Shard {
             Content::Stored { place, bytes } => (place, bytes),
             _ => unreachable!("only entries on disk are waited for"),
         });
-        // Continues after the last piece, then from the beginning again: one pass serves all groups.
+        // Continues after the last piece, then from the beginning again: one pass serves all
+        // groups.
         let next = places.min_by_key(|(place, _)| (*place < reads.cursor, *place));
         let Some((place, bytes)) = next else {
             // New leaders may have replaced the other entries.
@@ -171,7 +174,8 @@ impl Shard {
         });
     }
 
-    /// The piece that begins with a record whose payload has so many bytes. It reads ahead if memory is not short.
+    /// The piece that begins with a record whose payload has so many bytes. It reads ahead if
+    /// memory is not short.
     fn piece_at(&self, place: LogPlace, payload_bytes: u32) -> Piece {
         const BLOCK: u64 = BLOCK_BYTES as u64;
         let begin = u64::from(place.offset) / BLOCK * BLOCK;
@@ -191,8 +195,8 @@ impl Shard {
             Ok(buffer) => self.load_entries(piece, buffer.as_slice()),
             Err(_) => false,
         };
-        // The log was readable when the process started, so the error may be temporary. If not, the next start reports
-        // where the log is damaged.
+        // The log was readable when the process started, so the error may be temporary. If not, the
+        // next start reports where the log is damaged.
         self.log_reads.retry_at = (!is_whole).then_some(now.monotonic + RETRY_MICROS);
         let bytes = result.as_ref().map_or(&[][..], AlignedBuffer::as_slice);
         self.complete_appends(piece, bytes);
@@ -232,9 +236,9 @@ impl Shard {
         is_whole
     }
 
-    /// Adds entries from a piece to the append messages that lack them, and sends those that are complete. A message is
-    /// dropped if its entry cannot be found: the entry was applied meanwhile and its segment recycled, or the leader
-    /// sends it again.
+    /// Adds entries from a piece to the append messages that lack them, and sends those that are
+    /// complete. A message is dropped if its entry cannot be found: the entry was applied meanwhile
+    /// and its segment recycled, or the leader sends it again.
     fn complete_appends(&mut self, piece: Piece, bytes: &[u8]) {
         self.drop_old_appends();
         for (slot, mut append) in std::mem::take(&mut self.log_reads.appends) {

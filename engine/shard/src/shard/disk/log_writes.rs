@@ -10,7 +10,8 @@ use crate::base::aligned::AlignedBuffer;
 use crate::effect::{BatchNumber, DiskOp};
 use crate::shard::Shard;
 
-/// Monotonic microseconds without a write after which a mark proves that the newest batch is durable.
+/// Monotonic microseconds without a write after which a mark proves that the newest batch is
+/// durable.
 const MARK_AFTER_MICROS: u64 = 100_000;
 
 #[derive(Debug, Default)]
@@ -27,7 +28,8 @@ pub(crate) struct LogWrites {
     pub(crate) lacks_room: bool,
 }
 
-/// What follows once a batch is durable: a receipt for the group's Raft node, and the messages that it may send then.
+/// What follows once a batch is durable: a receipt for the group's Raft node, and the messages that
+/// it may send then.
 #[derive(Debug)]
 pub(crate) struct AfterBatch {
     pub(crate) batch: BatchNumber,
@@ -58,8 +60,9 @@ impl Shard {
         self.look_at_room(now);
     }
 
-    /// Updates whether this node refuses writes that another node could take: the disk reports that it has no room, or
-    /// no segment has been writable for a long time, or none yet since the start.
+    /// Updates whether this node refuses writes that another node could take: the disk reports that
+    /// it has no room, or no segment has been writable for a long time, or none yet since the
+    /// start.
     fn look_at_room(&mut self, now: Now) {
         let is_stuck = self.wal.in_flight().is_none() && self.wal.pending();
         let since = self.log_writes.stuck_since.unwrap_or(now.monotonic);

@@ -1,5 +1,6 @@
-//! Keeps the log short and memory free. A flush writes what both hold, and lets old segments of the log be recycled.
-//! Old entries that are not applied would prevent that, so they are rewritten at the end of the log.
+//! Keeps the log short and memory free. A flush writes what both hold, and lets old segments of the
+//! log be recycled. Old entries that are not applied would prevent that, so they are rewritten at
+//! the end of the log.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,8 @@ use crate::files::flush::covered;
 use crate::shard::Shard;
 use crate::wal::{LogFloor, Wal};
 
-/// Monotonic microseconds for which unapplied entries may keep an old segment before they are rewritten. Most are
-/// applied within the time of an election.
+/// Monotonic microseconds for which unapplied entries may keep an old segment before they are
+/// rewritten. Most are applied within the time of an election.
 const REWRITE_AFTER_MICROS: u64 = 3_000_000;
 
 /// Which segments of the log can be recycled, and what keeps the others.
@@ -24,8 +25,8 @@ pub(crate) struct Recycling {
     looked_at: Option<SegmentNumber>,
     /// Since when entries that are not applied keep the oldest segment from being recycled.
     pinned_since: Option<u64>,
-    /// Groups whose entries are being rewritten to the log: the batch that completes it, and the segment where it
-    /// began.
+    /// Groups whose entries are being rewritten to the log: the batch that completes it, and the
+    /// segment where it began.
     rewriting: Vec<(GroupId, BatchNumber, SegmentNumber)>,
     /// The segments in which the last complete rewrite of a group's entries began and ended.
     rewritten: BTreeMap<GroupId, (SegmentNumber, SegmentNumber)>,
@@ -81,8 +82,9 @@ impl Shard {
 
     fn wants_flush(&self) -> bool {
         let memory = self.options.hot_bytes_max / 2 <= self.machine.hot_bytes;
-        // After a flush that found no room, the next one is tried even if it is not due yet. Only a complete flush
-        // shows that there is room, since an incomplete one removes what it has written.
+        // After a flush that found no room, the next one is tried even if it is not due yet. Only a
+        // complete flush shows that there is room, since an incomplete one removes what it has
+        // written.
         let failed = self.flush.retry_at.is_some();
         BatchNumber(0) < self.wal.durable_batch()
             && (self.recycling.flush_due
@@ -101,8 +103,9 @@ impl Shard {
         self.erasure.wants_checkpoint(self.wal.current_segment()) && self.wal.would_release(applied)
     }
 
-    /// Checks whether the log is long enough for a flush that frees a part of it, or an erasure needs one. Old entries that
-    /// are not applied would prevent that, so they are rewritten at the end of the log.
+    /// Checks whether the log is long enough for a flush that frees a part of it, or an erasure
+    /// needs one. Old entries that are not applied would prevent that, so they are rewritten at the
+    /// end of the log.
     pub(crate) fn look_at_log(&mut self, now: Now) {
         self.recycling.flush_due = false;
         if self.flush.is_running() {
@@ -133,8 +136,8 @@ impl Shard {
         }
     }
 
-    /// Whether enough was written since the last rewrite of a group's entries. If they alone make the log long enough
-    /// for the next check, rewriting them frees nothing and would never end.
+    /// Whether enough was written since the last rewrite of a group's entries. If they alone make
+    /// the log long enough for the next check, rewriting them frees nothing and would never end.
     fn may_rewrite(&self, group: GroupId) -> bool {
         let Some((began, ended)) = self.recycling.rewritten.get(&group) else { return true };
         let next = SegmentNumber(ended.0 + SEGMENTS_PER_CHECKPOINT as u64);
@@ -161,7 +164,8 @@ impl Shard {
         }
         match batch {
             Some(batch) => self.recycling.rewriting.push((group, batch, from)),
-            // The entries that kept the segment were replaced, and the group has no unapplied ones left.
+            // The entries that kept the segment were replaced, and the group has no unapplied ones
+            // left.
             None => self.wal.note_rewritten(group, from),
         }
     }

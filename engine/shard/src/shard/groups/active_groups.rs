@@ -1,6 +1,7 @@
-//! Which groups have something to do. Most groups are quiet most of the time, so no work at a tick visits all of them.
-//! In a large cluster a node has no part in most groups, so work that is done each second visits only the others.
-//! Whatever changes a group wakes it, and the sets here are updated after each turn of a woken group.
+//! Which groups have something to do. Most groups are quiet most of the time, so no work at a tick
+//! visits all of them. In a large cluster a node has no part in most groups, so work that is done
+//! each second visits only the others. Whatever changes a group wakes it, and the sets here are
+//! updated after each turn of a woken group.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +16,8 @@ use crate::effect::Lack;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
-/// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then the leader is asked.
+/// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then
+/// the leader is asked.
 const BEHIND_MICROS: u64 = 500_000;
 
 /// Slots of groups that need work, some even when no input arrives for them.
@@ -31,12 +33,13 @@ pub(crate) struct ActiveGroups {
     pub(crate) former: SlotSet,
     /// Groups that count ticks.
     pub(crate) ticking: SlotSet,
-    /// Groups without a leader, and those that have come to this node or left it since the last check of the hosting.
+    /// Groups without a leader, and those that have come to this node or left it since the last
+    /// check of the hosting.
     pub(crate) unsteady: SlotSet,
     /// Groups with waiting requests or reads.
     waiting: SlotSet,
-    /// Groups that this node cannot serve as it should: it is not a full member, they cannot commit, or it is behind.
-    /// The value is the time from which on the group counts as failing.
+    /// Groups that this node cannot serve as it should: it is not a full member, they cannot
+    /// commit, or it is behind. The value is the time from which on the group counts as failing.
     failing: BTreeMap<usize, u64>,
     /// The time of the last tick.
     now: u64,
@@ -62,8 +65,8 @@ impl ActiveGroups {
         self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
     }
 
-    /// Records why a group cannot be served. After a change of leader, or with a short lag, a group does not count as
-    /// failing yet: requests wait that long for a leader.
+    /// Records why a group cannot be served. After a change of leader, or with a short lag, a group
+    /// does not count as failing yet: requests wait that long for a leader.
     fn note_lack(&mut self, slot: usize, lack: Option<Lack>) {
         match lack {
             None => {
@@ -115,9 +118,10 @@ impl Shard {
         }
     }
 
-    /// Ends requests and reads that have waited too long. A request of a term that this node no longer leads ends when
-    /// its client has stopped waiting, or as soon as the client can retry elsewhere. A read ends when there is no
-    /// leader, or when the entries that it waits for do not arrive.
+    /// Ends requests and reads that have waited too long. A request of a term that this node no
+    /// longer leads ends when its client has stopped waiting, or as soon as the client can retry
+    /// elsewhere. A read ends when there is no leader, or when the entries that it waits for do not
+    /// arrive.
     pub(crate) fn look_at_waiting(&mut self, now: Now) {
         self.active_groups.now = now.monotonic;
         let timeout = DEPOSED_WAIT_MS * 1_000;

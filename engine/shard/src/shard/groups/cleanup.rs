@@ -1,9 +1,10 @@
-//! Drops the sessions of groups that have moved to other nodes. They would take memory and disk for ever, and this node
-//! would not learn of their deletion.
+//! Drops the sessions of groups that have moved to other nodes. They would take memory and disk for
+//! ever, and this node would not learn of their deletion.
 //!
-//! The group's Raft node keeps its term, its vote and the position of its log: it must go on refusing candidates that
-//! lack the entry which removed it. But that position no longer stands for a state. So if the group comes back, the
-//! node takes no entries, and asks the leader for a snapshot.
+//! The group's Raft node keeps its term, its vote and the position of its log: it must go on
+//! refusing candidates that lack the entry which removed it. But that position no longer stands for
+//! a state. So if the group comes back, the node takes no entries, and asks the leader for a
+//! snapshot.
 
 use std::collections::BTreeMap;
 
@@ -34,14 +35,16 @@ pub(crate) struct Cleanup {
 }
 
 impl Cleanup {
-    /// Whether some sessions of a group are gone and others are not. No flush and no import may begin then.
+    /// Whether some sessions of a group are gone and others are not. No flush and no import may
+    /// begin then.
     pub(crate) fn is_running(&self) -> bool {
         !self.dropping.is_empty()
     }
 }
 
 impl Shard {
-    /// Begins to drop the groups that had left at the last check too. One that comes back sooner needs no snapshot.
+    /// Begins to drop the groups that had left at the last check too. One that comes back sooner
+    /// needs no snapshot.
     pub(crate) fn check_cleanup(&mut self, now: Now) {
         let is_busy = || {
             self.flush.is_running()
@@ -68,7 +71,8 @@ impl Shard {
         }
     }
 
-    /// Whether this node has state of a group, has applied its own removal, and has nothing more to do in it.
+    /// Whether this node has state of a group, has applied its own removal, and has nothing more to
+    /// do in it.
     fn has_left(&self, slot: usize) -> bool {
         let (group, own) = (&self.groups[slot], self.options.cluster.own);
         let (applied, status) = (group.applied().1, group.node.status());
@@ -167,8 +171,8 @@ impl Shard {
         }
     }
 
-    /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than all entries that the node
-    /// acknowledged before it dropped them.
+    /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than
+    /// all entries that the node acknowledged before it dropped them.
     pub(crate) fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
         let node = &self.groups[slot].node;
         if node.status().role.leads()

@@ -1,5 +1,5 @@
-//! Carries out what a group's Raft node asks for: writes to the log, messages to other nodes, and entries to apply to
-//! the sessions.
+//! Carries out what a group's Raft node asks for: writes to the log, messages to other nodes, and
+//! entries to apply to the sessions.
 
 use model::api::{Activity, Reply, SessionChange, SessionRow, TailEnd};
 use model::command::{ArchivedAppendBatch, ArchivedCommand, decode};
@@ -34,10 +34,12 @@ struct Write<'a> {
 }
 
 impl Shard {
-    /// Carries out what the nodes of awake groups ask for, applies committed entries, and answers reads that are ready.
+    /// Carries out what the nodes of awake groups ask for, applies committed entries, and answers
+    /// reads that are ready.
     ///
-    /// A turn applies a bounded number of bytes, so a start with a long log, or a group that catches up, does not delay
-    /// other groups. Groups that are behind have a share of their own, which the other groups cannot use up.
+    /// A turn applies a bounded number of bytes, so a start with a long log, or a group that
+    /// catches up, does not delay other groups. Groups that are behind have a share of their own,
+    /// which the other groups cannot use up.
     pub(crate) fn drain_groups(&mut self, now: Now) {
         let mut room = self.room_to_apply();
         self.drain_awake(&mut room, now);
@@ -52,7 +54,8 @@ impl Shard {
         }
     }
 
-    /// Bytes of entries that a turn applies. If memory is short, a flush must be able to free some between turns.
+    /// Bytes of entries that a turn applies. If memory is short, a flush must be able to free some
+    /// between turns.
     pub(crate) fn room_to_apply(&self) -> usize {
         let share = usize::try_from(self.options.hot_bytes_max / 8).unwrap_or(usize::MAX);
         share.clamp(1, APPLIED_BYTES_PER_TURN)
@@ -163,8 +166,8 @@ impl Shard {
             .extend(sends.map(|message| (message.to, PeerMessage::Raft { group, message })));
     }
 
-    /// Gives a write to the log. Returns the batch that holds its last record. If a batch became full before that, the
-    /// part in it gets a receipt of its own.
+    /// Gives a write to the log. Returns the batch that holds its last record. If a batch became
+    /// full before that, the part in it gets a receipt of its own.
     fn persist(&mut self, slot: usize, write: &Write<'_>) -> Option<BatchNumber> {
         let id = self.groups[slot].id;
         let mut batch = None;
@@ -283,8 +286,9 @@ impl Shard {
         bytes + texts * APPLIED_TEXT_WEIGHT
     }
 
-    /// Drops entries from memory that followers are unlikely to need: a follower that is further behind gets a snapshot
-    /// instead. Entries after such a snapshot are kept until it is installed, while the shard has room for that.
+    /// Drops entries from memory that followers are unlikely to need: a follower that is further
+    /// behind gets a snapshot instead. Entries after such a snapshot are kept until it is
+    /// installed, while the shard has room for that.
     fn keep_some(&mut self, slot: usize) {
         let is_alone = self.groups[slot].node.membership().members().count() <= 1;
         let limit = if is_alone { 0 } else { self.kept_limit() };
@@ -294,8 +298,8 @@ impl Shard {
         }
         let room = match passed {
             None => 0,
-            // The group takes no new commands then. Only entries that were in flight when the room was used up come on
-            // top.
+            // The group takes no new commands then. Only entries that were in flight when the room
+            // was used up come on top.
             Some(_) if self.exports.holds(slot) => usize::MAX,
             Some(_) => self.room_to_keep(),
         };
@@ -315,8 +319,8 @@ impl Shard {
         }
     }
 
-    /// Applies a command. `counts` is set on the node that proposed it, so that replicas and restarts do not count it
-    /// in the metrics again.
+    /// Applies a command. `counts` is set on the node that proposed it, so that replicas and
+    /// restarts do not count it in the metrics again.
     fn apply_command(
         &mut self,
         slot: usize,
@@ -448,7 +452,8 @@ impl Shard {
         self.tails.announce_activity(slot, change, &self.machine);
     }
 
-    /// The change that watches are sent if a command succeeds; `None` if it changes no session that they can see.
+    /// The change that watches are sent if a command succeeds; `None` if it changes no session that
+    /// they can see.
     fn change_of(&self, command: &ArchivedCommand) -> Option<fn(SessionRow) -> SessionChange> {
         match command {
             _ if is_reserved(command.session()) => None,

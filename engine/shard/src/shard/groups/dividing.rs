@@ -1,14 +1,17 @@
-//! Divides groups when operators double them. [`crate::state::divisions`] has what that does to the sessions.
+//! Divides groups when operators double them. [`crate::state::divisions`] has what that does to the
+//! sessions.
 //!
-//! 1. The leader of a group proposes a division. From then on it [holds](crate::shard::clients::held) commands for the sessions that
-//!    move.
-//! 2. Each member applies the entry. The child's log begins after it, with the parent's members. Nothing is written for
-//!    that: the entry is in the log before all records of the child, and makes the child again after a crash.
-//! 3. The parent's leader campaigns in the child at once, and carries out what it has held when it leads.
+//! 1. The leader of a group proposes a division. From then on it
+//!    [holds](crate::shard::clients::held) commands for the sessions that move.
+//! 2. Each member applies the entry. The child's log begins after it, with the parent's members.
+//!    Nothing is written for that: the entry is in the log before all records of the child, and
+//!    makes the child again after a crash.
+//! 3. The parent's leader campaigns in the child at once, and carries out what it has held when it
+//!    leads.
 //!
-//! A member that gets the parent's snapshot in place of the entry loses the child's sessions, and needs the child's
-//! snapshot too. It votes in the child meanwhile. No member whose log has the entry takes that way, so the quorum that
-//! committed the entry keeps all events.
+//! A member that gets the parent's snapshot in place of the entry loses the child's sessions, and
+//! needs the child's snapshot too. It votes in the child meanwhile. No member whose log has the
+//! entry takes that way, so the quorum that committed the entry keeps all events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +30,15 @@ use crate::state::divisions::Lineage;
 pub(crate) struct Dividing {
     /// Groups whose division this node has proposed and not applied yet, with the entry.
     proposed: BTreeMap<usize, Index>,
-    /// New groups in which this node campaigns as the leader of their parents, and until when it expects to win.
+    /// New groups in which this node campaigns as the leader of their parents, and until when it
+    /// expects to win.
     campaigns: BTreeMap<usize, u64>,
     /// Messages for groups whose parents are about to divide here, the newest of each sender.
     early: BTreeMap<usize, BTreeMap<NodeId, Message>>,
     /// Entries that the log held at the start for groups that their parents have yet to make again.
     parked: BTreeMap<usize, Vec<Entry>>,
-    /// Groups that do not exist here, and whose members this process has asked what it may have lost.
+    /// Groups that do not exist here, and whose members this process has asked what it may have
+    /// lost.
     asked: BTreeSet<usize>,
     /// The first checkpoint that has all groups which began here by an entry.
     saved_by: Option<u64>,
@@ -81,8 +86,8 @@ impl Shard {
         }
     }
 
-    /// The slot of a group that another node names; `None` if it is none of this shard. That node may have learnt of
-    /// a doubling first.
+    /// The slot of a group that another node names; `None` if it is none of this shard. That node
+    /// may have learnt of a doubling first.
     pub(crate) fn slot_of_named(&mut self, group: GroupId) -> Option<usize> {
         self.options.has(group).then(|| {
             self.grow(self.options.placement.made_by(group));
@@ -90,8 +95,8 @@ impl Shard {
         })
     }
 
-    /// Proposes the divisions that are due in groups that this node leads, a few at a time. A doubling is ordered only
-    /// once all nodes can read that command, so a member may be away.
+    /// Proposes the divisions that are due in groups that this node leads, a few at a time. A
+    /// doubling is ordered only once all nodes can read that command, so a member may be away.
     pub(crate) fn order_divisions(&mut self, now: Now) {
         let doublings = self.targets.doublings;
         if !doublings.is_running() {
@@ -120,7 +125,8 @@ impl Shard {
         }
     }
 
-    /// Ends the divisions that are complete or have failed, and carries out what has waited for them.
+    /// Ends the divisions that are complete or have failed, and carries out what has waited for
+    /// them.
     pub(crate) fn work_on_divisions(&mut self, now: Now) {
         let (groups, own) = (&self.groups, self.options.cluster.own);
         let before = self.dividing.running();
@@ -143,7 +149,8 @@ impl Shard {
         }
     }
 
-    /// Begins the group that its parent's entry has just made. `was_serving` is set if this node proposed the entry.
+    /// Begins the group that its parent's entry has just made. `was_serving` is set if this node
+    /// proposed the entry.
     pub(crate) fn begin_child(
         &mut self,
         parent: usize,
@@ -158,7 +165,8 @@ impl Shard {
         // The parent's node has not been told yet that the entries of this turn are applied.
         let last = of_parent.applied();
         let start = Snapshot { last, membership: of_parent.node.membership_at(last.1) };
-        // Otherwise an earlier process may have begun the child, and what it acknowledged there may be lost.
+        // Otherwise an earlier process may have begun the child, and what it acknowledged there may
+        // be lost.
         let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.1);
         let (leads, parent) = (of_parent.node.status().role == Role::Leader, of_parent.id);
         if let Some(entries) = self.dividing.parked.remove(&slot) {
@@ -213,8 +221,8 @@ impl Shard {
         }
     }
 
-    /// Commits the entries that made the groups whose entries are parked. A group's records prove that its parent's
-    /// entry was committed, so no leader is needed for that.
+    /// Commits the entries that made the groups whose entries are parked. A group's records prove
+    /// that its parent's entry was committed, so no leader is needed for that.
     pub(crate) fn resume_divisions(&mut self) {
         let parked: Vec<usize> = self.dividing.parked.keys().copied().collect();
         parked.into_iter().for_each(|slot| self.resume_division(slot));
@@ -233,7 +241,8 @@ impl Shard {
         }
     }
 
-    /// Has a group that did not exist at the start ask its members what this node may have lost, before it votes.
+    /// Has a group that did not exist at the start ask its members what this node may have lost,
+    /// before it votes.
     fn ask_members_once(&mut self, slot: usize, contact: Option<NodeId>) {
         if self.dividing.asked.insert(slot) {
             let node = &mut self.groups[slot].node;
@@ -272,7 +281,8 @@ impl Shard {
         }
     }
 
-    /// Whether the ancestor that has a group's sessions here follows a leader, and so will come to the division.
+    /// Whether the ancestor that has a group's sessions here follows a leader, and so will come to
+    /// the division.
     fn is_about_to_divide(&self, group: GroupId) -> bool {
         let divisions = &self.machine.divisions;
         let nearest = divisions.nearest(group.0);
@@ -282,8 +292,9 @@ impl Shard {
             && ancestor.node.status().leader.is_some()
     }
 
-    /// Whether a group's snapshot with this lineage must wait. It replaces the group's log. So divisions in that log
-    /// are applied first, and the groups that they have made are put into a checkpoint.
+    /// Whether a group's snapshot with this lineage must wait. It replaces the group's log. So
+    /// divisions in that log are applied first, and the groups that they have made are put into a
+    /// checkpoint.
     pub(crate) fn divides_first(&mut self, slot: usize, lineage: &[(Term, Index)]) -> bool {
         let group = &mut self.groups[slot];
         let applied = group.applied().1;
@@ -298,8 +309,9 @@ impl Shard {
         self.dividing.wants_checkpoint
     }
 
-    /// Gives a group the lineage of the snapshot that is being installed. If the group begins by that, the ancestor
-    /// that had its sessions is left with a gap: its snapshots and watches would be incomplete.
+    /// Gives a group the lineage of the snapshot that is being installed. If the group begins by
+    /// that, the ancestor that had its sessions is left with a gap: its snapshots and watches would
+    /// be incomplete.
     pub(crate) fn take_lineage(&mut self, slot: usize, lineage: Lineage, now: Now) {
         let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
         if !divisions.exists(group) {
@@ -317,5 +329,6 @@ impl Shard {
     }
 }
 
-/// Bytes of a message that is kept until a division is applied. Votes and a new leader's first append fit.
+/// Bytes of a message that is kept until a division is applied. Votes and a new leader's first
+/// append fit.
 const SMALL_MESSAGE_BYTES: usize = 4096;

@@ -1,5 +1,6 @@
-//! One Raft group: its node, the requests that wait for an entry to be committed, and the reads that wait for a
-//! heartbeat round to prove that no newer write was acknowledged elsewhere (Raft's ReadIndex).
+//! One Raft group: its node, the requests that wait for an entry to be committed, and the reads
+//! that wait for a heartbeat round to prove that no newer write was acknowledged elsewhere (Raft's
+//! ReadIndex).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -39,12 +40,13 @@ pub(crate) struct Group {
     /// Reads that wait for a heartbeat round, oldest first.
     rounds: VecDeque<Round>,
     applied: (Term, Index),
-    /// The term in which this node leads and has applied an entry. From then on its state includes every write that was
-    /// acknowledged before.
+    /// The term in which this node leads and has applied an entry. From then on its state includes
+    /// every write that was acknowledged before.
     serving: Option<Term>,
     /// Whether our log reaches the last commit index that the leader sent.
     pub(crate) caught_up: bool,
-    /// The length of each applied entry that stays in memory for followers that are behind, and the sum.
+    /// The length of each applied entry that stays in memory for followers that are behind, and the
+    /// sum.
     pub(crate) kept: VecDeque<u32>,
     pub(crate) kept_bytes: usize,
     /// Whether the shard processes the group before the turn ends.
@@ -53,8 +55,8 @@ pub(crate) struct Group {
     pub(crate) led: Option<Term>,
     /// When this node began to lead the group the last time, in monotonic microseconds.
     pub(crate) led_since: u64,
-    /// Since when requests wait for entries that this node can no longer commit itself: it lost the leadership of the
-    /// term in which it proposed them.
+    /// Since when requests wait for entries that this node can no longer commit itself: it lost the
+    /// leadership of the term in which it proposed them.
     pub(crate) deposed_at: Option<u64>,
     /// Whether the node was a member at the last check.
     pub(crate) was_hosted: bool,
@@ -68,23 +70,25 @@ pub(crate) struct Group {
     /// Invariant: only with `leaderless_since`.
     pub(crate) leaderless_too_long: bool,
     /// The last leadership transfer: target, term and time.
-    /// Invariant: the target is never this node, and this node led in that term. It has no meaning in a later term.
+    /// Invariant: the target is never this node, and this node led in that term. It has no meaning
+    /// in a later term.
     pub(crate) offered: Option<(NodeId, Term, u64)>,
-    /// Whether this node assumes that it was removed from the group. It may have been disconnected when that happened,
-    /// so it cannot know.
-    /// Invariant: only with `leaderless_and_unwanted_since`.
+    /// Whether this node assumes that it was removed from the group. It may have been disconnected
+    /// when that happened, so it cannot know. Invariant: only with `leaderless_and_unwanted_since`.
     pub(crate) presumed_removed: bool,
-    /// Whether a command was applied that the first release does not know. If so, all members can decode such commands.
+    /// Whether a command was applied that the first release does not know. If so, all members can
+    /// decode such commands.
     pub(crate) has_later_commands: bool,
     /// Whether the group numbers the lives of ids: a command that ends sessions was applied.
     pub(crate) numbers_lives: bool,
-    /// Where the log ended when this process had asked the other members what it may have lost. No earlier process of
-    /// this node has applied an entry behind that.
+    /// Where the log ended when this process had asked the other members what it may have lost. No
+    /// earlier process of this node has applied an entry behind that.
     pub(crate) rejoined_at: Option<Index>,
-    /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile, so the node stays
-    /// ready without a vote in it.
+    /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile,
+    /// so the node stays ready without a vote in it.
     pub(crate) is_expected: bool,
-    /// Whether the group has left this node and its sessions were dropped. It needs a snapshot before any entry.
+    /// Whether the group has left this node and its sessions were dropped. It needs a snapshot
+    /// before any entry.
     pub(crate) is_dropped: bool,
 }
 
@@ -191,7 +195,8 @@ impl Group {
         }
     }
 
-    /// Whether this node leads the group and has applied every write that was acknowledged before its term.
+    /// Whether this node leads the group and has applied every write that was acknowledged before
+    /// its term.
     pub(crate) fn is_serving(&self) -> bool {
         let status = self.node.status();
         status.role == Role::Leader && self.serving == Some(status.term)
@@ -213,16 +218,18 @@ impl Group {
         self.node.status().leader.is_some() || self.node.knows_all()
     }
 
-    /// Whether a check of the hosting would have no effect, now or later, unless the group is woken before.
+    /// Whether a check of the hosting would have no effect, now or later, unless the group is woken
+    /// before.
     pub(crate) fn is_steady(&self, own: NodeId) -> bool {
         let is_member = self.node.membership().is_member(own);
         let has_no_timer = if self.is_led() { self.leaderless_since.is_none() } else { !is_member };
         has_no_timer && self.was_hosted == is_member
     }
 
-    /// Why this node cannot serve the group as it should. A node that should hold the group must vote in it. While
-    /// members change, it must also be among the old voters as long as those count for the quorum. Until then the
-    /// quorum consists of other nodes, and none of them can be stopped in exchange for this one.
+    /// Why this node cannot serve the group as it should. A node that should hold the group must
+    /// vote in it. While members change, it must also be among the old voters as long as those
+    /// count for the quorum. Until then the quorum consists of other nodes, and none of them can be
+    /// stopped in exchange for this one.
     pub(crate) fn lack(&self, own: NodeId) -> Option<Lack> {
         if self.lacks_vote(own) {
             return (!self.is_expected).then_some(Lack::Membership);
@@ -327,8 +334,8 @@ impl Group {
         ready_reads
     }
 
-    /// Removes reads whose rounds started before `at`: their leader is gone, or the entries that they wait for do not
-    /// arrive.
+    /// Removes reads whose rounds started before `at`: their leader is gone, or the entries that
+    /// they wait for do not arrive.
     pub(crate) fn late_reads(&mut self, at: u64) -> Vec<Read> {
         let late = self.rounds.iter().take_while(|round| round.at < at).count();
         self.rounds.drain(..late).flat_map(|round| round.reads).collect()
@@ -338,8 +345,8 @@ impl Group {
         !self.rounds.is_empty() || self.gathers()
     }
 
-    /// Removes the reads whose rounds were asked for before `at` and have ended: they wait for entries that are yet to
-    /// be applied here.
+    /// Removes the reads whose rounds were asked for before `at` and have ended: they wait for
+    /// entries that are yet to be applied here.
     pub(crate) fn reads_behind(&mut self, at: u64) -> Vec<Read> {
         let mut behind = Vec::new();
         self.rounds.retain_mut(|round| {
@@ -390,7 +397,8 @@ impl Group {
         }
     }
 
-    /// Notes that the group begins on this node. What was seen of it before says nothing of its leader.
+    /// Notes that the group begins on this node. What was seen of it before says nothing of its
+    /// leader.
     pub(crate) fn note_begun(&mut self) {
         (self.leaderless_since, self.leaderless_and_unwanted_since) = (None, None);
         (self.leaderless_too_long, self.presumed_removed) = (false, false);
@@ -417,8 +425,9 @@ impl Group {
 
     /// Takes the next waiting request whose outcome the applied entry decides, if there is one.
     ///
-    /// Terms never fall within a log. So a log with an entry of an older term at this index or behind it does not have
-    /// the applied entry. It lacks a committed entry, and its node is never elected.
+    /// Terms never fall within a log. So a log with an entry of an older term at this index or
+    /// behind it does not have the applied entry. It lacks a committed entry, and its node is never
+    /// elected.
     pub(crate) fn resolve(&mut self, entry: &Entry) -> Option<Resolved> {
         let applied = (entry.term, entry.index);
         let decided = |waiting: &mut Waiting| (waiting.term, waiting.index) <= applied;
@@ -430,8 +439,8 @@ impl Group {
         Some(Resolved { ticket, reserved, is_applied: (term, index) == applied })
     }
 
-    /// Whether requests wait for entries that this node can no longer commit itself, since it lost the leadership of
-    /// their term.
+    /// Whether requests wait for entries that this node can no longer commit itself, since it lost
+    /// the leadership of their term.
     pub(crate) fn was_deposed(&self) -> bool {
         self.waiting.front().is_some_and(|waiting| !self.leads(waiting.term))
     }
@@ -445,8 +454,8 @@ impl Group {
         !self.waiting.is_empty()
     }
 
-    /// Stops waiting for entries that this node cannot commit itself: the outcome of those requests is unknown. Takes
-    /// `all` of them, or only those that a client may retry.
+    /// Stops waiting for entries that this node cannot commit itself: the outcome of those requests
+    /// is unknown. Takes `all` of them, or only those that a client may retry.
     pub(crate) fn give_up_waiting(&mut self, all: bool) -> Vec<Resolved> {
         let waiting = std::mem::take(&mut self.waiting);
         let (given_up, kept): (VecDeque<_>, _) = waiting.into_iter().partition(|waiting| {

@@ -1,4 +1,5 @@
-//! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being drained.
+//! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being
+//! drained.
 
 use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now};
@@ -11,7 +12,8 @@ use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
 impl Shard {
-    /// Takes new targets from operators. Groups move, and leaderships are transferred, from the next tick on.
+    /// Takes new targets from operators. Groups move, and leaderships are transferred, from the
+    /// next tick on.
     pub(crate) fn intent(&mut self, targets: OperatorTargets) {
         assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
         assert!(!targets.write.is_empty(), "some node holds data");
@@ -37,14 +39,16 @@ impl Shard {
         self.neighbours.order_soon();
     }
 
-    /// The nodes that should hold a group. A new group stays on the nodes of its parent until all groups have divided.
+    /// The nodes that should hold a group. A new group stays on the nodes of its parent until all
+    /// groups have divided.
     pub(crate) fn wanted(&self, group: GroupId) -> Vec<NameTag> {
         let placed_as = self.options.placement.ancestor(group, self.targets.doublings.complete);
         replicas(placed_as, &self.targets.write, self.options.cluster.factor)
     }
 
-    /// Whether this node should lead no group that another node can lead: operators drain it, it is about to stop, it
-    /// has no room to write, or it gets too little CPU while other nodes have enough.
+    /// Whether this node should lead no group that another node can lead: operators drain it, it is
+    /// about to stop, it has no room to write, or it gets too little CPU while other nodes have
+    /// enough.
     pub(crate) fn is_draining(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
@@ -56,8 +60,8 @@ impl Shard {
         self.neighbours.can_lead(node, group) && !self.targets.drains(tag(node))
     }
 
-    /// Transfers leaderships to the nodes that should have them, a few each second. A node that is being drained may be
-    /// about to stop, so it transfers a quarter of them at once.
+    /// Transfers leaderships to the nodes that should have them, a few each second. A node that is
+    /// being drained may be about to stop, so it transfers a quarter of them at once.
     pub(crate) fn spread_leaders(&mut self, now: Now) {
         // A group is not served while its leader changes, which takes long on a busy node.
         if self.stalls.is_slow() && !self.is_draining() {
@@ -82,9 +86,10 @@ impl Shard {
         }
     }
 
-    /// The node that should lead a group in place of this one. That is the node that operators prefer, else the first
-    /// of those that should hold the group, if it can take over and is not being drained. If this node must give up its
-    /// leaderships and none of them can take over, it is any other voter that can.
+    /// The node that should lead a group in place of this one. That is the node that operators
+    /// prefer, else the first of those that should hold the group, if it can take over and is not
+    /// being drained. If this node must give up its leaderships and none of them can take over, it
+    /// is any other voter that can.
     pub(crate) fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
         let own = self.options.cluster.own;
@@ -122,7 +127,8 @@ fn has_declined(group: &Group, node: NodeId, now: Now) -> bool {
     })
 }
 
-/// Whether a follower answers and has nearly all entries of its leader. A transfer waits for the rest.
+/// Whether a follower answers and has nearly all entries of its leader. A transfer waits for the
+/// rest.
 pub(crate) fn is_caught_up(node: &raft::Node, peer: NodeId) -> bool {
     let last = node.status().last.0;
     node.progress().any(|progress| {

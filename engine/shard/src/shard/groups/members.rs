@@ -1,7 +1,7 @@
-//! Changes the members of groups. The leader of a group turns configuration and operators' targets into membership
-//! changes, one at a time. A new node first becomes a learner, and a voter when it has caught up. The node that it
-//! replaces leaves in the same step. A node that lost its disk is a new member under an old name, and replaces its
-//! predecessor in the same way.
+//! Changes the members of groups. The leader of a group turns configuration and operators' targets
+//! into membership changes, one at a time. A new node first becomes a learner, and a voter when it
+//! has caught up. The node that it replaces leaves in the same step. A node that lost its disk is a
+//! new member under an old name, and replaces its predecessor in the same way.
 
 use std::collections::BTreeSet;
 
@@ -50,9 +50,10 @@ impl Shard {
         self.targets.seq < self.neighbours.intent_known()
     }
 
-    /// Ends the tails and reads of groups that have left this node, and the tails of groups without a leader: they get
-    /// no events here, but may elsewhere. A node that was disconnected when it was removed does not learn of it, since
-    /// no leader sends to it any more. It is presumed removed if it also should not hold the group.
+    /// Ends the tails and reads of groups that have left this node, and the tails of groups without
+    /// a leader: they get no events here, but may elsewhere. A node that was disconnected when it
+    /// was removed does not learn of it, since no leader sends to it any more. It is presumed
+    /// removed if it also should not hold the group.
     pub(crate) fn look_at_hosting(&mut self, now: Now) {
         let own = self.options.cluster.own;
         let timeout = PRESUMED_REMOVED_TIMEOUTS * self.options.cluster.timing.election_micros();
@@ -83,17 +84,18 @@ impl Shard {
         if !without_tails.is_empty() {
             self.tails.close_groups(&without_tails, &mut self.machine);
         }
-        // Without a leader nothing is committed, and entries committed later are applied here. So the watches of such
-        // groups can stay.
+        // Without a leader nothing is committed, and entries committed later are applied here. So
+        // the watches of such groups can stay.
         left.into_iter().for_each(|group| self.tails.end_watches(group));
         reads.into_iter().for_each(|read| self.redirect(read, None));
     }
 
-    /// Has quiet followers ask whether they are still members. This is needed where this node should not hold the
-    /// group, or another node has newer targets: if all messages about its removal were lost, a removed follower would
-    /// stay quiet for ever, and so would its tails. Called once a second with the number of the call. Each follower
-    /// asks in one of `MEMBERSHIP_ASK_SECONDS` calls. Followers that should be members do not ask, so an idle cluster
-    /// sends nothing.
+    /// Has quiet followers ask whether they are still members. This is needed where this node
+    /// should not hold the group, or another node has newer targets: if all messages about its
+    /// removal were lost, a removed follower would stay quiet for ever, and so would its tails.
+    /// Called once a second with the number of the call. Each follower asks in one of
+    /// `MEMBERSHIP_ASK_SECONDS` calls. Followers that should be members do not ask, so an idle
+    /// cluster sends nothing.
     pub(crate) fn ask_where_unwanted(&mut self, looks: u64) {
         let own = self.options.cluster.own;
         let may_be_wrong = self.knows_less();
@@ -114,8 +116,8 @@ impl Shard {
         for slot in self.active_groups.former.to_vec() {
             let status = self.groups[slot].node.status();
             let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
-            // A learner has no vote, so it is outside before it knows that its removal is committed.
-            // It may not know that of its addition either.
+            // A learner has no vote, so it is outside before it knows that its removal is
+            // committed. It may not know that of its addition either.
             if due && status.committed < status.last && self.is_member_since_applied(slot) {
                 self.ask_wanted_nodes(slot);
             }
@@ -177,8 +179,8 @@ impl Shard {
         Some((voters, learners))
     }
 
-    /// Whether a group has the wanted nodes as live voters, and no other member. Nearly all groups have, and each is
-    /// checked once a second, so this check allocates nothing.
+    /// Whether a group has the wanted nodes as live voters, and no other member. Nearly all groups
+    /// have, and each is checked once a second, so this check allocates nothing.
     fn has_wanted_members(&self, slot: usize, members: &Membership) -> bool {
         let (wanted, own) = (&self.groups[slot].wanted, self.options.cluster.own);
         let is_alive = |id: &NodeId| *id == own || self.is_alive(*id, slot);
@@ -188,9 +190,10 @@ impl Shard {
             && members.voters.iter().all(is_alive)
     }
 
-    /// The next voters, ascending. If all wanted nodes have caught up, these are the wanted nodes. Otherwise those that
-    /// have caught up become voters now. Each replaces a voter that should leave, once the group has as many voters as
-    /// it should. They need not wait for the others: the nodes may never all be caught up at the same moment.
+    /// The next voters, ascending. If all wanted nodes have caught up, these are the wanted nodes.
+    /// Otherwise those that have caught up become voters now. Each replaces a voter that should
+    /// leave, once the group has as many voters as it should. They need not wait for the others:
+    /// the nodes may never all be caught up at the same moment.
     fn next_voters(&self, slot: usize, members: &Membership, wanted: &[NodeId]) -> Vec<NodeId> {
         let (node, own) = (&self.groups[slot].node, self.options.cluster.own);
         let new = wanted.iter().filter(|id| !members.voters.contains(id)).copied();
@@ -207,7 +210,8 @@ impl Shard {
         leaving.sort_by_key(|id| {
             (!is_replaced(*id), is_alone(*id), *id == own, self.is_alive(*id, slot))
         });
-        // While the group has too few voters, no other voter leaves: two voters cannot tolerate a failure.
+        // While the group has too few voters, no other voter leaves: two voters cannot tolerate a
+        // failure.
         let replaced = leaving.iter().filter(|id| is_replaced(**id)).count();
         let lacking = wanted.len().saturating_sub(members.voters.len());
         let rest = ready.len().saturating_sub(lacking);
@@ -224,8 +228,9 @@ impl Shard {
         zone.is_none() || others.iter().all(|other| self.targets.zone(*other) != zone)
     }
 
-    /// Whether this node hears a majority of some voters. Without one, a change to these voters would never complete,
-    /// and until then the group could not elect a leader: a wanted node that is not heard may have lost its disk.
+    /// Whether this node hears a majority of some voters. Without one, a change to these voters
+    /// would never complete, and until then the group could not elect a leader: a wanted node that
+    /// is not heard may have lost its disk.
     fn hears_most(&self, slot: usize, voters: &[NodeId]) -> bool {
         let own = self.options.cluster.own;
         let answers = |id: NodeId| {
@@ -237,10 +242,10 @@ impl Shard {
         voters.len() < 2 * heard.count()
     }
 
-    /// The members that a group should have, ascending. A wanted node may have several member ids. The first of these
-    /// is chosen: a live member, another live one, a learner, another member, one that is only connected. In place of a
-    /// wanted node that is not known at all a present voter stays, a live one if possible. `None` if the group would
-    /// have fewer voters than now.
+    /// The members that a group should have, ascending. A wanted node may have several member ids.
+    /// The first of these is chosen: a live member, another live one, a learner, another member,
+    /// one that is only connected. In place of a wanted node that is not known at all a present
+    /// voter stays, a live one if possible. `None` if the group would have fewer voters than now.
     fn wanted_members(&self, slot: usize, members: &Membership) -> Option<Vec<NodeId>> {
         let group = &self.groups[slot];
         let own = self.options.cluster.own;

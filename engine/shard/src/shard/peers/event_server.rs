@@ -1,5 +1,6 @@
-//! Sends events to other replicas, which need them for a snapshot or in place of a block that they cannot read. Events
-//! never change, so every replica that has applied them can send them, whatever they are for.
+//! Sends events to other replicas, which need them for a snapshot or in place of a block that they
+//! cannot read. Events never change, so every replica that has applied them can send them, whatever
+//! they are for.
 //!
 //! All blocks for an answer are read at once. The answer is sent when the last read is complete.
 
@@ -96,7 +97,8 @@ impl Plan {
             });
             self.pieces.push(Piece::Read(want.session.clone(), have));
             self.bytes = match extent.archive() {
-                // The size of a block's events is not known before it is read, so a block ends the answer.
+                // The size of a block's events is not known before it is read, so a block ends the
+                // answer.
                 Some(_) => 0,
                 None => self.bytes.saturating_sub(extent.bytes as usize),
             };

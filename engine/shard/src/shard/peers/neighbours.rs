@@ -1,10 +1,11 @@
 //! Other nodes: their messages, whether they are alive, and what that means for leaders.
 //!
-//! A group with nothing to do goes quiet: its nodes count no ticks and send no heartbeats. Instead each shard sends a
-//! pulse, one message for all its groups. When the pulses of a shard stop, the groups that it leads are woken to elect
-//! another leader. When they return, the groups led here with a member there are woken to bring it up to date. Groups
-//! without a leader then hold an election at once, without the backoff of earlier failed ones. `pulse_pace` says which
-//! nodes get every pulse.
+//! A group with nothing to do goes quiet: its nodes count no ticks and send no heartbeats. Instead
+//! each shard sends a pulse, one message for all its groups. When the pulses of a shard stop, the
+//! groups that it leads are woken to elect another leader. When they return, the groups led here
+//! with a member there are woken to bring it up to date. Groups without a leader then hold an
+//! election at once, without the backoff of earlier failed ones. `pulse_pace` says which nodes get
+//! every pulse.
 
 use std::collections::BTreeMap;
 
@@ -50,8 +51,8 @@ pub struct NeighbourStatus {
     pub node: NodeId,
     /// Whether it is connected and the pulses of all its shards arrive.
     pub alive: bool,
-    /// Whether it reports that it votes in every group it should hold, and that every group it holds can commit and is
-    /// caught up there.
+    /// Whether it reports that it votes in every group it should hold, and that every group it
+    /// holds can commit and is caught up there.
     pub ready: bool,
     /// The version of the operators' targets that it has.
     pub intent: u64,
@@ -66,7 +67,8 @@ struct Neighbour {
     protocol: u16,
     /// When it was last connected, or last sent a pulse.
     seen: u64,
-    /// Until when each of its shards counts as heard without another pulse; `None` if its pulses have stopped.
+    /// Until when each of its shards counts as heard without another pulse; `None` if its pulses
+    /// have stopped.
     heard: Vec<Option<u64>>,
     /// When the last of its shards came back.
     since: u64,
@@ -145,15 +147,16 @@ impl Neighbours {
         self.is_alive(node, group) && !draining
     }
 
-    /// Whether at least half of the other live nodes report that they accept no leaderships. Then this node is slow
-    /// because of the load, and the others are no better.
+    /// Whether at least half of the other live nodes report that they accept no leaderships. Then
+    /// this node is slow because of the load, and the others are no better.
     pub(crate) fn are_slow(&self) -> bool {
         let living = || self.nodes.values().filter(|neighbour| neighbour.is_alive());
         let draining = living().filter(|neighbour| neighbour.draining).count();
         0 < draining && living().count() <= 2 * draining
     }
 
-    /// Whether a node accepts no leaderships. If all nodes are slow, one that is ready accepts as many as any other.
+    /// Whether a node accepts no leaderships. If all nodes are slow, one that is ready accepts as
+    /// many as any other.
     fn is_draining(&self, neighbour: &Neighbour) -> bool {
         neighbour.draining && !(self.is_slow && neighbour.is_ready() && self.are_slow())
     }
@@ -211,8 +214,8 @@ impl Shard {
         }
     }
 
-    /// Whether the log's queue has room for a message's entries. If not, the message is dropped, and the leader sends
-    /// them again.
+    /// Whether the log's queue has room for a message's entries. If not, the message is dropped,
+    /// and the leader sends them again.
     fn has_room_for(&self, message: &Message) -> bool {
         let Body::Append { entries, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
@@ -292,7 +295,8 @@ impl Shard {
         let neighbour = self.nodes_entry(node, now);
         (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
         neighbour.protocol = protocol.unwrap_or(neighbour.protocol);
-        // The connection to it may come later than the one from it, and pulses are dropped until then.
+        // The connection to it may come later than the one from it, and pulses are dropped until
+        // then.
         neighbour.pace.hurry();
         if protocol.is_none() {
             self.lose_sender(node);
@@ -306,8 +310,8 @@ impl Shard {
         }
     }
 
-    /// Handles the return of another node's shard. Leaders send it the entries that it may have missed. A group that
-    /// had no leader for lack of live voters may now elect one.
+    /// Handles the return of another node's shard. Leaders send it the entries that it may have
+    /// missed. A group that had no leader for lack of live voters may now elect one.
     fn returned(&mut self, node: NodeId, shard: ShardId, shards: usize) {
         for slot in self.active_groups.involved.to_vec() {
             let group = &self.groups[slot];
@@ -328,8 +332,9 @@ impl Shard {
         }
     }
 
-    /// Whether a majority of a group's voters is alive only with this one. If there is a majority without it, only a
-    /// pulse of its was late. That may happen again and again, so elections keep their backoff then.
+    /// Whether a majority of a group's voters is alive only with this one. If there is a majority
+    /// without it, only a pulse of its was late. That may happen again and again, so elections keep
+    /// their backoff then.
     fn makes_enough(&self, slot: usize, node: NodeId) -> bool {
         let (members, own) = (self.groups[slot].node.membership(), self.options.cluster.own);
         [&members.voters, &members.outgoing].into_iter().any(|voters| {
@@ -359,9 +364,10 @@ impl Shard {
         }
     }
 
-    /// Wakes groups that are quiet but should not be. Groups that are quiet when a neighbour falls silent or returns
-    /// are woken at that moment. But the permission to go quiet may arrive after its sender has fallen silent. And a
-    /// leader may go quiet without a follower that it lost sight of, though that follower's pulses never stopped.
+    /// Wakes groups that are quiet but should not be. Groups that are quiet when a neighbour falls
+    /// silent or returns are woken at that moment. But the permission to go quiet may arrive after
+    /// its sender has fallen silent. And a leader may go quiet without a follower that it lost
+    /// sight of, though that follower's pulses never stopped.
     pub(crate) fn look_at_quiet(&mut self) {
         for slot in self.active_groups.involved.to_vec() {
             let group = &self.groups[slot];
@@ -393,8 +399,8 @@ impl Shard {
         });
     }
 
-    /// Sends every pulse for a while to the nodes that need it for these groups: a leader and its members need each
-    /// other's, and so do all members of a group without a leader.
+    /// Sends every pulse for a while to the nodes that need it for these groups: a leader and its
+    /// members need each other's, and so do all members of a group without a leader.
     pub(crate) fn hurry_pulses(&mut self, slots: Vec<usize>) {
         if self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses) <= 1 {
             return;
@@ -416,8 +422,8 @@ impl Shard {
     }
 
     pub(crate) fn send_pulses(&mut self) {
-        // A group ticks for several rounds after its leader or its members have changed. So the pace is right before
-        // the group goes quiet and depends on it.
+        // A group ticks for several rounds after its leader or its members have changed. So the
+        // pace is right before the group goes quiet and depends on it.
         self.hurry_pulses(self.active_groups.ticking.to_vec());
         let pulse = Pulse {
             shard: self.options.shard,
@@ -458,7 +464,8 @@ impl Shard {
         }
     }
 
-    /// Steps down if this node's own log has stalled: another leader could go on. Returns whether it has stalled.
+    /// Steps down if this node's own log has stalled: another leader could go on. Returns whether
+    /// it has stalled.
     pub(crate) fn drop_leaderships_if_stalled(&mut self, now: Now) -> bool {
         let stands = now.monotonic.saturating_sub(self.log_writes.active_at);
         if self.wal.in_flight().is_none() || stands < LOG_STALL_MS * 1_000 {
@@ -482,7 +489,8 @@ impl Shard {
     }
 }
 
-/// Whether this version can decode every command in a message: another version may have encoded them.
+/// Whether this version can decode every command in a message: another version may have encoded
+/// them.
 fn is_readable(message: &Message) -> bool {
     let Body::Append { entries, .. } = &message.body else { return true };
     entries.iter().all(|entry| match &entry.content {

@@ -1,14 +1,15 @@
 //! Repairs blocks that cannot be read here, with events from other replicas.
 //!
 //! 1. A block fails its checksum, or the disk cannot read it. The reader waits.
-//! 2. The other members of its group are asked for its events, one after the other. Events never change, so these are
-//!    the block's content. The reader gets them now.
-//! 3. They are written to a new chunk. Once it is durable and no flush runs, the new block replaces the damaged one.
-//!    The next checkpoint records that. A crash before it leaves an unused file, and the block as it was.
+//! 2. The other members of its group are asked for its events, one after the other. Events never
+//!    change, so these are the block's content. The reader gets them now.
+//! 3. They are written to a new chunk. Once it is durable and no flush runs, the new block replaces
+//!    the damaged one. The next checkpoint records that. A crash before it leaves an unused file,
+//!    and the block as it was.
 //!
-//! If no member has the events, they are read from the archive, if it has them. If not, the reader gets an error, and
-//! so do all other readers for a while. Without that pause, members that lack the same events would ask each other in
-//! circles.
+//! If no member has the events, they are read from the archive, if it has them. If not, the reader
+//! gets an error, and so do all other readers for a while. Without that pause, members that lack
+//! the same events would ask each other in circles.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -35,8 +36,9 @@ pub(crate) struct Repairs {
     /// The first one is being fetched.
     lost: VecDeque<Lost>,
     patch: Option<Patch>,
-    /// Blocks that no member could send, by chunk and offset, and until when no member is asked again. While there are
-    /// many, no new repair begins: there are at most twice [`REPAIRS_PER_SHARD`].
+    /// Blocks that no member could send, by chunk and offset, and until when no member is asked
+    /// again. While there are many, no new repair begins: there are at most twice
+    /// [`REPAIRS_PER_SHARD`].
     unavailable: BTreeMap<(u64, u64), u64>,
     /// The number of the newest request to another member.
     newest: u64,
@@ -74,13 +76,14 @@ impl Repairs {
         self.patch.as_mut()?.chunk.stream(file)
     }
 
-    /// Notes that the new chunk is durable under its name. Returns whether the file was the new chunk.
+    /// Notes that the new chunk is durable under its name. Returns whether the file was the new
+    /// chunk.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
         self.patch.as_mut().is_some_and(|patch| patch.chunk.published(file))
     }
 
-    /// Drops the new chunk, since there was no room for it. The readers have got their events all the same. Returns
-    /// whether the file was the new chunk.
+    /// Drops the new chunk, since there was no room for it. The readers have got their events all
+    /// the same. Returns whether the file was the new chunk.
     pub(crate) fn give_up(&mut self, file: FileName) -> bool {
         self.patch.take_if(|patch| patch.chunk.stream(file).is_some()).is_some()
     }
@@ -149,8 +152,8 @@ impl Shard {
             // The block was replaced since the read began.
             return self.reads.request(PendingRead { extent, last: last.min(read.last), ..read });
         }
-        // A request of another replica does not wait: that replica can ask other members, and this node may be waiting
-        // for it.
+        // A request of another replica does not wait: that replica can ask other members, and this
+        // node may be waiting for it.
         let waits = !matches!(read.purpose, Purpose::EventRequest(..));
         let known = self.repairs.lost.iter().position(|lost| lost.extent == extent);
         let is_unavailable = self.repairs.unavailable.contains_key(&(extent.chunk, extent.offset))

@@ -1,16 +1,19 @@
-//! Sends snapshots to nodes that need entries that have left the log. The sessions of a group are encoded as of one
-//! moment, in slices, as the receiver asks for them. Events never change, so the receiver can fetch those it lacks from
-//! any replica at any time.
+//! Sends snapshots to nodes that need entries that have left the log. The sessions of a group are
+//! encoded as of one moment, in slices, as the receiver asks for them. Events never change, so the
+//! receiver can fetch those it lacks from any replica at any time.
 //!
-//! 1. A follower needs entries that are gone from the log. The leader offers it a snapshot, which costs nothing yet.
-//! 2. The receiver asks for the first frames. The snapshot shows the state of this moment. From here on the log keeps
-//!    the entries after it, up to a bound for the shard.
-//! 3. The receiver asks for the next part when it has one. The frames end with the snapshot's index, term and members.
-//! 4. The receiver reports that it has installed the snapshot. The log keeps the entries after it until the follower
-//!    replicates from there, or makes no progress for a while.
-//! 5. In a busy group, a learner may fall behind several snapshots in a row. From the next snapshot on the group waits
-//!    for it, for a bounded time: while the shard has no room to keep more entries, the group refuses commands. If the
-//!    learner does not catch up, the group takes commands again for a while, each time for longer.
+//! 1. A follower needs entries that are gone from the log. The leader offers it a snapshot, which
+//!    costs nothing yet.
+//! 2. The receiver asks for the first frames. The snapshot shows the state of this moment. From
+//!    here on the log keeps the entries after it, up to a bound for the shard.
+//! 3. The receiver asks for the next part when it has one. The frames end with the snapshot's
+//!    index, term and members.
+//! 4. The receiver reports that it has installed the snapshot. The log keeps the entries after it
+//!    until the follower replicates from there, or makes no progress for a while.
+//! 5. In a busy group, a learner may fall behind several snapshots in a row. From the next snapshot
+//!    on the group waits for it, for a bounded time: while the shard has no room to keep more
+//!    entries, the group refuses commands. If the learner does not catch up, the group takes
+//!    commands again for a while, each time for longer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -74,7 +77,8 @@ struct CatchingUp {
     at: u64,
     /// When its snapshot was begun.
     begun_at: u64,
-    /// Whether it has asked for another snapshot since, though the log still has the entries after this one.
+    /// Whether it has asked for another snapshot since, though the log still has the entries after
+    /// this one.
     asked: bool,
 }
 
@@ -87,8 +91,8 @@ struct Lag {
     took: u64,
 }
 
-/// A group's wait for a learner to catch up. There is one for all learners of the group, so that their waits do not add
-/// up.
+/// A group's wait for a learner to catch up. There is one for all learners of the group, so that
+/// their waits do not add up.
 #[derive(Debug, Default)]
 struct Wait {
     /// When the present wait ends; `None` if the group does not wait.
@@ -123,14 +127,14 @@ impl Wait {
 }
 
 impl Exports {
-    /// Numbers snapshots from `first` on. No run of this node may use the number of an earlier run, or a receiver could
-    /// combine parts of two snapshots.
+    /// Numbers snapshots from `first` on. No run of this node may use the number of an earlier run,
+    /// or a receiver could combine parts of two snapshots.
     pub(crate) fn new(first: u64) -> Exports {
         Exports { newest: first, ..Exports::default() }
     }
 
-    /// The last entry of a group that no receiver of its snapshots will ask for; `None` if there is no
-    /// receiver.
+    /// The last entry of a group that no receiver of its snapshots will ask for; `None` if there is
+    /// no receiver.
     pub(crate) fn passed(&self, slot: usize) -> Option<Index> {
         let running = self.running.values().filter(|export| export.slot == slot);
         let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.1));
@@ -169,7 +173,8 @@ impl Exports {
 }
 
 impl Export {
-    /// Whether a request continues at this offset: after the last part, or at its beginning, for a retry.
+    /// Whether a request continues at this offset: after the last part, or at its beginning, for a
+    /// retry.
     fn is_asked(&self, offset: u64) -> bool {
         offset == self.part.0 || offset == self.next_offset()
     }
@@ -186,7 +191,8 @@ impl Shard {
             let group = &mut self.groups[slot];
             let goes_on = group.node.status().first <= catching_up.has.next();
             if goes_on && !std::mem::replace(&mut catching_up.asked, true) {
-                // The follower asked before it had installed the snapshot, and its later progress has overtaken that.
+                // The follower asked before it had installed the snapshot, and its later progress
+                // has overtaken that.
                 group.node.snapshot_ended(to);
                 return self.wake(slot);
             }
@@ -230,8 +236,9 @@ impl Shard {
         }
     }
 
-    /// Takes the first waiting receiver that is connected. A snapshot for one that is not would be out of date once it
-    /// is. A group whose sessions are being replaced, or that has a gap, has no consistent state to send.
+    /// Takes the first waiting receiver that is connected. A snapshot for one that is not would be
+    /// out of date once it is. A group whose sessions are being replaced, or that has a gap, has no
+    /// consistent state to send.
     fn next_export(&mut self) -> Option<(usize, NodeId)> {
         let place = self.exports.waiting.iter().position(|(slot, to)| {
             let reached =
@@ -272,8 +279,8 @@ impl Shard {
         self.start_exports(now);
     }
 
-    /// Removes followers that replicate again and need no more than the log keeps anyway, and those that make no
-    /// progress.
+    /// Removes followers that replicate again and need no more than the log keeps anyway, and those
+    /// that make no progress.
     fn look_at_catching_up(&mut self, now: Now) {
         let (groups, limit) = (&self.groups, self.kept_limit());
         let lagging = &mut self.exports.lagging;
@@ -291,7 +298,8 @@ impl Shard {
             let silent = now.monotonic.saturating_sub(catching_up.at);
             silent < SNAPSHOT_SILENCE_MS * 1_000
         });
-        // A voter is only behind for a while, but a learner in this state would never become a voter.
+        // A voter is only behind for a while, but a learner in this state would never become a
+        // voter.
         lagging.retain(|(slot, to), _| {
             let node = &groups[*slot].node;
             node.status().role.leads() && node.membership().learners.contains(to)
@@ -303,8 +311,8 @@ impl Shard {
         });
     }
 
-    /// Bytes of applied entries that each group keeps for followers that are a little behind. In a large cluster a node
-    /// holds few of the groups, and only those get a share.
+    /// Bytes of applied entries that each group keeps for followers that are a little behind. In a
+    /// large cluster a node holds few of the groups, and only those get a share.
     pub(crate) fn kept_limit(&self) -> usize {
         self.options.log_kept_bytes / self.active_groups.involved.len().max(1)
     }
@@ -316,8 +324,8 @@ impl Shard {
         (self.options.log_kept_bytes * LOG_KEPT_WHILE_SENDING).saturating_sub(kept)
     }
 
-    /// Whether a group refuses commands for now: the log has no room to keep the entries that a learner needs after its
-    /// snapshot.
+    /// Whether a group refuses commands for now: the log has no room to keep the entries that a
+    /// learner needs after its snapshot.
     pub(crate) fn waits_for_learner(&self, slot: usize) -> bool {
         let holds = self.exports.holds(slot) && self.exports.passed(slot).is_some();
         holds && self.room_to_keep() == 0
@@ -332,7 +340,8 @@ impl Shard {
         self.start_exports(now);
     }
 
-    /// Ends a group's snapshots: its sessions are about to be replaced, so their state is no longer of one moment.
+    /// Ends a group's snapshots: its sessions are about to be replaced, so their state is no longer
+    /// of one moment.
     pub(crate) fn drop_exports(&mut self, slot: usize, now: Now) {
         let running = self.exports.running.iter();
         let of_it = running.filter(|(_, export)| export.slot == slot);

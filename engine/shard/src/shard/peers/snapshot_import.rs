@@ -1,15 +1,18 @@
 //! Installs a snapshot: replaces a group's state with that of another node.
 //!
-//! 1. The sender offers a snapshot. This node fetches the frames of all sessions, and decodes them as they arrive.
-//! 2. For each session it fetches the events of which it has no block, and writes them to a chunk. They come from the
-//!    sender or, if that does not answer, from other members. Events that the sender names as archived are not fetched:
-//!    this node can read them from the archive too, even if the archive cannot be reached now.
+//! 1. The sender offers a snapshot. This node fetches the frames of all sessions, and decodes them
+//!    as they arrive.
+//! 2. For each session it fetches the events of which it has no block, and writes them to a chunk.
+//!    They come from the sender or, if that does not answer, from other members. Events that the
+//!    sender names as archived are not fetched: this node can read them from the archive too, even
+//!    if the archive cannot be reached now.
 //! 3. The chunk is published, then a file with the sessions and the extents of all their events.
-//! 4. While no flush runs, the group's Raft node restarts after the snapshot's last entry, and a record in the log says
-//!    so. The node acknowledges the snapshot only once that record is durable. A crash before leaves unused files.
-//!    After it, the record leads to the file, until a checkpoint covers it.
-//! 5. The sessions in memory are replaced, some each turn. Until that is complete, no entry after the snapshot is
-//!    applied, no flush begins, and no node is sent a snapshot of the group.
+//! 4. While no flush runs, the group's Raft node restarts after the snapshot's last entry, and a
+//!    record in the log says so. The node acknowledges the snapshot only once that record is
+//!    durable. A crash before leaves unused files. After it, the record leads to the file, until a
+//!    checkpoint covers it.
+//! 5. The sessions in memory are replaced, some each turn. Until that is complete, no entry after
+//!    the snapshot is applied, no flush begins, and no node is sent a snapshot of the group.
 
 mod install;
 
@@ -50,8 +53,8 @@ struct Offer {
 #[derive(Debug, Default)]
 pub(crate) struct Imports {
     pub(crate) running: Option<Import>,
-    /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is not repeated can be
-    /// dropped.
+    /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is
+    /// not repeated can be dropped.
     offers: BTreeMap<usize, Offer>,
 }
 
@@ -72,8 +75,8 @@ pub(crate) struct Import {
     /// Bytes of frames received, and the beginning of an incomplete frame.
     offset: u64,
     partial: Vec<u8>,
-    /// Sessions before the one whose events are being fetched have the extents of all their events. Those after it have
-    /// only the ranges that the sender holds in archives alone.
+    /// Sessions before the one whose events are being fetched have the extents of all their events.
+    /// Those after it have only the ranges that the sender holds in archives alone.
     sessions: Vec<(SessionId, Session)>,
     /// Whether the group's log had entries that were not applied when the snapshot replaced it.
     skips_entries: bool,
@@ -83,9 +86,11 @@ pub(crate) struct Import {
     lineage: Lineage,
     /// Sessions that still have to replace their earlier state, once that has begun.
     left: VecDeque<(SessionId, Session)>,
-    /// How many of the group's present sessions were compared with the snapshot, once all are replaced.
+    /// How many of the group's present sessions were compared with the snapshot, once all are
+    /// replaced.
     looked_at: usize,
-    /// The ranges that the sender holds in archives alone, for the session whose events are being fetched.
+    /// The ranges that the sender holds in archives alone, for the session whose events are being
+    /// fetched.
     archived: Vec<Extent>,
     stage: Stage,
     chunk: FileWriter,
@@ -141,7 +146,8 @@ impl Imports {
         streams.into_iter().find(|stream| stream.file() == file)
     }
 
-    /// Notes that a file is durable under its name. Returns whether it belongs to the running import.
+    /// Notes that a file is durable under its name. Returns whether it belongs to the running
+    /// import.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
         let Some(import) = &mut self.running else { return false };
         if file == import.chunk.file() {
@@ -222,7 +228,8 @@ impl Import {
         (is_whole && is_own).then_some(())
     }
 
-    /// Writes received events as blocks of the chunk. Returns whether they were the next events of the session.
+    /// Writes received events as blocks of the chunk. Returns whether they were the next events of
+    /// the session.
     fn take_run(&mut self, identity: LogIdentity, run: &Run) -> bool {
         let Stage::Events { place, have } = self.stage else { return false };
         let Some((id, known)) = self.sessions.get_mut(place) else { return false };
@@ -280,7 +287,8 @@ impl Import {
     }
 }
 
-/// The archive that alone holds an event, according to the snapshot, and the last event of that range.
+/// The archive that alone holds an event, according to the snapshot, and the last event of that
+/// range.
 fn archive_of(places: &[Extent], seq: Seq) -> Option<(ArchiveId, Seq)> {
     let behind = places.partition_point(|place| place.first <= seq);
     let archive = places[behind.checked_sub(1)?].archive().filter(|archive| archive.0 != 0)?;
@@ -353,8 +361,8 @@ impl Shard {
         }
     }
 
-    /// The running import, if it fetches this snapshot's frames and has received them up to here. Each shard of the sender
-    /// counts its snapshots by itself, so the group is part of the name.
+    /// The running import, if it fetches this snapshot's frames and has received them up to here.
+    /// Each shard of the sender counts its snapshots by itself, so the group is part of the name.
     fn import_at(
         &mut self,
         slot: usize,
@@ -492,7 +500,8 @@ impl Shard {
         wants.filter(|want| want.after < want.last).take(SNAPSHOT_WANTS_MAX).collect()
     }
 
-    /// Repeats requests without an answer, those for events to another member, and gives up when nothing arrives.
+    /// Repeats requests without an answer, those for events to another member, and gives up when
+    /// nothing arrives.
     pub(crate) fn check_import(&mut self, now: Now) {
         let Some(mut import) = self.imports.running.take() else { return };
         let since = |at: u64| now.monotonic.saturating_sub(at);
@@ -503,7 +512,8 @@ impl Shard {
             import.source = self.next_source(&import);
             self.ask_for_events(&mut import, now);
         }
-        // Also after the last frame: the sender's log keeps entries only for a receiver that shows progress.
+        // Also after the last frame: the sender's log keeps entries only for a receiver that shows
+        // progress.
         let tells = SNAPSHOT_RETRY_MS * 1_000 <= since(import.told_at);
         self.imports.running = Some(import);
         if is_over {
@@ -523,8 +533,8 @@ impl Shard {
         next.copied().unwrap_or(import.from)
     }
 
-    /// Ends an import before its installation. `installed` tells the sender that this node needs no snapshot, since it
-    /// has all entries of this one.
+    /// Ends an import before its installation. `installed` tells the sender that this node needs no
+    /// snapshot, since it has all entries of this one.
     pub(crate) fn end_import(&mut self, installed: bool) {
         if let Some(Import { from, group, number, .. }) = &self.imports.running {
             let step = SnapshotStep::End { number: *number, installed };
@@ -595,7 +605,8 @@ impl Shard {
         }
     }
 
-    /// Begins with the session at a place: keeps the events in this node's blocks, and fetches the rest.
+    /// Begins with the session at a place: keeps the events in this node's blocks, and fetches the
+    /// rest.
     fn enter_session(&self, import: &mut Import, place: usize) {
         let mut have = Seq(0);
         import.archived.clear();
@@ -627,7 +638,8 @@ impl Shard {
         Seq(known.hot_first().0 - 1)
     }
 
-    /// Skips sessions that lack no events, some at a time. Returns whether it reached one that does, or the end.
+    /// Skips sessions that lack no events, some at a time. Returns whether it reached one that
+    /// does, or the end.
     fn pass_complete(&self, import: &mut Import) -> bool {
         for _ in 0..SESSIONS_PER_TURN {
             let Stage::Events { place, have } = import.stage else { return true };

@@ -116,7 +116,8 @@ fn decide(session: &Session, attempts: &[Attempt<'_>]) -> Result<Vec<Decision>, 
             AttemptDedupe::Producer(id, counter) => match counters.insert(id, counter) {
                 None => session.decide(attempt)?,
                 Some(before) if counter == before.saturating_add(1) => {
-                    // The one before may be there already, and the session or the run may have ended since.
+                    // The one before may be there already, and the session or the run may have
+                    // ended since.
                     session.takes_events(attempt.run)?;
                     Decision::Append(next)
                 }

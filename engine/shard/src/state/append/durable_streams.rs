@@ -1,5 +1,5 @@
-//! Appends by clients of the Durable Streams protocol. Such a client numbers its requests, not its events, and each of its
-//! processes has an epoch of its own.
+//! Appends by clients of the Durable Streams protocol. Such a client numbers its requests, not its
+//! events, and each of its processes has an epoch of its own.
 
 use model::error::Code;
 use model::ids::Seq;
@@ -78,8 +78,8 @@ impl Session {
         }
     }
 
-    /// Decides about an append: first whether the stream is closed, then its content type, the producer's turn, and
-    /// `Stream-Seq`.
+    /// Decides about an append: first whether the stream is closed, then its content type, the
+    /// producer's turn, and `Stream-Seq`.
     fn decide_stream(
         &self,
         append: &ArchivedStreamAppend,

@@ -1,5 +1,6 @@
-//! Appends lines of a stream. A client that sends its stream again after a broken connection begins with the first line: the
-//! session skips what it has. It remembers the last line of each producer, with a digest of all lines up to it.
+//! Appends lines of a stream. A client that sends its stream again after a broken connection begins
+//! with the first line: the session skips what it has. It remembers the last line of each producer,
+//! with a digest of all lines up to it.
 
 use model::error::{Code, Refusal};
 use model::ids::Seq;
@@ -31,7 +32,8 @@ impl Known {
 }
 
 impl Machine {
-    /// Appends the lines that are not there yet. `closes` is set if they are to be the last ones of the session.
+    /// Appends the lines that are not there yet. `closes` is set if they are to be the last ones of
+    /// the session.
     pub(crate) fn append_lines(
         &mut self,
         lines: &ArchivedLines,

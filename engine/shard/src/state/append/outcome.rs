@@ -1,9 +1,10 @@
-//! The outcome of appends and changes whose replies were lost. A node that forwarded one to a leader, and then lost the
-//! connection, asks for it.
+//! The outcome of appends and changes whose replies were lost. A node that forwarded one to a
+//! leader, and then lost the connection, asks for it.
 //!
-//! Sessions remember the latest append, and the latest batch, of each producer and idempotency key. Requests without
-//! either are remembered here for a short time, by the random number that came with them. Replicas may remember
-//! different ones: only the answer to this question depends on it, not the replicated state.
+//! Sessions remember the latest append, and the latest batch, of each producer and idempotency key.
+//! Requests without either are remembered here for a short time, by the random number that came
+//! with them. Replicas may remember different ones: only the answer to this question depends on it,
+//! not the replicated state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -44,7 +45,8 @@ impl Done {
     }
 }
 
-/// The newest appends and changes of each group that no session recognizes as duplicates, oldest first.
+/// The newest appends and changes of each group that no session recognizes as duplicates, oldest
+/// first.
 #[derive(Debug, Default)]
 pub(crate) struct RecentAppends(BTreeMap<GroupId, VecDeque<([u8; 16], Done)>>);
 
@@ -57,7 +59,8 @@ impl RecentAppends {
         recent.push_back((number, done));
     }
 
-    /// Gives a new group what its parent remembers: a number does not say which session it belongs to.
+    /// Gives a new group what its parent remembers: a number does not say which session it belongs
+    /// to.
     pub(crate) fn share(&mut self, parent: GroupId, child: GroupId) {
         if let Some(recent) = self.0.get(&parent).cloned() {
             self.0.insert(child, recent);
@@ -89,7 +92,8 @@ impl Machine {
         }
     }
 
-    /// The reply to the lost append or change, if it is applied. For a batch, the reply has the first event.
+    /// The reply to the lost append or change, if it is applied. For a batch, the reply has the
+    /// first event.
     pub(crate) fn append_outcome(&self, sent: &SentAppend, run: Option<RunId>) -> Reply {
         self.find_append(sent, run).unwrap_or_else(|| Refusal::from(UNKNOWN).into())
     }

@@ -1,5 +1,5 @@
-//! Runs in the state machine: begin, renew, stop and end them, and append to them. Every change that others should see is
-//! an event of the session.
+//! Runs in the state machine: begin, renew, stop and end them, and append to them. Every change
+//! that others should see is an event of the session.
 
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
@@ -43,7 +43,8 @@ pub(crate) struct Run {
     pub(crate) stops: bool,
     /// How it ended.
     pub(crate) status: Option<RunStatus>,
-    /// The latest append and the latest batch of each of its producers. Appends outside the run have other counters.
+    /// The latest append and the latest batch of each of its producers. Appends outside the run
+    /// have other counters.
     pub(crate) producers: DedupeTable,
     pub(crate) batches: DedupeTable,
     /// When this process saw the last renewal, in monotonic microseconds. Not replicated.
@@ -281,7 +282,8 @@ impl Machine {
         RunReply::Ended(run, end.status)
     }
 
-    /// Ends the active run of a session that is being closed. `last` is the run whose events closed it.
+    /// Ends the active run of a session that is being closed. `last` is the run whose events closed
+    /// it.
     pub(crate) fn end_run_of_closed(&mut self, id: &str, slot: Slot, last: Option<RunId>, at: u64) {
         let Some(active) = self.sessions.get(slot).active_run().map(|run| run.id) else { return };
         let end = if last == Some(active) {
@@ -293,7 +295,8 @@ impl Machine {
         self.end_run((&id, slot), active, &end, at);
     }
 
-    /// Appends events to a run, or the last ones of their session. A retry of an earlier append closes the session as well.
+    /// Appends events to a run, or the last ones of their session. A retry of an earlier append
+    /// closes the session as well.
     pub(crate) fn append_with(&mut self, command: &ArchivedAppendWith) -> Applied {
         let run = command.run.as_ref().map(|run| RunId(run.0.to_native()));
         let scope = ProducerScope { run, epoch: command.epoch.to_native() };

@@ -1,5 +1,5 @@
-//! Applies changes to contexts and conversations. Like all of the state machine it depends only on replicated state,
-//! and every change has an outcome.
+//! Applies changes to contexts and conversations. Like all of the state machine it depends only on
+//! replicated state, and every change has an outcome.
 
 use std::fmt::Write as _;
 
@@ -155,7 +155,8 @@ fn context_of(session: &mut Session) -> &mut Context {
     session.context_mut().expect("it was found by its kind")
 }
 
-/// The message as an event: the JSON from the HTTP layer, the version, and the new state of the window.
+/// The message as an event: the JSON from the HTTP layer, the version, and the new state of the
+/// window.
 fn message_json(seq: Seq, message: &Message, pushed: Pushed, at: Micros) -> Bytes {
     const AROUND: usize = 256;
     let Message { payload, metadata, .. } = message;

@@ -1,4 +1,5 @@
-//! Encodes a context or conversation in the frame of its session, for checkpoints and for snapshots to other nodes.
+//! Encodes a context or conversation in the frame of its session, for checkpoints and for snapshots
+//! to other nodes.
 //!
 //! ```text
 //!  kind u16 | tombstoned u16 | version u64 | has config u16 | [config]

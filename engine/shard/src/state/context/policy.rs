@@ -1,5 +1,5 @@
-//! Compaction policies: which messages leave a window whose tokens exceed the trigger. There is one pass for each
-//! append, so the rest may still exceed the budget.
+//! Compaction policies: which messages leave a window whose tokens exceed the trigger. There is one
+//! pass for each append, so the rest may still exceed the budget.
 
 use model::context::{Compacted, Policy};
 

@@ -1,4 +1,5 @@
-//! Replays the messages of a context, for a caller that has its state at one message and all messages after it.
+//! Replays the messages of a context, for a caller that has its state at one message and all
+//! messages after it.
 
 use model::context::Message;
 use model::history::{ContextState, ImportedWindow};

@@ -1,8 +1,9 @@
-//! A context's window: the messages that a model is to be shown, oldest first. Messages in the log are referred to, not
-//! copied. Messages that clients put into the window are stored here.
+//! A context's window: the messages that a model is to be shown, oldest first. Messages in the log
+//! are referred to, not copied. Messages that clients put into the window are stored here.
 //!
-//! The window is bounded whatever the policy is. Beyond `WINDOW_ENTRIES_MAX` messages, `WINDOW_BYTES_MAX` bytes of text
-//! or `WINDOW_OWN_BYTES_MAX` bytes stored here, the oldest messages leave it. Those that came from the log stay there.
+//! The window is bounded whatever the policy is. Beyond `WINDOW_ENTRIES_MAX` messages,
+//! `WINDOW_BYTES_MAX` bytes of text or `WINDOW_OWN_BYTES_MAX` bytes stored here, the oldest
+//! messages leave it. Those that came from the log stay there.
 
 use std::collections::VecDeque;
 
@@ -50,7 +51,8 @@ impl Left {
     }
 }
 
-/// One message. Most are in the log and have only text, so the fields that few need are in [`More`].
+/// One message. Most are in the log and have only text, so the fields that few need are in
+/// [`More`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WindowMessage {
     pub(crate) tokens: u32,
@@ -110,8 +112,8 @@ impl WindowMessage {
     }
 }
 
-/// Bytes that a message adds to its window. They must be the same on every replica, so they may not include the size of
-/// a Rust type.
+/// Bytes that a message adds to its window. They must be the same on every replica, so they may not
+/// include the size of a Rust type.
 fn size(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a message is bounded by its request")
 }
@@ -164,8 +166,8 @@ impl Window {
         self.entries.push_back(entry);
     }
 
-    /// Runs the policy if the tokens exceed the trigger, and enforces the window's own bounds. Returns whether either
-    /// compacted the window.
+    /// Runs the policy if the tokens exceed the trigger, and enforces the window's own bounds.
+    /// Returns whether either compacted the window.
     pub(crate) fn compact_if_due(&mut self, config: &Config) -> bool {
         self.left = None;
         let by_policy = config.trigger < self.tokens && policy::run(self, &config.policy);

@@ -1,8 +1,8 @@
-//! The deleted sessions of a shard. Each is remembered until 30 days after nothing was left of it: a repeated deletion is
-//! recognized, and its client can read what became of it.
+//! The deleted sessions of a shard. Each is remembered until 30 days after nothing was left of it:
+//! a repeated deletion is recognized, and its client can read what became of it.
 //!
-//! Nothing that a command does to a session depends on this table. So a checkpoint may have it as of a later moment than
-//! the sessions, and replicas may forget a deletion at different times.
+//! Nothing that a command does to a session depends on this table. So a checkpoint may have it as
+//! of a later moment than the sessions, and replicas may forget a deletion at different times.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -148,8 +148,8 @@ impl Deletions {
         }
     }
 
-    /// Forgets some deletions that are remembered for long enough, after the last one that was looked at. Returns where
-    /// to go on.
+    /// Forgets some deletions that are remembered for long enough, after the last one that was
+    /// looked at. Returns where to go on.
     pub(crate) fn forget_old(
         &mut self,
         after: Option<Key>,

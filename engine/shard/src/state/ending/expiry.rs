@@ -1,5 +1,5 @@
-//! Expired sessions in the state machine. A session whose time is over keeps its place in the index, but no request finds
-//! it. It is deleted later, or as soon as its id is used again.
+//! Expired sessions in the state machine. A session whose time is over keeps its place in the
+//! index, but no request finds it. It is deleted later, or as soon as its id is used again.
 
 use model::command::{ArchivedPatch, owned};
 use model::ending::Deletion;
@@ -155,7 +155,8 @@ impl Machine {
         })
     }
 
-    /// Makes an id free that an expired session still has. Returns `false` if a session that has ended keeps it for now.
+    /// Makes an id free that an expired session still has. Returns `false` if a session that has
+    /// ended keeps it for now.
     pub(crate) fn free_id(&mut self, at: (GroupId, Index), id: &str) -> bool {
         let Some(slot) = self.sessions.find(id) else { return true };
         if self.sessions.get(slot).is_expired() {

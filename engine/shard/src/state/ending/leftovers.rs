@@ -1,5 +1,6 @@
-//! Hash ranges whose sessions have left this node, and whose events may still be in its files. An erasure pass
-//! overwrites those, but only after a checkpoint without the sessions is durable: an older one would refer to them.
+//! Hash ranges whose sessions have left this node, and whose events may still be in its files. An
+//! erasure pass overwrites those, but only after a checkpoint without the sessions is durable: an
+//! older one would refer to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,8 +46,9 @@ impl Leftovers {
         self.stage == Stage::Changed
     }
 
-    /// Returns the leftovers for a checkpoint that begins. `absent` gives the parts of a range of which this node has no
-    /// session. A session that comes back later gets no block in a chunk before `chunk`.
+    /// Returns the leftovers for a checkpoint that begins. `absent` gives the parts of a range of
+    /// which this node has no session. A session that comes back later gets no block in a chunk
+    /// before `chunk`.
     pub(crate) fn begin_checkpoint(
         &mut self,
         chunk: u64,
@@ -77,7 +79,8 @@ impl Leftovers {
         }
     }
 
-    /// Whether the running pass covers the ranges. If another one is added meanwhile, all wait for the next pass.
+    /// Whether the running pass covers the ranges. If another one is added meanwhile, all wait for
+    /// the next pass.
     pub(crate) fn are_in_pass(&self) -> bool {
         self.stage == Stage::Erasing
     }

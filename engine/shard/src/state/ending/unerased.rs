@@ -1,7 +1,9 @@
-//! Deleted sessions whose events may still be in this node's files, though their group does not wait for this node.
+//! Deleted sessions whose events may still be in this node's files, though their group does not
+//! wait for this node.
 //!
-//! A deletion is complete once all members of its group have erased the session. A node that was no member then, and
-//! comes back with its old state, learns only that nothing is left. So each node keeps its own list.
+//! A deletion is complete once all members of its group have erased the session. A node that was no
+//! member then, and comes back with its old state, learns only that nothing is left. So each node
+//! keeps its own list.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,7 +20,8 @@ pub(crate) struct Unerased {
 }
 
 impl Unerased {
-    /// The entry up to which nothing is left here of a group's deleted sessions, if a pass has covered any.
+    /// The entry up to which nothing is left here of a group's deleted sessions, if a pass has
+    /// covered any.
     pub(crate) fn erased_up_to(&self, group: GroupId) -> Option<Index> {
         self.erased.get(&group).copied()
     }
@@ -49,8 +52,8 @@ impl Unerased {
         self.after(None).take(most).cloned().collect()
     }
 
-    /// Notes that a pass has erased its sessions, and those that groups have deleted up to some entries. Returns
-    /// whether it has taken sessions off the list.
+    /// Notes that a pass has erased its sessions, and those that groups have deleted up to some
+    /// entries. Returns whether it has taken sessions off the list.
     pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) -> bool {
         self.erased.extend(up_to);
         self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0

@@ -1,12 +1,15 @@
 //! Deletes sessions that share events, so that forks stay whole and nothing else stays.
 //!
-//! 1. The session is marked as deleted. No request finds it any more, but its forks still read from it.
-//! 2. The leader copies the events that forks show to a *keeper*, a session that no client can name. The copies go
-//!    through the log, so a replica needs nothing of the deleted session to apply them.
-//! 3. The keeper becomes the base of the forks. The session is deleted and erased like any other, and its id is free.
+//! 1. The session is marked as deleted. No request finds it any more, but its forks still read from
+//!    it.
+//! 2. The leader copies the events that forks show to a *keeper*, a session that no client can
+//!    name. The copies go through the log, so a replica needs nothing of the deleted session to
+//!    apply them.
+//! 3. The keeper becomes the base of the forks. The session is deleted and erased like any other,
+//!    and its id is free.
 //!
-//! A keeper leaves in the same way once it has events that no fork shows. The fork whose deletion caused that is deleted
-//! after it, so that its receipt speaks of those events too.
+//! A keeper leaves in the same way once it has events that no fork shows. The fork whose deletion
+//! caused that is deleted after it, so that its receipt speaks of those events too.
 
 use bytes::Bytes;
 use model::error::{Code, Refusal};
@@ -78,7 +81,8 @@ impl Machine {
     fn waits_for_keepers(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         let mut keepers = self.forks.leaving_keepers.get(&session.tree()).into_iter().flatten();
-        // Replicas agree only on the sessions of the same hash slot: their groups may divide at different moments.
+        // Replicas agree only on the sessions of the same hash slot: their groups may divide at
+        // different moments.
         let hash_slot = |slot| self.divisions.placement.hash_slot(self.sessions.id(slot).as_str());
         session.role() != Role::Keeper && keepers.any(|it| hash_slot(*it) == hash_slot(slot))
     }
@@ -145,7 +149,8 @@ impl Machine {
         self.note_events(id.as_str(), slot);
     }
 
-    /// Makes the keeper the base of a session's forks. From then on no reader passes through the session.
+    /// Makes the keeper the base of a session's forks. From then on no reader passes through the
+    /// session.
     fn hand_over(&mut self, slot: Slot) {
         if let Some(keeper) = self.keeper_of(slot) {
             let base = self.life_of(keeper);

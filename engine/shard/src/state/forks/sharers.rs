@@ -2,7 +2,8 @@
 //! deleted.
 //!
 //! A keeper takes the place of a deleted session among the bases, so the path from a session to its
-//! last forks stays whole. The id of a keeper begins with a mark of the session whose events it has.
+//! last forks stays whole. The id of a keeper begins with a mark of the session whose events it
+//! has.
 
 use std::collections::VecDeque;
 

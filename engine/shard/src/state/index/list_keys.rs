@@ -1,6 +1,7 @@
-//! What lists find sessions by. A session has a key for its tenant, its creator and each text of its metadata. Keys also
-//! tell whether lists show the session, so a list of shown sessions never meets hidden ones. Different texts can
-//! have the same key: a list still looks at each session it finds.
+//! What lists find sessions by. A session has a key for its tenant, its creator and each text of
+//! its metadata. Keys also tell whether lists show the session, so a list of shown sessions never
+//! meets hidden ones. Different texts can have the same key: a list still looks at each session it
+//! finds.
 
 use model::api::{List, Visibility};
 use model::command::Principal;
@@ -65,8 +66,8 @@ impl Keys {
         } else {
             (texts, Vec::new())
         };
-        // On a server without tokens most sessions belong to this tenant, and a key that all sessions have selects
-        // nothing.
+        // On a server without tokens most sessions belong to this tenant, and a key that all
+        // sessions have selects nothing.
         let creator = session.creator.as_deref();
         let tenant =
             creator.map(|creator| &*creator.tenant_id).filter(|tenant| !is_default(tenant));

@@ -107,7 +107,8 @@ fn a_dropped_group_comes_back_whole() {
 
 #[test]
 fn a_node_that_comes_back_with_old_state_erases_what_was_deleted_meanwhile() {
-    // With much memory the node has no checkpoint, so after its restart the session is in its log alone.
+    // With much memory the node has no checkpoint, so after its restart the session is in its log
+    // alone.
     for (hot_bytes, restarts) in
         [HOT_BYTES, 1 << 30].into_iter().flat_map(|it| [(it, false), (it, true)])
     {

@@ -1,4 +1,5 @@
-//! Groups that divide: on a node that is alone, in a cluster, and with members that miss the moment.
+//! Groups that divide: on a node that is alone, in a cluster, and with members that miss the
+//! moment.
 
 use model::api::{List, Reply, SentAppend, TailMessage};
 use model::ask::Query;

@@ -1,5 +1,5 @@
-//! When leaderships are handed over: by a node whose disk is full, by one that operators drain, and to
-//! whom.
+//! When leaderships are handed over: by a node whose disk is full, by one that operators drain, and
+//! to whom.
 
 use model::api::Reply;
 use model::cluster::{NameTag, replicas};

@@ -1,4 +1,5 @@
-//! What operators want of a cluster of shards: who leads which group, who holds data, who is drained.
+//! What operators want of a cluster of shards: who leads which group, who holds data, who is
+//! drained.
 
 use model::api::{TailEnd, TailMessage, TailOpen};
 use model::cluster::{DataNode, NameTag, replicas};
@@ -265,7 +266,8 @@ fn a_node_that_was_cut_off_when_it_was_removed_notices() {
 fn a_node_that_never_comes_keeps_no_other_from_its_place() {
     let (mut net, fourth) = four();
     let placed = |group: u32| replicas(GroupId(group), &tags(&[1, 2, 4, 5]), 3);
-    // Five is configured and no node has seen it; two has lost its disk, and three is wanted no more.
+    // Five is configured and no node has seen it; two has lost its disk, and three is wanted no
+    // more.
     let (old, new) = (node(2, 1), node(2, 2));
     net.kill(old);
     net.nodes.remove(&old);
@@ -318,7 +320,8 @@ fn a_node_that_was_away_learns_of_its_removal() {
     assert!(0 < net.gauges(gone).groups_not_ready, "it waits for leaders");
     net.cut.clear();
     net.pass(5_000);
-    // Its groups' leaders have told it so. It still believes that it should hold them: it is not ready.
+    // Its groups' leaders have told it so. It still believes that it should hold them: it is not
+    // ready.
     let gauges = net.gauges(gone);
     assert_eq!((gauges.groups_hosted, gauges.groups_led), (0, 0));
     assert!(0 < gauges.groups_not_ready);

@@ -11,7 +11,8 @@ use crate::effect::Input;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::world::FakeDisk;
 
-/// With the two other founders, a node knows 32 others. So one without data gets every fourth pulse.
+/// With the two other founders, a node knows 32 others. So one without data gets every fourth
+/// pulse.
 const ROUTERS: u32 = 30;
 
 fn router(number: u32) -> NodeId {

@@ -216,7 +216,8 @@ fn a_snapshot_ends_with_its_own_group_s_head() {
         assert!(rounds < 1_000, "a snapshot is sent");
     }
     let (sender, _, end) = net.held.iter().find(|held| is_end(held)).expect("it is held").clone();
-    // Another shard of the sender has counted as far, and its last message for another group comes again.
+    // Another shard of the sender has counted as far, and its last message for another group comes
+    // again.
     let PeerMessage::Snapshot { group, step: SnapshotStep::FramesEnd { number, offset, mut head } } =
         end
     else {
@@ -265,7 +266,8 @@ fn a_rejection_overtaken_by_the_end_of_a_snapshot_lets_go_of_nothing() {
     for message in [end, rejection] {
         net.give(leader, Input::Peer { from: behind, message });
     }
-    // More than is kept for one that is a little behind, and less than while it goes on from a snapshot.
+    // More than is kept for one that is a little behind, and less than while it goes on from a
+    // snapshot.
     for number in 0..150 {
         net.append("s", &format!("{number:0500}"));
     }

@@ -160,7 +160,8 @@ fn who_asked_for_an_append_that_was_replaced_may_ask_again() {
 fn an_append_survives_that_its_leader_leads_again() {
     let mut net = Net::new(1, 1 << 30);
     let (leader, ticket) = append_unheard(&mut net);
-    // It is deposed, but no other node is elected: of those that hear each other, only its log has the append.
+    // It is deposed, but no other node is elected: of those that hear each other, only its log has
+    // the append.
     net.cut.extend(founders());
     net.pass(800);
     let away = founders().into_iter().find(|own| *own != leader).unwrap();

@@ -6,7 +6,8 @@ use raft::NodeId;
 use crate::tests::cluster::Net;
 use crate::tests::world::{World, append};
 
-/// The budget of the second start: the log has five times as much, and no reason yet for a checkpoint.
+/// The budget of the second start: the log has five times as much, and no reason yet for a
+/// checkpoint.
 const SMALL: u64 = 48 * 1024;
 const EVENTS: u64 = 80;
 

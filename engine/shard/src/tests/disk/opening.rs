@@ -1,5 +1,5 @@
-//! What a group's log comes to when records of it are gone, were replaced, or were written twice: each
-//! case is a sequence of records behind a checkpoint.
+//! What a group's log comes to when records of it are gone, were replaced, or were written twice:
+//! each case is a sequence of records behind a checkpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ fn members_of(others: u64) -> Arc<Membership> {
     Arc::new(Membership::new(voters, Vec::new()))
 }
 
-/// A shard that opens on a checkpoint of one group, with its floor's term and index, its members and
-/// what it promises, and on the records of the log behind it.
+/// A shard that opens on a checkpoint of one group, with its floor's term and index, its members
+/// and what it promises, and on the records of the log behind it.
 fn opened(
     floor: (u64, u64),
     membership: Arc<Membership>,

@@ -1,4 +1,5 @@
-//! A start whose log holds more than one turn applies, and the index for lists that is built behind it.
+//! A start whose log holds more than one turn applies, and the index for lists that is built behind
+//! it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -136,7 +137,8 @@ fn many_texts_of_a_session_do_not_make_lists_look_at_all() {
         let name = SessionId::new(&*format!("s{user:03}")).unwrap();
         sessions.insert(name, session(&texts(user, count)));
     }
-    // Those whose texts the index lacks are passed, and only the one that has the text is looked at.
+    // Those whose texts the index lacks are passed, and only the one that has the text is looked
+    // at.
     assert_eq!(found(&sessions, "u7"), (vec!["s007".to_owned()], 101));
     assert_eq!(found(&sessions, "u107"), (vec!["s107".to_owned()], 100));
     assert_eq!(found(&sessions, "nobody"), (vec![], 100));

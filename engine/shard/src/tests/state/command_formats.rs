@@ -1,5 +1,5 @@
-//! Commands that the first release does not know: what they do, when they may be proposed, and that a
-//! restart finds their effect.
+//! Commands that the first release does not know: what they do, when they may be proposed, and that
+//! a restart finds their effect.
 
 use model::api::{Appended, Reply, TailEnd, TailMessage};
 use model::ask::{Ask, Query};
@@ -268,7 +268,8 @@ fn nothing_new_is_proposed_before_all_members_know_it() {
 
 #[test]
 fn what_the_first_release_wrote_is_read() {
-    // A command of format 1 as the first release encodes it: only its format number tells the two apart.
+    // A command of format 1 as the first release encodes it: only its format number tells the two
+    // apart.
     let create = Command::SetHidden(model::command::SetHidden {
         session: id("s"),
         hidden: true,

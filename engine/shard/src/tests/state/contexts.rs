@@ -1,5 +1,5 @@
-//! Contexts and conversations: versions, windows and policies by the contract's examples, what survives
-//! a restart, and that the three APIs do not see each other's logs.
+//! Contexts and conversations: versions, windows and policies by the contract's examples, what
+//! survives a restart, and that the three APIs do not see each other's logs.
 
 use model::api::{EventsPage, Reply};
 use model::ask::{Ask, ContextQuery, Query};

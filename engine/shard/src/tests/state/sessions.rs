@@ -304,7 +304,8 @@ fn many_sessions() -> World {
     world
 }
 
-/// How many sessions a list must pass for a page of five: at the start, and behind a cursor far from it.
+/// How many sessions a list must pass for a page of five: at the start, and behind a cursor far
+/// from it.
 fn steps(world: &World, tenant: Option<&str>, visibility: Visibility, text: &[&str]) -> [usize; 2] {
     let metadata = text.chunks(2).map(|text| (text[0].into(), text[1].into())).collect();
     let list = List {

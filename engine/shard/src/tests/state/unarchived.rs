@@ -1,4 +1,5 @@
-//! What a session is beside its events is given to the archiver until a mark says that the archive has it.
+//! What a session is beside its events is given to the archiver until a mark says that the archive
+//! has it.
 
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;

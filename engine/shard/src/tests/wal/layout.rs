@@ -317,7 +317,8 @@ fn corruption_says_what_to_do() {
     "#]].assert_eq(&text);
 }
 
-/// Recovers any bytes as two segments, as the first ones and from a floor: the body of a fuzz target.
+/// Recovers any bytes as two segments, as the first ones and from a floor: the body of a fuzz
+/// target.
 fn survive(bytes: &[u8]) {
     let half = bytes.len() / 2;
     let images: BTreeMap<_, _> = [(7, &bytes[..half]), (8, &bytes[half..2 * half])]
@@ -349,8 +350,8 @@ proptest! {
         survive(&bytes);
     }
 
-    /// Bytes of headers and records are changed and all checksums made to match: nothing is believed
-    /// beyond its bounds.
+    /// Bytes of headers and records are changed and all checksums made to match: nothing is
+    /// believed beyond its bounds.
     #[test]
     fn garbage_with_matching_checksums_is_survived(
         changes in vec(

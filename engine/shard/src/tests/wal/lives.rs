@@ -1,5 +1,6 @@
-//! Random lives of a log against a naive account: records with the batch numbers they were promised,
-//! kept in a list. Processes are killed at any moment; their last write lands in parts, or later.
+//! Random lives of a log against a naive account: records with the batch numbers they were
+//! promised, kept in a list. Processes are killed at any moment; their last write lands in parts,
+//! or later.
 
 use std::collections::BTreeMap;
 
@@ -112,8 +113,8 @@ impl World {
         self.said.push((batch, said));
     }
 
-    /// An entry behind the last one, or `back` places before that: a new leader replaces a suffix, but
-    /// never what is in a checkpoint.
+    /// An entry behind the last one, or `back` places before that: a new leader replaces a suffix,
+    /// but never what is in a checkpoint.
     fn entry(&mut self, group: u32, bytes: usize, back: u64) {
         let slot = group as usize;
         let index = (self.index[slot] + 1).saturating_sub(back).max(self.covered[slot] + 1);
@@ -242,9 +243,9 @@ impl World {
         assert_eq!(state, self.state(&self.said, self.durable));
         for number in &recovered.remove {
             self.files.remove(*number);
-            // A kill between two removals leaves a log as good as before. What is removed may be a torn
-            // start, and all that denied a batch which landed late: that may come back as long as nothing
-            // else is written, and before something is, no client is promised anything.
+            // A kill between two removals leaves a log as good as before. What is removed may be a
+            // torn start, and all that denied a batch which landed late: that may come back as long
+            // as nothing else is written, and before something is, no client is promised anything.
             let again = self.files.recover(self.stored).expect("removals leave no hole");
             if again.0.next.batch == recovered.next.batch {
                 assert_eq!((again.0.next, again.1), (recovered.next, state.clone()));
@@ -264,8 +265,8 @@ impl World {
         assert_eq!(self.wal.wants_mark(), 0 < self.durable.0, "what came back wants proof");
     }
 
-    /// The batch of this life or of one before it that is found behind the last that was durable: it was
-    /// whole, and nothing denied it.
+    /// The batch of this life or of one before it that is found behind the last that was durable:
+    /// it was whole, and nothing denied it.
     fn brought_back(&self, last: BatchNumber, state: &State) -> &Late {
         assert_eq!(last.0, self.durable.0 + 1);
         let whole = self.late.iter().find(|late| {

@@ -99,7 +99,8 @@ impl TestLog {
     }
 }
 
-/// Bytes at the start of a batch of which every bit is flipped: its head, and that of its first record.
+/// Bytes at the start of a batch of which every bit is flipped: its head, and that of its first
+/// record.
 const HEADS: u64 = 256;
 
 #[test]
@@ -127,8 +128,8 @@ fn a_flipped_bit_in_any_byte_is_named_or_harmless() {
     assert!(65_536 <= flips, "{flips} flips");
 }
 
-/// The one exception to "what was acknowledged is never cut": the newest durable batch, damaged before
-/// a mark or a later batch proved it, looks like a tear. One disk cannot tell; peers can.
+/// The one exception to "what was acknowledged is never cut": the newest durable batch, damaged
+/// before a mark or a later batch proved it, looks like a tear. One disk cannot tell; peers can.
 #[test]
 fn the_newest_batch_without_a_mark_is_cut_when_damaged() {
     let mut written = TestLog::new(log(false));
@@ -253,9 +254,9 @@ fn a_log_without_its_floor_is_named() {
     assert_eq!(corruption.batch, newest.batch);
 }
 
-/// A batch written where another belongs, or where none does. Space behind the end of a segment that
-/// is followed by another holds nothing, so there it harms nothing; behind the end of the log it may
-/// have destroyed something.
+/// A batch written where another belongs, or where none does. Space behind the end of a segment
+/// that is followed by another holds nothing, so there it harms nothing; behind the end of the log
+/// it may have destroyed something.
 #[test]
 fn every_misdirected_copy_is_named_or_harmless() {
     let mut written = TestLog::new(log(true));

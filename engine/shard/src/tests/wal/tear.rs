@@ -11,8 +11,8 @@ use crate::wal::format::{Batch, Damage};
 
 const SEGMENT: usize = 4 * BLOCK_BYTES;
 
-/// A log whose files have all been recycled at least once, with a batch of `bytes` in flight: behind
-/// others in its segment, or the first of a fresh one.
+/// A log whose files have all been recycled at least once, with a batch of `bytes` in flight:
+/// behind others in its segment, or the first of a fresh one.
 fn recycled(first: bool, bytes: usize) -> (Writer, LogFloor) {
     let mut writer = Writer::open(Files::new(SEGMENT), None).unwrap();
     let mut floor = LogFloor::first();
@@ -130,9 +130,9 @@ fn a_tear_is_reported() {
     assert_eq!(cut.found, Damage::BodyChecksum);
 }
 
-/// The write in flight when a process was killed reaches the file after the next process has read it,
-/// whole or in part. The next process has gone on in a fresh segment, which says where the old one
-/// ended; what landed late is never seen once anything of the new process is durable.
+/// The write in flight when a process was killed reaches the file after the next process has read
+/// it, whole or in part. The next process has gone on in a fresh segment, which says where the old
+/// one ended; what landed late is never seen once anything of the new process is durable.
 #[test]
 fn a_write_that_lands_after_the_next_process_went_on() {
     for first in [false, true] {
@@ -180,8 +180,8 @@ fn check_late(new: &Writer, floor: LogFloor, late: &Submitted, landed: u64, dura
     }
 }
 
-/// Every process is killed with a batch in flight, and every one of those writes lands at the end, in
-/// the order the processes lived: only what was durable counts.
+/// Every process is killed with a batch in flight, and every one of those writes lands at the end,
+/// in the order the processes lived: only what was durable counts.
 #[test]
 fn many_processes_and_all_their_late_writes() {
     let mut late = Vec::new();

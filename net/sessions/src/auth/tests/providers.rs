@@ -1,5 +1,5 @@
-//! Tests the settings that `docs/reference/auth.md` recommends for each provider, with keys and tokens in
-//! that provider's format.
+//! Tests the settings that `docs/reference/auth.md` recommends for each provider, with keys and
+//! tokens in that provider's format.
 
 use std::collections::BTreeSet;
 

@@ -32,13 +32,17 @@ const MAY_BE_WRITTEN: &str = "an earlier attempt had an unknown outcome and may 
 pub(crate) struct Append {
     /// The session's id.
     session: String,
-    /// The event's payload, a JSON object. Without one, each line of standard input is a payload. With `-`, standard input is streamed as it arrives, in one request: lines of JSON, server-sent events, or any other text.
+    /// The event's payload, a JSON object. Without one, each line of standard input is a payload.
+    /// With `-`, standard input is streamed as it arrives, in one request: lines of JSON,
+    /// server-sent events, or any other text.
     #[arg(value_name = "JSON", value_parser = payload)]
     payload: Option<Input>,
-    /// The event's type; `message` if omitted. Server-sent events that are piped in may have their own.
+    /// The event's type; `message` if omitted. Server-sent events that are piped in may have their
+    /// own.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// The format of standard input, with `-`. By default, input that is unambiguously JSON or server-sent events is parsed, and all other input is stored as text.
+    /// The format of standard input, with `-`. By default, input that is unambiguously JSON or
+    /// server-sent events is parsed, and all other input is stored as text.
     #[arg(long)]
     format: Option<Format>,
     /// The event's actor.
@@ -50,8 +54,8 @@ pub(crate) struct Append {
     /// The producer's sequence number of the first event; later events count up from it.
     #[arg(long, requires = "producer_id", value_name = "NUMBER")]
     producer_seq: Option<u64>,
-    /// The maximum number of lines in one request, up to 1000. Each request is appended atomically. A
-    /// request is sent earlier after a pause of 0.1 s, or when it is full.
+    /// The maximum number of lines in one request, up to 1000. Each request is appended atomically.
+    /// A request is sent earlier after a pause of 0.1 s, or when it is full.
     #[arg(long, default_value_t = 1, value_name = "NUMBER", conflicts_with = "payload",
           value_parser = clap::value_parser!(u16).range(1..=BATCH_EVENTS_MAX as i64))]
     batch: u16,

@@ -1,4 +1,5 @@
-//! Server-sent events, as a command reads them: with a time limit for each read, which HTTP's usual clients lack.
+//! Server-sent events, as a command reads them: with a time limit for each read, which HTTP's usual
+//! clients lack.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 

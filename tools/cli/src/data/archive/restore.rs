@@ -25,10 +25,12 @@ pub(crate) struct Restore {
     /// Restore every session of the archive.
     #[arg(long, conflicts_with = "sessions")]
     all: bool,
-    /// Restore deleted sessions too. By default, sessions that were deleted in the last 30 days stay deleted.
+    /// Restore deleted sessions too. By default, sessions that were deleted in the last 30 days
+    /// stay deleted.
     #[arg(long)]
     deleted: bool,
-    /// Seconds until a run that is unfinished in the archive ends as lost. During this time `import` can continue the run from a backup.
+    /// Seconds until a run that is unfinished in the archive ends as lost. During this time
+    /// `import` can continue the run from a backup.
     #[arg(
         long,
         value_name = "SECONDS",

@@ -45,8 +45,8 @@ impl Dev {
         let data_dir = data_dir
             .ok_or_else(|| Failure::new(Fatal::Configuration, "the data directory is not UTF-8"))?;
         let port = self.port.map(|port| port.to_string());
-        // The only variables that are used: the shell of a developer may hold the settings of another
-        // server.
+        // The only variables that are used: the shell of a developer may hold the settings of
+        // another server.
         let port = port.or_else(|| env::var(config::PORT.name).ok());
         let io = env::var(config::IO.name).ok();
         let bind = self.bind.to_string();

@@ -58,7 +58,8 @@ fn openapi_generator() -> PathBuf {
 
 #[test]
 fn in_java() {
-    // Maven would bring the annotation. Programs as short as these are faster without the second compiler.
+    // Maven would bring the annotation. Programs as short as these are faster without the second
+    // compiler.
     let commands = "
         quick=-XX:TieredStopAtLevel=1
         java $quick -jar $TOOLS/openapi-generator.jar generate -i $URL/openapi.json \\

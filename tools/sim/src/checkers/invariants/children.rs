@@ -1,5 +1,5 @@
-//! Groups that are divided from others. For the checker, all entries up to the one that made such a group are committed
-//! and have left its log.
+//! Groups that are divided from others. For the checker, all entries up to the one that made such a
+//! group are committed and have left its log.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ impl RaftChecker {
         self.children.keys().copied()
     }
 
-    /// Whether a group that a division has made has had a leader. A group of one sends no message that would show it.
+    /// Whether a group that a division has made has had a leader. A group of one sends no message
+    /// that would show it.
     pub(crate) fn has_been_led(&self, group: u32) -> bool {
         self.children.get(&group).is_some_and(|((_, index), members)| {
             *index < self.committed(group) || members.voters.len() == 1

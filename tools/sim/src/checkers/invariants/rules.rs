@@ -1,5 +1,5 @@
-//! Rules whose violation does harm only in combination with other events. They are checked separately, when a node
-//! sends a message.
+//! Rules whose violation does harm only in combination with other events. They are checked
+//! separately, when a node sends a message.
 
 use histories::verdict::{Findings, Kind};
 use model::ids::GroupId;
@@ -15,8 +15,8 @@ impl RaftChecker {
         known.reported = known.reported.max(index);
     }
 
-    /// The leader of a term sends an entry of its own that changes the members. An entry of its term must have been
-    /// committed before (thesis, 4.1), and so must the previous change.
+    /// The leader of a term sends an entry of its own that changes the members. An entry of its
+    /// term must have been committed before (thesis, 4.1), and so must the previous change.
     pub(crate) fn changes(&mut self, group: u32, term: Term, place: Index, committed: Index) {
         let (known, findings) = self.group(group);
         let begin = known.begin_of(term, place);
@@ -60,8 +60,9 @@ impl RaftChecker {
 }
 
 impl Group {
-    /// A leader is the first to report an index as committed, so it has counted the replicas itself, in this term or in
-    /// an earlier one of its own. The index must then belong to an entry of one of its own terms (paper, 5.4.2).
+    /// A leader is the first to report an index as committed, so it has counted the replicas
+    /// itself, in this term or in an earlier one of its own. The index must then belong to an entry
+    /// of one of its own terms (paper, 5.4.2).
     pub(super) fn check_counted(
         &mut self,
         group: u32,

@@ -1,5 +1,6 @@
-//! Creates all sessions and appends to any of them. The requests take the way that the shipped `shard::route` chooses for
-//! a node without data, and are repeated until they succeed. Each attempt is a part of its session's history.
+//! Creates all sessions and appends to any of them. The requests take the way that the shipped
+//! `shard::route` chooses for a node without data, and are repeated until they succeed. Each
+//! attempt is a part of its session's history.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +23,8 @@ use crate::world::event::Event;
 const CLIENT: usize = 1 << 35;
 /// No node has this name.
 const ROUTER: NameTag = NameTag(0);
-/// Microseconds between two beats: each begins appends of the steady load, and checks for silent nodes.
+/// Microseconds between two beats: each begins appends of the steady load, and checks for silent
+/// nodes.
 const BEAT: u64 = 10 * MILLI;
 /// Microseconds until a request that has failed is repeated.
 const RETRY: u64 = 20 * MILLI;
@@ -94,7 +96,8 @@ impl World {
         self.request(session, None, false, self.now());
     }
 
-    /// Appends an event to a session whose leader has just been lost. Such waits are kept apart from the others.
+    /// Appends an event to a session whose leader has just been lost. Such waits are kept apart
+    /// from the others.
     pub(crate) fn probe(&mut self, session: usize) {
         self.append(session, true, self.now());
     }

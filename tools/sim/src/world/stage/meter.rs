@@ -8,7 +8,8 @@ use shard::peer::{PeerMessage, SnapshotStep};
 pub(crate) struct Sent {
     pub(crate) pulses: u64,
     pub(crate) others: u64,
-    /// Bytes that brought replicas up to date: snapshots, and entries that were committed before they were sent.
+    /// Bytes that brought replicas up to date: snapshots, and entries that were committed before
+    /// they were sent.
     pub(crate) moved_bytes: u64,
 }
 

@@ -101,7 +101,8 @@ impl Shard {
     /// Restarts the group's Raft node after the snapshot, and begins to replace its sessions.
     pub(super) fn install(&mut self, mut import: Import, now: Now) {
         if self.machine.divisions.has_gap(import.range()) {
-            // It is older than a division that this node has seen the result of. The next one is newer.
+            // It is older than a division that this node has seen the result of. The next one is
+            // newer.
             self.imports.running = Some(import);
             return self.end_import(false);
         }
@@ -187,8 +188,9 @@ impl Shard {
         self.wake(slot);
     }
 
-    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away, or went to another
-    /// group. Returns whether those were all. A session of the snapshot is marked with the number of its file.
+    /// Deletes some sessions that the snapshot lacks: they were deleted while this node was away,
+    /// or went to another group. Returns whether those were all. A session of the snapshot is
+    /// marked with the number of its file.
     fn drop_missing(&mut self, import: &mut Import) -> bool {
         let slots = self.machine.of_group(import.group);
         let end = slots.len().min(import.looked_at + SESSIONS_PER_TURN);
@@ -204,7 +206,8 @@ impl Shard {
         is_last
     }
 
-    /// Removes a session that was deleted elsewhere, or that belongs to a group which this node lacks.
+    /// Removes a session that was deleted elsewhere, or that belongs to a group which this node
+    /// lacks.
     fn drop_session(&mut self, id: &SessionId) {
         let (slot, is_deleted) = self.machine.remove_missing(id);
         let end = if is_deleted { TailEnd::SessionDeleted } else { TailEnd::Lost };
