@@ -21,11 +21,11 @@ const METHODS: [&str; 6] = ["GET", "POST", "PATCH", "HEAD", "OPTIONS", "other"];
 const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 macro_rules! tail_closed {
-    ($(#[doc = $meaning:literal] $reason:ident $name:literal,)*) => {
+    ($($(#[doc = $meaning:literal])+ $reason:ident $name:literal,)*) => {
         /// Why a tail ended.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum TailClosed {
-            $(#[doc = $meaning] $reason,)*
+            $($(#[doc = $meaning])+ $reason,)*
         }
 
         impl TailClosed {

@@ -72,11 +72,11 @@ impl Identity {
 }
 
 macro_rules! refusals {
-    ($(#[doc = $meaning:literal] $refusal:ident = $number:literal, $text:literal;)*) => {
+    ($($(#[doc = $meaning:literal])+ $refusal:ident = $number:literal, $text:literal;)*) => {
         /// Why an authenticated node is not accepted. The numbers are sent over the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Refusal {
-            $(#[doc = $meaning] $refusal = $number,)*
+            $($(#[doc = $meaning])+ $refusal = $number,)*
         }
 
         impl Refusal {
