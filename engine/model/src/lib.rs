@@ -9,8 +9,8 @@
 //! APIs, [`canonical`] the canonical JSON behind fingerprints, and [`json`] checks and merges
 //! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups divide,
 //! [`config`] turns environment variables into validated settings, [`metric`] lists every metric,
-//! [`route`] every HTTP route, and [`claims`] describes the claims in tokens. [`health`] lists what
-//! can be wrong with a cluster, and [`audit`] the classes of audit lines.
+//! and [`claims`] describes the claims in tokens. [`health`] lists what can be wrong with a
+//! cluster, and [`audit`] the classes of audit lines.
 #![forbid(unsafe_code)]
 
 pub mod api;

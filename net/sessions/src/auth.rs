@@ -1,4 +1,4 @@
-//! Authentication and authorization. A [`Gate`] turns the head of a request into a [`Caller`]
+//! Authentication and authorization. A `Gate` turns the head of a request into a [`Caller`]
 //! before anything else of the request is read. Handlers check the caller's permissions, and reach
 //! sessions only through the caller. So no request can read, tail or change a session of another
 //! tenant.

@@ -94,7 +94,7 @@ impl Identity {
     /// as a client's.
     ///
     /// # Errors
-    /// Those of [`Identity::stamped`].
+    /// Those of `Identity::stamped`.
     pub fn stamped_about_run(&self, metadata: &str) -> Result<String, Problem> {
         self.stamped_without(metadata, &[RUN, CLIENT])
     }

@@ -25,7 +25,7 @@ const NEEDS_UPGRADE: &str = "an import continues it once all nodes and this comm
 /// What a command of `import` or `archive restore` asks for.
 #[derive(Debug)]
 pub(crate) enum ImportRequest {
-    /// A part from the command of an earlier version.
+    /// A part that `starcite import` of 0.2.0 sends.
     Earlier(Box<ImportWith>),
     Restore(Restore),
 }

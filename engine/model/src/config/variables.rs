@@ -291,7 +291,7 @@ settings! {
         "The role that `web-identity` assumes.";
     AWS_ROLE_SESSION_NAME "AWS_ROLE_SESSION_NAME" "" Text, "`starcite`"
         "Name under which Amazon logs the use of that role.";
-    AWS_ENDPOINT_URL_STS "AWS_ENDPOINT_URL_STS" "" Text, "Amazon's STS in the region"
+    AWS_ENDPOINT_URL_STS "AWS_ENDPOINT_URL_STS" "" Secret, "Amazon's STS in the region"
         "URL of the STS that `web-identity` calls.";
     AWS_STS_REGIONAL_ENDPOINTS "AWS_STS_REGIONAL_ENDPOINTS" "" Text, "`regional`"
         "`legacy` means Amazon's global STS instead of the region's.";
@@ -352,7 +352,7 @@ other_names! {
     AWS_ACCESS_KEY_ID "AWS_ACCESS_KEY_ID" for S3_ACCESS_KEY_ID, Text, "Used as `STARCITE_S3_ACCESS_KEY_ID` if that variable is not set.";
     AWS_SECRET_ACCESS_KEY "AWS_SECRET_ACCESS_KEY" for S3_SECRET_ACCESS_KEY, Secret, "Used as `STARCITE_S3_SECRET_ACCESS_KEY` if that variable is not set.";
     AWS_SESSION_TOKEN "AWS_SESSION_TOKEN" for S3_SESSION_TOKEN, Secret, "Used as `STARCITE_S3_SESSION_TOKEN` if neither that variable nor `STARCITE_S3_ACCESS_KEY_ID` is set.";
-    AWS_ENDPOINT_URL "AWS_ENDPOINT_URL" for AWS_ENDPOINT_URL_STS, Text, "Used as `AWS_ENDPOINT_URL_STS` where that is not set; it does not name the store.";
+    AWS_ENDPOINT_URL "AWS_ENDPOINT_URL" for AWS_ENDPOINT_URL_STS, Secret, "Used as `AWS_ENDPOINT_URL_STS` where that is not set; it does not name the store.";
     POSTGRES_URL "STARCITE_POSTGRES_URL" for DATABASE_URL, Secret, "Used as `DATABASE_URL` if that variable is not set.";
     FASTPACA_ARCHIVER_ENABLED "FASTPACA_ARCHIVER_ENABLED" for ARCHIVER_ENABLED, Text, "An older name of `STARCITE_ARCHIVER_ENABLED`.";
     FASTPACA_POSTGRES_URL "FASTPACA_POSTGRES_URL" for DATABASE_URL, Secret, "An older name of `STARCITE_POSTGRES_URL`.";

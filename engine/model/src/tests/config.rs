@@ -265,7 +265,7 @@ fn a_budget_above_the_memory_is_shown_as_it_was_parsed() {
         ServeConfig::read(&set, Some(3 << 29)).expect("the environment is usable").1
     };
     let text = "STARCITE_EVENT_STORE_MAX_SIZE is \"2147483648\", which means 2 PiB: more than the 1.5 GiB of \
-                memory there are. A size without a unit counts megabytes.";
+                available memory. A size without a unit counts megabytes.";
     assert_eq!(warnings("2147483648"), [text]);
     assert_eq!(warnings("1536"), Vec::<String>::new());
     assert_eq!(warnings("1537").len(), 1);

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | shared | [`Query::Sharers`], and its origin | always |
 //! | of a stream | its ancestors | while that deletion has a receipt |
-//! | copied | its origin | by the [bridge](super::bridge) of that fork |
+//! | copied | its origin | by the `bridge` of that fork |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;

@@ -97,7 +97,7 @@ fn lines_that_systemd_ignores_are_named() {
     assert_eq!(found, [("A".into(), "1\n2".into()), ("B".into(), "2".into())]);
     let expected = [
         "3: B is used here, but systemd ignores lines with `export`",
-        "6: ignored, since `set D` is no variable",
+        "6: ignored, since `set D` is not a variable name",
         "7: ignored, since it has no `=`",
     ];
     assert_eq!(warnings, expected);

@@ -328,7 +328,7 @@ impl Shard {
     }
 
     /// Drops entries of a group from memory. Returns whether that is done: a follower that answers
-    /// may still need them. One that is away gets a snapshot.
+    /// may still need them. One that is down gets a snapshot.
     fn forget_entries(&mut self, group: GroupId, up_to: Index) -> bool {
         // The entries before a division are those of the parent.
         let placement = self.options.placement;

@@ -121,7 +121,7 @@ impl Target {
             earlier()
         } else {
             match self.restore(created_at, RestoreStep::Part(Box::new(restored.clone()))) {
-                // An earlier version cannot decode the command.
+                // A node of 0.2.0 cannot decode the command.
                 Err(trouble) if is(&trouble, &[Code::InvalidParameter]) => {
                     earlier().inspect(|_| self.is_earlier.store(true, Ordering::Relaxed))
                 }
