@@ -1,7 +1,7 @@
 //! Archived events are evicted from a node's disk. Clients notice nothing while the archive is
 //! readable.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -71,6 +71,7 @@ fn a_bucket_behind_tls_is_read_if_its_authority_is_trusted() {
     server.replace_environment("SSL_CERT_FILE", other.issue("127.0.0.1")[2].to_str().unwrap());
     server.run();
     without_archive(&server, &id, &events);
+    assert_eq!(evicted_bytes(&server), 0.0, "nothing has left since the start");
 }
 
 #[test]
@@ -87,6 +88,7 @@ fn a_session_replays_from_a_bucket_that_was_away() {
     let right = server.replace_environment("STARCITE_S3_SECRET_ACCESS_KEY", "wrong");
     server.run();
     without_archive(&server, &id, &events);
+    assert_eq!(evicted_bytes(&server), 0.0, "nothing has left since the start");
     server.kill();
     server.replace_environment("STARCITE_S3_SECRET_ACCESS_KEY", &right);
     server.run();
@@ -103,9 +105,7 @@ fn a_session_replays_from_a_bucket_that_was_away() {
 /// nothing more is evicted.
 fn without_archive(server: &Server, id: &str, events: &[Value]) {
     let api = server.api();
-    let evicted = metric(&api, "starcite_archive_evicted_bytes_total");
     // A cursor far ahead: the first events may still be in the read cache.
-    let began = Instant::now();
     let cold = format!("/v1/sessions/{id}/events?cursor=300&limit=1000");
     until("it is noticed", || api.get(&cold).status == 503);
     api.get(&cold).refused(503, "archive_read_unavailable");
@@ -118,11 +118,15 @@ fn without_archive(server: &Server, id: &str, events: &[Value]) {
     assert_eq!(page["events"].as_array().unwrap()[..], events[last..]);
     let other = api.session("meanwhile");
     fill(&api, &other, 1, 600);
+    // Events that the archive confirmed just before it failed have left by now.
+    let evicted = evicted_bytes(server);
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(evicted_bytes(server), evicted, "nothing leaves");
     assert_eq!(api.events(&other).len(), 600);
-    while began.elapsed() < Duration::from_secs(4) {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), evicted, "nothing leaves");
+}
+
+fn evicted_bytes(server: &Server) -> f64 {
+    metric(&server.api(), "starcite_archive_evicted_bytes_total")
 }
 
 #[test]
