@@ -32,7 +32,7 @@ use model::ask::Query;
 use model::config::WebhookAllow;
 use model::ending::Delete;
 use model::error::Code;
-use model::history::{ImportedExtras, ImportedSession};
+use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
 use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX};
@@ -339,7 +339,7 @@ impl<'a> Control<'a> {
             context: None,
         };
         let stream = Some(StreamSettings { content_type: JSON.into(), fork: None });
-        let extras = ImportedExtras { stream, ..ImportedExtras::default() };
+        let extras = OptionalFields { stream, ..OptionalFields::default() };
         let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
         begin(client, session, made, beginning).await.map(drop)
     }

@@ -10,7 +10,7 @@ use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::command::{Command, Create};
 use crate::expiry::CreateExpiring;
 use crate::fork::Fork;
-use crate::history::{Import, ImportWith, ImportedExtras};
+use crate::history::{Import, ImportWith, OptionalFields};
 use crate::ids::{ArchivedSessionId, SessionId};
 use crate::json::may_be_object;
 
@@ -22,7 +22,7 @@ pub use tagged::Tagged;
 pub struct CreateSession {
     pub start: Start,
     #[rkyv(with = Tagged)]
-    pub fields: ImportedExtras,
+    pub fields: OptionalFields,
 }
 
 /// What a session begins with.
@@ -56,7 +56,7 @@ impl CreateSession {
 
     /// The first peer protocol that has a form of this command.
     pub(crate) fn since(&self) -> u16 {
-        let ImportedExtras { closed, expiry, forked_from, stream, epochs } = &self.fields;
+        let OptionalFields { closed, expiry, forked_from, stream, epochs } = &self.fields;
         match &self.start {
             Start::Empty(_) if *closed || stream.is_some() || !epochs.is_empty() => PROTOCOL_5,
             Start::Empty(_) if expiry.is_none() && forked_from.is_none() => PROTOCOL_3,
@@ -136,10 +136,10 @@ impl Command {
             (Start::Part(part, at), extras) => {
                 Command::ImportWith(Box::new(ImportWith { part, extras, at }))
             }
-            (Start::Empty(create), ImportedExtras { forked_from: Some(origin), expiry, .. }) => {
+            (Start::Empty(create), OptionalFields { forked_from: Some(origin), expiry, .. }) => {
                 Command::Fork(Box::new(Fork { create, origin, expiry }))
             }
-            (Start::Empty(create), ImportedExtras { expiry: Some(expiry), .. }) => {
+            (Start::Empty(create), OptionalFields { expiry: Some(expiry), .. }) => {
                 Command::CreateExpiring(Box::new(CreateExpiring { create, expiry }))
             }
             (Start::Empty(create), _) => Command::Create(create),
@@ -149,20 +149,20 @@ impl Command {
 
 impl From<Create> for CreateSession {
     fn from(create: Create) -> CreateSession {
-        CreateSession { start: Start::Empty(create), fields: ImportedExtras::default() }
+        CreateSession { start: Start::Empty(create), fields: OptionalFields::default() }
     }
 }
 
 impl From<CreateExpiring> for CreateSession {
     fn from(CreateExpiring { create, expiry }: CreateExpiring) -> CreateSession {
-        let fields = ImportedExtras { expiry: Some(expiry), ..Default::default() };
+        let fields = OptionalFields { expiry: Some(expiry), ..Default::default() };
         CreateSession { start: Start::Empty(create), fields }
     }
 }
 
 impl From<Fork> for CreateSession {
     fn from(Fork { create, origin, expiry }: Fork) -> CreateSession {
-        let fields = ImportedExtras { expiry, forked_from: Some(origin), ..Default::default() };
+        let fields = OptionalFields { expiry, forked_from: Some(origin), ..Default::default() };
         CreateSession { start: Start::Empty(create), fields }
     }
 }

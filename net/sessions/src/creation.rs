@@ -12,7 +12,7 @@ use model::ask::{Ask, Query};
 use model::command::{Create, Principal};
 use model::error::{CarriedOut, Code};
 use model::fork::{ABANDONED, WHILE_COPYING};
-use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
+use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::{BODY_BYTES_MAX, PAGE_LIMIT_MAX, RECORD_BYTES_MAX};
@@ -36,7 +36,7 @@ pub struct SessionBeginning {
     pub from: Option<(Life, Seq)>,
     /// Events after those: their members between `seq` and `inserted_at`.
     pub more: Vec<Box<str>>,
-    pub extras: ImportedExtras,
+    pub extras: OptionalFields,
 }
 
 struct Copy<'a> {
@@ -139,7 +139,7 @@ impl Copy<'_> {
         let expiry = if part.is_last { extras.expiry } else { Some(WHILE_COPYING) };
         let closed = part.is_last && extras.closed;
         let with =
-            ImportWith { part, extras: ImportedExtras { closed, expiry, ..extras.clone() }, at: 0 };
+            ImportWith { part, extras: OptionalFields { closed, expiry, ..extras.clone() }, at: 0 };
         if RECORD_BYTES_MAX < with.bytes() + size_of::<ImportWith>() {
             return Err(body::too_large(BODY_BYTES_MAX));
         }
@@ -204,11 +204,11 @@ pub async fn replace(
 /// Lets an unfinished copy expire at once. A deletion would not do: another request may complete
 /// the copy first, and its client may append. This command is refused in that case.
 async fn abandon(client: &Client<'_>, row: &SessionRow) -> Result<(), Problem> {
-    let extras = ImportedExtras {
+    let extras = OptionalFields {
         expiry: Some(ABANDONED),
         forked_from: row.forked_from.as_deref().cloned(),
         stream: row.stream.as_deref().cloned(),
-        ..ImportedExtras::default()
+        ..OptionalFields::default()
     };
     let with = ImportWith { part: empty_part(&row.id, row.last_seq), extras, at: 0 };
     client.ask(row.life().ask(with)).await.map(drop)

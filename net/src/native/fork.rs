@@ -7,7 +7,7 @@ use model::command::Create;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::fork::{Fork, ForkOrigin};
-use model::history::{ImportedExtras, ImportedSession};
+use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
 use sessions::creation::{SessionBeginning, begin};
@@ -92,7 +92,7 @@ pub(super) async fn fork(
         hidden: false,
         context: None,
     };
-    let extras = ImportedExtras { expiry, forked_from: Some(origin), ..ImportedExtras::default() };
+    let extras = OptionalFields { expiry, forked_from: Some(origin), ..OptionalFields::default() };
     let beginning = SessionBeginning { from: Some((source, seq)), more: Vec::new(), extras };
     begin(client, &create.session, made, beginning).await
 }

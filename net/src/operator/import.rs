@@ -10,7 +10,7 @@ use model::command::{ArchivedCommand, decode};
 use model::context::ContextReply;
 use model::error::{Code, Refusal};
 use model::history::{
-    Import, ImportWith, ImportedExtras, Restore, RestoreStep, RunEvent, is_same_event,
+    Import, ImportWith, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
 };
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
@@ -49,7 +49,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
     let earlier = |with| ImportRequest::Earlier(Box::new(with));
     let request = match decode(body).map_err(invalid)? {
         ArchivedCommand::Import(part) => rkyv::deserialize::<Import, Error>(&**part)
-            .map(|part| earlier(ImportWith { part, extras: ImportedExtras::default(), at: 0 })),
+            .map(|part| earlier(ImportWith { part, extras: OptionalFields::default(), at: 0 })),
         ArchivedCommand::ImportWith(with) => {
             rkyv::deserialize::<ImportWith, Error>(&**with).map(earlier)
         }

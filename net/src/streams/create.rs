@@ -8,7 +8,7 @@ use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use model::api::SessionRow;
 use model::error::Code;
 use model::expiry::Expiry;
-use model::history::{ImportedExtras, ImportedSession};
+use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::limits::STREAM_ANCESTORS_MAX;
 use model::stream::{StreamFork, StreamSettings};
@@ -150,7 +150,7 @@ impl Stream<'_> {
         let fork = source.as_ref().map(|source| source.fork.clone());
         let stream = StreamSettings { content_type: kind.into(), fork };
         let extras =
-            ImportedExtras { closed, expiry, stream: Some(stream), ..ImportedExtras::default() };
+            OptionalFields { closed, expiry, stream: Some(stream), ..OptionalFields::default() };
         let from = source.as_ref().map(|source| (source.row.life(), source.fork.seq));
         let contents = SessionBeginning { from, more: messages, extras };
         let begun = begin(self.client, &self.session, self.new_session(), contents).await;

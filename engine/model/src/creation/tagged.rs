@@ -7,7 +7,7 @@ use rkyv::{Archive, Deserialize, Place, Serialize};
 
 use crate::expiry::Expiry;
 use crate::fork::ForkOrigin;
-use crate::history::{ImportedDedupe, ImportedExtras};
+use crate::history::{ImportedDedupe, OptionalFields};
 use crate::stream::StreamSettings;
 
 /// The tag of a field is its position here. The validation of an archive refuses an unknown tag.
@@ -22,8 +22,8 @@ pub enum Field {
 
 const _: () = assert!(size_of::<ArchivedField>() == 9, "a new field is boxed: the layout stays");
 
-fn list(fields: ImportedExtras) -> Vec<Field> {
-    let ImportedExtras { closed, expiry, forked_from, stream, epochs } = fields;
+fn list(fields: OptionalFields) -> Vec<Field> {
+    let OptionalFields { closed, expiry, forked_from, stream, epochs } = fields;
     let fields = [
         closed.then_some(Field::Closed),
         expiry.map(Box::new).map(Field::Expiry),
@@ -34,38 +34,38 @@ fn list(fields: ImportedExtras) -> Vec<Field> {
     fields.into_iter().flatten().collect()
 }
 
-/// Has rkyv archive [`ImportedExtras`] in this form.
+/// Has rkyv archive [`OptionalFields`] in this form.
 #[derive(Debug)]
 pub struct Tagged;
 
-impl ArchiveWith<ImportedExtras> for Tagged {
+impl ArchiveWith<OptionalFields> for Tagged {
     type Archived = ArchivedVec<ArchivedField>;
     type Resolver = (usize, VecResolver);
 
-    fn resolve_with(_: &ImportedExtras, (count, list): Self::Resolver, out: Place<Self::Archived>) {
+    fn resolve_with(_: &OptionalFields, (count, list): Self::Resolver, out: Place<Self::Archived>) {
         ArchivedVec::resolve_from_len(count, list, out);
     }
 }
 
-impl<S: Fallible + ?Sized> SerializeWith<ImportedExtras, S> for Tagged
+impl<S: Fallible + ?Sized> SerializeWith<OptionalFields, S> for Tagged
 where
     Vec<Field>: Serialize<S, Resolver = VecResolver>,
 {
-    fn serialize_with(fields: &ImportedExtras, out: &mut S) -> Result<Self::Resolver, S::Error> {
+    fn serialize_with(fields: &OptionalFields, out: &mut S) -> Result<Self::Resolver, S::Error> {
         let list = list(fields.clone());
         Ok((list.len(), list.serialize(out)?))
     }
 }
 
-impl<D: Fallible + ?Sized> DeserializeWith<ArchivedVec<ArchivedField>, ImportedExtras, D> for Tagged
+impl<D: Fallible + ?Sized> DeserializeWith<ArchivedVec<ArchivedField>, OptionalFields, D> for Tagged
 where
     ArchivedField: Deserialize<Field, D>,
 {
     fn deserialize_with(
         list: &ArchivedVec<ArchivedField>,
         source: &mut D,
-    ) -> Result<ImportedExtras, D::Error> {
-        let mut fields = ImportedExtras::default();
+    ) -> Result<OptionalFields, D::Error> {
+        let mut fields = OptionalFields::default();
         for field in list.iter() {
             match field.deserialize(source)? {
                 Field::Closed => fields.closed = true,

@@ -54,7 +54,7 @@ pub struct Import {
 pub struct ImportWith {
     pub part: Import,
     /// The fields, as they are from this part on.
-    pub extras: ImportedExtras,
+    pub extras: OptionalFields,
     /// The time, in wall-clock microseconds.
     pub at: u64,
 }
@@ -62,7 +62,7 @@ pub struct ImportWith {
 /// Fields that few sessions need. Commands of format 4 have them [tagged](crate::creation::Tagged).
 /// [`ImportWith`] has this layout, so a new field takes `#[rkyv(with = Skip)]`.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
-pub struct ImportedExtras {
+pub struct OptionalFields {
     /// Whether it takes no more events.
     pub closed: bool,
     /// When it expires, if it does.
@@ -79,7 +79,7 @@ impl ImportWith {
     /// The command for a part of an import. The session gets its extras with the last part. Nodes
     /// of 0.1.0 know the others.
     pub fn into_command(self) -> Command {
-        if self.part.is_last && self.extras != ImportedExtras::default() {
+        if self.part.is_last && self.extras != OptionalFields::default() {
             return Command::ImportWith(Box::new(self));
         }
         Command::Import(Box::new(self.part))
@@ -91,7 +91,7 @@ impl ImportWith {
     }
 }
 
-impl ImportedExtras {
+impl OptionalFields {
     pub(crate) fn bytes(&self) -> usize {
         self.text_bytes() + self.forked_from.as_ref().map_or(0, |it| it.session.as_str().len())
     }

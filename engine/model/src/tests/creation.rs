@@ -7,7 +7,7 @@ use crate::command::{Command, Create, Principal, decode, owned};
 use crate::creation::{CreateSession, Start};
 use crate::expiry::{CreateExpiring, Expiry};
 use crate::fork::{Fork, ForkOrigin};
-use crate::history::{ImportWith, ImportedDedupe, ImportedExtras};
+use crate::history::{ImportWith, ImportedDedupe, OptionalFields};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::stream::StreamSettings;
 
@@ -21,8 +21,8 @@ fn origin() -> ForkOrigin {
     ForkOrigin { session: SessionId::new("o").unwrap(), created_at: Micros(3), seq: Seq(4) }
 }
 
-fn all_fields() -> ImportedExtras {
-    ImportedExtras {
+fn all_fields() -> OptionalFields {
+    OptionalFields {
         closed: true,
         expiry: Some(Expiry::After(60)),
         forked_from: Some(origin()),
@@ -35,7 +35,7 @@ fn command(new: impl Into<CreateSession>) -> Command {
     Command::CreateSession(Box::new(new.into()))
 }
 
-fn empty_with(fields: ImportedExtras) -> Command {
+fn empty_with(fields: OptionalFields) -> Command {
     command(CreateSession { start: Start::Empty(create()), fields })
 }
 
@@ -88,7 +88,7 @@ fn the_layout_does_not_change() {
 
 #[test]
 fn an_unknown_tag_is_refused() {
-    let mut bytes = empty_with(ImportedExtras { closed: true, ..Default::default() }).to_bytes();
+    let mut bytes = empty_with(OptionalFields { closed: true, ..Default::default() }).to_bytes();
     // The list follows the format's number and the texts.
     let tag = 2 + "stitle{}tuuser".len();
     assert_eq!(bytes[tag], 0, "the tag of `closed`");
@@ -116,7 +116,7 @@ fn each_older_command_converts_both_ways_and_has_the_same_properties() {
     for part in [
         part(true, false, all_fields()),
         part(false, true, all_fields()),
-        part(true, true, ImportedExtras::default()),
+        part(true, true, OptionalFields::default()),
     ] {
         pairs.push((command(part.clone()), Command::ImportWith(Box::new(part)), PROTOCOL_4));
     }
@@ -144,7 +144,7 @@ fn each_older_command_converts_both_ways_and_has_the_same_properties() {
 
 #[test]
 fn a_field_that_no_older_command_has_is_not_dropped() {
-    let new = empty_with(ImportedExtras { closed: true, ..Default::default() });
+    let new = empty_with(OptionalFields { closed: true, ..Default::default() });
     assert_eq!(new.properties().since, PROTOCOL_5);
     assert_eq!(new.clone().into_older_form(), new);
 }

@@ -9,7 +9,7 @@ use model::command::decode;
 use model::ending::Deletion;
 use model::expiry::Expiry;
 use model::fork::is_keeper;
-use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
+use model::history::{Import, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::run::RunId;
@@ -175,11 +175,11 @@ impl<'a> StoredSession<'a> {
     }
 
     /// Fields that few sessions need. A session whose time was over has that time.
-    pub fn extras(&self) -> ImportedExtras {
+    pub fn extras(&self) -> OptionalFields {
         let extras = self.session.extras.as_ref();
         let rule = extras.and_then(|extras| Some(extras.expiry.as_ref()?.rule));
         let ended = self.session.expires_at().filter(|_| self.session.is_expired());
-        ImportedExtras {
+        OptionalFields {
             closed: self.session.closed,
             expiry: ended.map(Expiry::At).or(rule),
             forked_from: extras.and_then(|extras| extras.forked_from.clone()),

@@ -3,7 +3,7 @@
 use model::command::Create;
 use model::creation::{CreateSession, Start};
 use model::error::Code;
-use model::history::{Import, ImportedExtras};
+use model::history::{Import, OptionalFields};
 use model::ids::{GroupId, Micros};
 
 use crate::state::append::durable_streams::StreamState;
@@ -15,7 +15,7 @@ impl Machine {
     pub(crate) fn create(&mut self, group: GroupId, new: CreateSession) -> Applied {
         let (at, outcome) = match (new.start, &new.fields.forked_from) {
             // Most sessions have no extras, and take no memory for them.
-            (Start::Empty(create), _) if new.fields == ImportedExtras::default() => {
+            (Start::Empty(create), _) if new.fields == OptionalFields::default() => {
                 return self.create_empty(group, create);
             }
             (Start::Empty(create), None) => (create.at, self.create_empty(group, create)),
@@ -23,7 +23,7 @@ impl Machine {
             (Start::Part(part, at), _) => (at, self.copy_part(group, &part, &new.fields)),
         };
         let Applied::Session(slot) = outcome else { return outcome };
-        let ImportedExtras { closed, expiry, forked_from, stream, epochs } = new.fields;
+        let OptionalFields { closed, expiry, forked_from, stream, epochs } = new.fields;
         let id = self.sessions.id(slot).clone();
         let session = self.change(id.as_str(), slot);
         session.closed = closed;
@@ -54,7 +54,7 @@ impl Machine {
         Applied::Session(slot)
     }
 
-    fn copy_part(&mut self, group: GroupId, part: &Import, fields: &ImportedExtras) -> Applied {
+    fn copy_part(&mut self, group: GroupId, part: &Import, fields: &OptionalFields) -> Applied {
         // A fork may be deleted while it is copied, and another client's fork may have its id now.
         let found = self.sessions.find(part.session.as_str()).map(|slot| self.sessions.get(slot));
         let origin = found.map(|it| (it.forked_from(), it.stream_settings()));

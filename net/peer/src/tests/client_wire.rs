@@ -15,7 +15,7 @@ use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 use model::fence::{Creators, Fence};
 use model::fork::{Fork, ForkOrigin};
-use model::history::ImportedExtras;
+use model::history::OptionalFields;
 use model::ids::{GroupId, Micros, Seq, SessionId};
 use model::limits::{
     GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX,
@@ -605,7 +605,7 @@ fn any_creation() -> impl Strategy<Value = Ask> {
             seq: Seq(seq),
         });
         let expiry = ttl.map(Expiry::After);
-        let fields = ImportedExtras { closed, expiry, forked_from, ..ImportedExtras::default() };
+        let fields = OptionalFields { closed, expiry, forked_from, ..OptionalFields::default() };
         CreateSession { start, fields }.into()
     })
 }

@@ -10,7 +10,7 @@ use model::cluster::PROTOCOL_5;
 use model::ending::Delete;
 use model::error::Code;
 use model::fork::{BRIDGE_PREFIX, ForkOrigin};
-use model::history::{ImportedExtras, ImportedSession};
+use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 
@@ -52,7 +52,7 @@ pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), 
         context: None,
     };
     let forked_from = Some(ForkOrigin { seq: Seq(0), ..origin.clone() });
-    let extras = ImportedExtras { forked_from, ..ImportedExtras::default() };
+    let extras = OptionalFields { forked_from, ..OptionalFields::default() };
     let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
     match begin(&client.as_server(), &id(&fork.life()), made, beginning).await {
         Err(problem) if problem.code() != Code::SessionExists => Err(problem),

@@ -23,7 +23,7 @@ use model::command::Principal;
 use model::context::Kind;
 use model::expiry::Expiry;
 use model::fork::ForkOrigin;
-use model::history::{Import, ImportedDedupe, ImportedExtras, ImportedSession, ImportedWindow};
+use model::history::{Import, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::json;
 use model::run::RunId;
@@ -291,7 +291,7 @@ impl SessionLine {
         Ok(SessionState { on_lost, ..SessionState::new(self.into_part()?, extras, expires_at) })
     }
 
-    fn extras(&self, expires_at: Option<Micros>) -> Result<ImportedExtras, String> {
+    fn extras(&self, expires_at: Option<Micros>) -> Result<OptionalFields, String> {
         let after = self.ttl_seconds.map(Expiry::After);
         let origin = |from: &Origin| -> Result<ForkOrigin, String> {
             Ok(ForkOrigin {
@@ -300,7 +300,7 @@ impl SessionLine {
                 seq: Seq(from.seq),
             })
         };
-        Ok(ImportedExtras {
+        Ok(OptionalFields {
             closed: self.closed,
             expiry: after.or(expires_at.map(Expiry::At)),
             forked_from: self.forked_from.as_ref().map(origin).transpose()?,

@@ -1,5 +1,5 @@
 use model::command::Principal;
-use model::history::{Import, ImportedExtras, ImportedSession};
+use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::SessionId;
 use serde_json::Value;
 
@@ -49,7 +49,7 @@ fn export_of(events: u64, event: fn(u64) -> String) -> String {
     };
     let mut pieces = Pieces::default();
     (1..=events).for_each(|seq| pieces.add(&event(seq)));
-    let state = SessionState::new(state, ImportedExtras::default(), None);
+    let state = SessionState::new(state, OptionalFields::default(), None);
     let session = SessionLine::new(state, pieces).expect("it can be written");
     let line = |line: &Line| serde_json::to_string(line).expect("it can be written");
     let mut lines = vec![line(&Line::Export(Export { format: FORMAT }))];

@@ -3,7 +3,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{Import, ImportWith, ImportedExtras, NUMBER_MAX, ensure, is_json};
+use super::{Import, ImportWith, NUMBER_MAX, OptionalFields, ensure, is_json};
 use crate::creation::Tagged;
 use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
 use crate::limits::RUN_TTL_SECONDS_MAX;
@@ -32,7 +32,7 @@ pub struct RestoredPart {
     pub part: Import,
     /// The session gets them with the last part.
     #[rkyv(with = Tagged)]
-    pub extras: ImportedExtras,
+    pub extras: OptionalFields,
     /// A complete session of another tenant is not continued.
     pub tenant_id: Box<str>,
     /// When the source's session last changed. A session that changed later keeps its title,

@@ -2,7 +2,7 @@
 
 use model::error::Code;
 use model::history::{
-    CutRun, Import, ImportedDedupe, ImportedExtras, ImportedSession, Restore, RestoreStep,
+    CutRun, Import, ImportedDedupe, ImportedSession, OptionalFields, Restore, RestoreStep,
     RestoredPart,
 };
 use model::ids::{GroupId, Seq};
@@ -95,8 +95,8 @@ impl Machine {
     }
 
     /// Adds what the session lacks. No source reopens a session or removes its origin.
-    fn restore_extras(&mut self, id: &str, slot: Slot, given: ImportedExtras) {
-        let ImportedExtras { closed, expiry: _, forked_from, stream, mut epochs } = given;
+    fn restore_extras(&mut self, id: &str, slot: Slot, given: OptionalFields) {
+        let OptionalFields { closed, expiry: _, forked_from, stream, mut epochs } = given;
         let session = self.change(id, slot);
         session.closed |= closed;
         // An archive has a stream's content type, but not its ancestors.

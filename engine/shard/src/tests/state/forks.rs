@@ -7,7 +7,7 @@ use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 use model::fence::Fence;
 use model::fork::{Fork, ForkOrigin};
-use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
+use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq};
 use model::life::Life;
 use model::limits::FORK_DEPTH_MAX;
@@ -226,7 +226,7 @@ fn a_part_of_one_copy_never_reaches_another() {
         };
         let forked_from =
             Some(ForkOrigin { session: id(origin), created_at: Micros(0), seq: Seq(9) });
-        ImportWith { part, extras: ImportedExtras { forked_from, ..Default::default() }, at: 0 }
+        ImportWith { part, extras: OptionalFields { forked_from, ..Default::default() }, at: 0 }
     };
     let mut world = World::new(1, 1 << 20);
     world.answer(part("one", 1));

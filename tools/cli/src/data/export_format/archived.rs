@@ -4,7 +4,7 @@ use archive::{Browser, Members};
 use model::api::{Event, SessionRow};
 use model::config::{Adapter, ArchiveSettings};
 use model::expiry::Expiry;
-use model::history::{ContextState, Import, ImportedExtras, ImportedSession};
+use model::history::{ContextState, Import, ImportedSession, OptionalFields};
 use model::ids::{ArchiveId, Seq};
 use model::life::Life;
 
@@ -119,7 +119,7 @@ impl<'a> ArchivedSession<'a> {
             window: None,
             is_last: true,
         };
-        let extras = ImportedExtras {
+        let extras = OptionalFields {
             closed: row.closed,
             expiry: row.ttl_seconds.map(Expiry::After).or(row.expires_at.map(Expiry::At)),
             forked_from: row.forked_from.as_deref().cloned(),

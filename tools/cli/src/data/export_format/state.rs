@@ -1,7 +1,7 @@
 //! A session without its events, as an export or an archive has it.
 
 use model::expiry::Expiry;
-use model::history::{Import, ImportedExtras, ImportedSession};
+use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq};
 use model::run::RunId;
 
@@ -11,7 +11,7 @@ const MICROS_PER_SECOND: u64 = 1_000_000;
 pub(crate) struct SessionState {
     /// Its row, window and tables, as a part that follows its last event.
     pub(crate) rest: Import,
-    pub(crate) extras: ImportedExtras,
+    pub(crate) extras: OptionalFields,
     /// `ttl_seconds` counts from this time, or from the last event if that is later.
     pub(crate) ttl_from: Micros,
     /// The active run and its `on_lost`, as members of an event.
@@ -23,7 +23,7 @@ impl SessionState {
     /// not say that beside a ttl.
     pub(crate) fn new(
         rest: Import,
-        extras: ImportedExtras,
+        extras: OptionalFields,
         expires_at: Option<Micros>,
     ) -> SessionState {
         let mut state = SessionState { rest, extras, ttl_from: Micros(0), on_lost: None };

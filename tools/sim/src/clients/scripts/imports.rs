@@ -9,8 +9,8 @@ use model::context::{ContextReply, Kind, MessagePlace, PartTypes};
 use model::error::Code;
 use model::fence::Fence;
 use model::history::{
-    Import, ImportWith, ImportedContext, ImportedDedupe, ImportedExtras, ImportedSession,
-    ImportedWindow, Restore, RestoreStep, RestoredPart, WindowEntry,
+    Import, ImportWith, ImportedContext, ImportedDedupe, ImportedSession, ImportedWindow,
+    OptionalFields, Restore, RestoreStep, RestoredPart, WindowEntry,
 };
 use model::ids::{Micros, Seq, SessionId};
 
@@ -166,7 +166,7 @@ impl<'a> History<'a> {
     /// The command for a part, and what to count for it.
     fn command(&self, part: Import, is_restore: bool) -> (Command, Reached) {
         let closed = self.closed && self.imported < part.next();
-        let extras = ImportedExtras { closed, ..ImportedExtras::default() };
+        let extras = OptionalFields { closed, ..OptionalFields::default() };
         if !is_restore {
             let reached = if closed { Reached::ImportWithPart } else { Reached::ImportPart };
             return (ImportWith { part, extras, at: 0 }.into_command(), reached);

@@ -11,7 +11,7 @@ use model::ask::{Ask, Query};
 use model::command::{Create, Principal};
 use model::error::Code;
 use model::fork::ForkOrigin;
-use model::history::{Import, ImportWith, ImportedExtras, ImportedSession};
+use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::run::{AppendWith, Appends, Line, Lines};
 
@@ -199,7 +199,7 @@ impl<'a> Found<'a> {
         let (connection, fork) = (self.connection, fork_id());
         let seq = self.row.last_seq.min(Seq(FORK_EVENTS_MAX));
         let origin = ForkOrigin { session: shared_id(), created_at: self.row.created_at, seq };
-        let extras = ImportedExtras { forked_from: Some(origin), ..ImportedExtras::default() };
+        let extras = OptionalFields { forked_from: Some(origin), ..OptionalFields::default() };
         let mut copied: Vec<Event> = Vec::new();
         while (copied.len() as u64) < seq.0 {
             let cursor = copied.len() as u64;
