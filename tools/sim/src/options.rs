@@ -222,7 +222,7 @@ impl Options {
             disk_bytes_max: dice.pick(&[1, 64, 256]) * 1024,
             keeps_conditions: dice.permille(850),
         });
-        let acts = [Act::ArchiveAway, Act::ArchiveLosses, Act::ArchiveSlow, Act::ArchiveExchange];
+        let acts = [Act::ArchiveOutage, Act::ArchiveLosses, Act::ArchiveSlow, Act::ArchiveExchange];
         self.acts.extend(acts.into_iter().filter(|_| dice.permille(400)));
         self.sessions = self.sessions.min(dice.pick(&[1, 2, 4]));
         self.clients = self.clients.max(12);

@@ -256,7 +256,7 @@ impl World {
             Event::Nemesis => self.strike(),
             Event::Double => self.double(),
             Event::Operation(operation) => self.operation(&operation),
-            Event::Mend(mend) => self.mend(mend),
+            Event::FaultEnd(end) => self.end_fault(end),
             Event::Intent { node } => self.tell_intent(node),
             Event::Task { node, life, number, answer } => {
                 self.task((node, life), number, answer);

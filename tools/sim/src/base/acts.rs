@@ -47,7 +47,7 @@ acts! {
     Members "members",
     Drain "relieve",
     TriggeredFault "ambush",
-    ArchiveAway "archive-away",
+    ArchiveOutage "archive-outage",
     ArchiveLosses "archive-losses",
     ArchiveSlow "archive-slow",
     ArchiveExchange "archive-exchange",

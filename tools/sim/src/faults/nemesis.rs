@@ -64,14 +64,14 @@ pub(crate) enum Operation {
     /// A fault that is triggered by a certain message.
     TriggeredFault(TriggeredFault),
     /// The archive's store has a fault for a while.
-    Archive { plight: Plight, lasts: u64 },
+    Archive { fault: ArchiveFault, lasts: u64 },
 }
 
 /// Faults of the archive's store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Plight {
+pub(crate) enum ArchiveFault {
     /// It does not answer.
-    Away,
+    Unavailable,
     /// This many of a thousand requests, or their answers, are lost.
     Losses(u32),
     /// A request may take this many microseconds.
@@ -116,12 +116,12 @@ impl Operation {
             Operation::Configure { gap, .. } => (Act::Members, SECOND + 3 * gap),
             Operation::Drain { lasts, .. } => (Act::Drain, lasts),
             Operation::TriggeredFault(fault) => (Act::TriggeredFault, fault.lasts),
-            Operation::Archive { plight, lasts } => {
-                let act = match plight {
-                    Plight::Away => Act::ArchiveAway,
-                    Plight::Losses(_) => Act::ArchiveLosses,
-                    Plight::Slow(_) => Act::ArchiveSlow,
-                    Plight::Exchanged => Act::ArchiveExchange,
+            Operation::Archive { fault, lasts } => {
+                let act = match fault {
+                    ArchiveFault::Unavailable => Act::ArchiveOutage,
+                    ArchiveFault::Losses(_) => Act::ArchiveLosses,
+                    ArchiveFault::Slow(_) => Act::ArchiveSlow,
+                    ArchiveFault::Exchanged => Act::ArchiveExchange,
                 };
                 (act, lasts)
             }
@@ -250,19 +250,21 @@ impl Nemesis {
                 &self.strikes,
                 lasts,
             )),
-            Act::ArchiveAway => Operation::Archive { plight: Plight::Away, lasts: down },
+            Act::ArchiveOutage => {
+                Operation::Archive { fault: ArchiveFault::Unavailable, lasts: down }
+            }
             Act::ArchiveLosses => {
-                let plight = Plight::Losses(self.dice.pick(&[50, 300]));
-                Operation::Archive { plight, lasts: down }
+                let fault = ArchiveFault::Losses(self.dice.pick(&[50, 300]));
+                Operation::Archive { fault, lasts: down }
             }
             Act::ArchiveSlow => {
-                let plight = Plight::Slow(self.dice.spread(100 * MILLI, 2 * SECOND));
-                Operation::Archive { plight, lasts: down }
+                let fault = ArchiveFault::Slow(self.dice.spread(100 * MILLI, 2 * SECOND));
+                Operation::Archive { fault, lasts: down }
             }
             Act::ArchiveExchange =>
             // Longer than a request may be in flight.
             {
-                Operation::Archive { plight: Plight::Exchanged, lasts: down + 5 * SECOND }
+                Operation::Archive { fault: ArchiveFault::Exchanged, lasts: down + 5 * SECOND }
             }
         }
     }

@@ -61,7 +61,7 @@ pub(crate) struct ArchiveStore {
     newest: u64,
     /// Whether it supports conditional writes. Otherwise it ignores the conditions.
     keeps_conditions: bool,
-    pub(crate) is_away: bool,
+    pub(crate) is_unavailable: bool,
     /// Chance per thousand that a request or its answer is lost.
     pub(crate) losses: u32,
     /// Maximum microseconds of a request.
@@ -81,7 +81,7 @@ impl ArchiveStore {
             open: 0,
             newest: 0,
             keeps_conditions,
-            is_away: false,
+            is_unavailable: false,
             losses: 0,
             micros_max: MICROS_MAX,
             dice,
@@ -107,12 +107,12 @@ impl ArchiveStore {
     /// Restores the first store, without faults.
     pub(crate) fn restore(&mut self) {
         self.open = 0;
-        self.mend();
+        self.clear_faults();
     }
 
     /// Ends the faults of the store.
-    pub(crate) fn mend(&mut self) {
-        (self.is_away, self.losses, self.micros_max) = (false, 0, MICROS_MAX);
+    pub(crate) fn clear_faults(&mut self) {
+        (self.is_unavailable, self.losses, self.micros_max) = (false, 0, MICROS_MAX);
     }
 
     /// Whether the first store is in place.
@@ -133,7 +133,7 @@ impl ArchiveStore {
     /// Handles a request.
     pub(crate) fn take(&mut self, asked: Asked, counters: &mut Counters) -> StoreReply {
         let lost = self.dice.permille(self.losses);
-        if self.is_away || (lost && self.dice.permille(500)) {
+        if self.is_unavailable || (lost && self.dice.permille(500)) {
             counters.count(Fault::ArchiveSilent);
             return Err(Trouble::Passing("the archive does not answer".to_owned()));
         }

@@ -170,7 +170,7 @@ impl Network {
     }
 
     /// Ends the faults of all links.
-    pub(crate) fn mend(&mut self) {
+    pub(crate) fn clear_faults(&mut self) {
         self.links.fill(Link::default());
     }
 

@@ -95,7 +95,7 @@ fn a_bad_wire_loses_and_doubles() {
     assert!(network.has_cuts());
     assert_eq!(network.send((0, 2), Lane::Log, Time(20_000), &mut counters), [None; 2]);
     assert!(!network.is_cut(2, 0));
-    network.mend();
+    network.clear_faults();
     assert!(!network.has_cuts());
 }
 

@@ -15,13 +15,13 @@ use shard::effect::{DiskOp, Input, Ticket, ToShard};
 use crate::base::count::{Fault, Reached};
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
-use crate::faults::nemesis::Plight;
+use crate::faults::nemesis::ArchiveFault;
 use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL};
 use crate::machines::node::Caller;
 use crate::machines::tasks::{TaskReply, TaskRequest, Tasks, Word};
 use crate::options::Archiving;
 use crate::world::World;
-use crate::world::event::{Event, Mend};
+use crate::world::event::{Event, FaultEnd};
 
 /// The client number of all archivers.
 pub(crate) const ARCHIVER: usize = usize::MAX - 1;
@@ -153,27 +153,27 @@ impl World {
     }
 
     /// Starts a fault of the store, for a while.
-    pub(crate) fn befall(&mut self, plight: Plight, lasts: u64) {
+    pub(crate) fn inject_archive_fault(&mut self, fault: ArchiveFault, lasts: u64) {
         let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
         // A store without conditional writes lets late requests overwrite anything, even the
         // archive's id, so it is never exchanged.
-        if plight == Plight::Exchanged && !keeps_conditions {
+        if fault == ArchiveFault::Exchanged && !keeps_conditions {
             return;
         }
-        match plight {
-            Plight::Away => self.archive_store.is_away = true,
-            Plight::Losses(permille) => self.archive_store.losses = permille,
-            Plight::Slow(micros) => self.archive_store.micros_max = micros,
-            Plight::Exchanged => {
+        match fault {
+            ArchiveFault::Unavailable => self.archive_store.is_unavailable = true,
+            ArchiveFault::Losses(permille) => self.archive_store.losses = permille,
+            ArchiveFault::Slow(micros) => self.archive_store.micros_max = micros,
+            ArchiveFault::Exchanged => {
                 self.counters.count(Fault::ArchiveExchanged);
                 self.archive_store.exchange();
             }
         }
-        let mend = match plight {
-            Plight::Exchanged => Mend::ArchiveBack,
-            _ => Mend::Archive,
+        let end = match fault {
+            ArchiveFault::Exchanged => FaultEnd::ArchiveBack,
+            _ => FaultEnd::Archive,
         };
-        self.queue.plan(self.now() + lasts, Event::Mend(mend));
+        self.queue.plan(self.now() + lasts, Event::FaultEnd(end));
     }
 
     /// Checks the archive when all faults have ended and no client appends: it must receive the

@@ -87,7 +87,7 @@ pub(crate) enum Event {
     /// A planned fault starts.
     Operation(Operation),
     /// A fault ends, unless a later one of its kind has replaced it.
-    Mend(Mend),
+    FaultEnd(FaultEnd),
     /// An operator doubles the groups, or a node checks whether all have divided.
     Double,
     /// A node receives the operators' targets.
@@ -112,7 +112,7 @@ pub(crate) enum Event {
 
 /// The end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mend {
+pub(crate) enum FaultEnd {
     /// Restores all links, unless they were cut again since.
     Links { cut: u64 },
     /// Restores the normal speed of a link.
@@ -155,7 +155,7 @@ impl Event {
             Event::CutOff(caller) => (16, caller.client),
             Event::Nemesis => (17, 0),
             Event::Operation(_) => (18, 0),
-            Event::Mend(_) => (19, 0),
+            Event::FaultEnd(_) => (19, 0),
             Event::Dial => (20, 0),
             Event::Intent { node } => (21, *node),
             Event::Task { node, .. } => (22, *node),

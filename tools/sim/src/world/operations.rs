@@ -8,7 +8,7 @@ use crate::faults::nemesis::Operation;
 use crate::machines::disk::{Disk, End, Health, Mishap};
 use crate::machines::node::NodeCopy;
 use crate::world::World;
-use crate::world::event::{Event, Mend};
+use crate::world::event::{Event, FaultEnd};
 
 impl World {
     /// Starts a random fault, and plans the next one.
@@ -29,8 +29,8 @@ impl World {
         }
     }
 
-    fn mend_later(&mut self, after: u64, mend: Mend) {
-        self.queue.plan(self.now() + after, Event::Mend(mend));
+    fn end_fault_after(&mut self, after: u64, end: FaultEnd) {
+        self.queue.plan(self.now() + after, Event::FaultEnd(end));
     }
 
     /// Starts a fault, unless it could destroy the last intact copy of something.
@@ -68,7 +68,7 @@ impl World {
                 if self.may_forget(*node) {
                     self.hurt_unknown(*node);
                     self.health(*node, |health| health.lies = true);
-                    self.mend_later(*lasts, Mend::Lie { node: *node, down: *down });
+                    self.end_fault_after(*lasts, FaultEnd::Lie { node: *node, down: *down });
                 }
             }
             Operation::Misplace { node, lost } => self.misplace(*node, *lost),
@@ -81,7 +81,7 @@ impl World {
                 self.drain(*node, Fault::Drain, *lasts, *looked_at);
             }
             Operation::TriggeredFault(triggered) => self.lie_in_wait(*triggered),
-            Operation::Archive { plight, lasts } => self.befall(*plight, *lasts),
+            Operation::Archive { fault, lasts } => self.inject_archive_fault(*fault, *lasts),
             operation => self.passing(operation),
         }
     }
@@ -97,28 +97,28 @@ impl World {
             Operation::SlowLink { from, to, by, lasts } => {
                 self.counters.count(Fault::SlowLink);
                 self.network.slow(from, to, by);
-                self.mend_later(lasts, Mend::Link { from, to });
+                self.end_fault_after(lasts, FaultEnd::Link { from, to });
             }
             Operation::BadReads { node, errors, rot, lasts } => {
                 self.health(node, |health| {
                     (health.read_errors, health.read_rot) = (errors, rot);
                 });
-                self.mend_later(lasts, Mend::Disk { node });
+                self.end_fault_after(lasts, FaultEnd::Disk { node });
             }
             Operation::Full { node, lasts } => {
                 self.counters.count(Fault::DiskFull);
                 self.health(node, |health| health.full = true);
-                self.mend_later(lasts, Mend::Disk { node });
+                self.end_fault_after(lasts, FaultEnd::Disk { node });
             }
             Operation::Slow { node, times, lasts } => {
                 self.counters.count(Fault::SlowDisk);
                 self.health(node, |health| health.slowness = times);
-                self.mend_later(lasts, Mend::Disk { node });
+                self.end_fault_after(lasts, FaultEnd::Disk { node });
             }
             Operation::Stuck { node, lasts } => {
                 self.counters.count(Fault::StuckDisk);
                 self.health(node, |health| health.stuck = true);
-                self.mend_later(lasts, Mend::Disk { node });
+                self.end_fault_after(lasts, FaultEnd::Disk { node });
             }
             Operation::Pause { node, core, lasts } => self.stand_still(node, core, lasts),
             Operation::WallJump { node, micros } => {
@@ -129,7 +129,7 @@ impl World {
                 self.counters.count(Fault::WallFreeze);
                 let now = self.now();
                 self.nodes[node].clock.freeze(now);
-                self.mend_later(lasts, Mend::Wall { node });
+                self.end_fault_after(lasts, FaultEnd::Wall { node });
             }
             Operation::Drift { node, drift } => {
                 self.counters.count(Fault::Drift);
@@ -157,7 +157,7 @@ impl World {
         self.counters.count(if one_way { Fault::OneWay } else { Fault::Partition });
         self.network.shape(|from, to| links.contains(&(from, to)));
         self.cuts += 1;
-        self.mend_later(lasts, Mend::Links { cut: self.cuts });
+        self.end_fault_after(lasts, FaultEnd::Links { cut: self.cuts });
     }
 
     fn stand_still(&mut self, node: usize, core: Option<u32>, lasts: u64) {
@@ -200,7 +200,7 @@ impl World {
         self.mishap(node, if lost { Mishap::Lost } else { Mishap::Misdirected });
         let lasts = 1 + self.turns.below(300 * MILLI);
         let down = 1 + self.turns.below(300 * MILLI);
-        self.mend_later(lasts, Mend::Lie { node, down });
+        self.end_fault_after(lasts, FaultEnd::Lie { node, down });
     }
 
     /// Notes damage that a node notices at its next start, or never.
@@ -293,16 +293,16 @@ impl World {
     }
 
     /// Ends a fault.
-    pub(crate) fn mend(&mut self, mend: Mend) {
-        match mend {
-            Mend::Links { cut } => {
+    pub(crate) fn end_fault(&mut self, end: FaultEnd) {
+        match end {
+            FaultEnd::Links { cut } => {
                 if cut == self.cuts {
                     self.network.shape(|_, _| false);
                 }
             }
-            Mend::Link { from, to } => self.network.slow(from, to, 0),
-            Mend::Disk { node } => self.well(node),
-            Mend::Lie { node, down } => {
+            FaultEnd::Link { from, to } => self.network.slow(from, to, 0),
+            FaultEnd::Disk { node } => self.well(node),
+            FaultEnd::Lie { node, down } => {
                 self.well(node);
                 // Since the lie began, another node may have lost data that only this one
                 // remembers.
@@ -310,11 +310,11 @@ impl World {
                     self.end(node, End::PowerCut, Some(down));
                 }
             }
-            Mend::Wall { node } => self.nodes[node].clock.jump(0),
-            Mend::Configure { node } => self.restart_for_config(node),
-            Mend::Drain { node, looked_at } => self.end_drain(node, looked_at),
-            Mend::Archive => self.archive_store.mend(),
-            Mend::ArchiveBack => self.archive_store.restore(),
+            FaultEnd::Wall { node } => self.nodes[node].clock.jump(0),
+            FaultEnd::Configure { node } => self.restart_for_config(node),
+            FaultEnd::Drain { node, looked_at } => self.end_drain(node, looked_at),
+            FaultEnd::Archive => self.archive_store.clear_faults(),
+            FaultEnd::ArchiveBack => self.archive_store.restore(),
         }
     }
 
@@ -327,7 +327,7 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.healed = true;
         self.end_orders();
-        self.network.mend();
+        self.network.clear_faults();
         self.archive_store.restore();
         self.network.set_weather(crate::machines::network::Weather::calm());
         for node in 0..self.nodes.len() {

@@ -13,7 +13,7 @@ use crate::base::count::Fault;
 use crate::base::queue::MILLI;
 use crate::machines::disk::End;
 use crate::world::World;
-use crate::world::event::{Event, Mend};
+use crate::world::event::{Event, FaultEnd};
 
 /// Microseconds that a node is down when it restarts with another configuration.
 const RESTART: u64 = 50 * MILLI;
@@ -50,7 +50,7 @@ impl World {
         self.spread_intent();
         for node in 0..self.nodes.len() {
             let at = self.now() + 1 + gap * node as u64;
-            self.queue.plan(at, Event::Mend(Mend::Configure { node }));
+            self.queue.plan(at, Event::FaultEnd(FaultEnd::Configure { node }));
         }
     }
 
@@ -75,7 +75,7 @@ impl World {
             self.end(node, End::Kill, Some(RESTART));
         } else {
             let at = self.now() + 300 * MILLI;
-            self.queue.plan(at, Event::Mend(Mend::Configure { node }));
+            self.queue.plan(at, Event::FaultEnd(FaultEnd::Configure { node }));
         }
     }
 
@@ -86,8 +86,8 @@ impl World {
         }
         self.counters.count(fault);
         self.spread_intent();
-        let end = Mend::Drain { node, looked_at };
-        self.queue.plan(self.now() + lasts, Event::Mend(end));
+        let end = FaultEnd::Drain { node, looked_at };
+        self.queue.plan(self.now() + lasts, Event::FaultEnd(end));
     }
 
     pub(crate) fn end_drain(&mut self, node: usize, looked_at: bool) {
