@@ -1,47 +1,11 @@
 import assert from "node:assert/strict"
-import { createSign, generateKeyPairSync } from "node:crypto"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { after, describe, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { Starcite } from "../starcite.js"
-import { numbers, serve, take, texts } from "./server.js"
+import { serveWithTokens } from "./issuer.js"
+import { numbers, take, texts } from "./server.js"
 
-// An issuer, as docs/reference/auth.md describes it.
-const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 })
-const keys = JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", use: "sig", alg: "RS256" }] })
-const issuer = createServer((_, answer) => answer.end(keys)).listen(0, "127.0.0.1")
-await once(issuer, "listening")
-after(() => issuer.close())
-
-/** A token of the backend. */
-function sign(seconds, claims = {}) {
-  const text = [
-    { alg: "RS256", kid: "1" },
-    {
-      iss: "https://issuer.example",
-      aud: "starcite-api",
-      exp: Math.floor(Date.now() / 1000) + seconds,
-      tenant_id: "acme",
-      sub: "service:backend",
-      scopes: ["session:create", "session:read", "session:append", "session:delete", "auth:issue"],
-      ...claims,
-    },
-  ].map(part => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".")
-  return `${text}.${createSign("sha256").update(text).sign(privateKey, "base64url")}`
-}
-
-const server = await serve({ after }, {
-  env: {
-    STARCITE_AUTH_MODE: "jwt",
-    STARCITE_AUTH_JWT_ISSUER: "https://issuer.example",
-    STARCITE_AUTH_JWT_AUDIENCE: "starcite-api",
-    STARCITE_AUTH_JWT_LEEWAY_SECONDS: "0",
-    STARCITE_AUTH_JWKS_URL: `http://127.0.0.1:${issuer.address().port}/jwks.json`,
-    SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef0123456789abcdef",
-  },
-})
-await server.ready()
+const { server, sign } = await serveWithTokens({ after })
 const backend = new Starcite(server.url, { token: sign(3600) })
 
 describe("tokens", { concurrency: true }, () => {
