@@ -2,6 +2,8 @@
 //! created once and patched, and only status and length of the response are parsed. No memory is
 //! allocated for a request.
 
+pub(crate) mod blocking;
+
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};

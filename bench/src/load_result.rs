@@ -129,7 +129,7 @@ impl CpuWindow {
     }
 }
 
-fn cpu_of_thread() -> Duration {
+pub(crate) fn cpu_of_thread() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).expect("CPU time is not negative")
 }

@@ -1,10 +1,11 @@
 //! Benchmarks of a Starcite server, its log and its disk.
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
-//! [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`], [`cores`], [`restart`]
-//! and [`archive`] are the scenarios, and [`smoke`] runs all of them briefly. [`load`] sends the
-//! requests of a [`workload`], over a [`client`] for each connection to an [`address`], with the
-//! bytes of a [`request`]. [`follow`] reads tails, [`server`] starts the server, [`relay`] slows an
+//! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`],
+//! [`cores`], [`restart`] and [`archive`] are the scenarios, and [`smoke`] runs all of them
+//! briefly. [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`],
+//! over a [`client`] for each connection to an [`address`], with the bytes of a [`request`].
+//! [`follow`] reads tails, [`server`] starts the server as a [`process`], [`relay`] slows an
 //! archive down, [`filler`] writes to one, [`null_disk`] stands below a shard without IO, [`hog`]
 //! uses CPU time, [`scratch`] creates temporary directories, [`leftovers`] cleans up after an
 //! interrupted run, [`report`] summarizes the results, and [`cpu`] measures other programs.
@@ -17,7 +18,7 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    append, archive, chats, cores, disk, log, pipe, restart, smoke, tail, topics,
+    answers, append, archive, chats, cores, disk, log, pipe, restart, smoke, tail, topics,
 };
 
 mod address;
@@ -27,12 +28,14 @@ mod filler;
 mod follow;
 mod hog;
 mod leftovers;
+mod live;
 mod load;
 mod load_result;
 mod null_disk;
 mod options;
 mod pace;
 mod peer;
+mod process;
 mod redis;
 mod relay;
 mod report;
@@ -77,6 +80,7 @@ fn run(options: &Options) -> Result<bool, String> {
 
 fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
     match scenario {
+        Scenario::Answers(options) => answers::run(options, common),
         Scenario::Append(options) => append::run(options, common),
         Scenario::Tail(options) => tail::run(options, common),
         Scenario::Topics(options) => topics::run(options, common),

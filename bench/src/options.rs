@@ -42,6 +42,8 @@ pub(crate) struct Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
+    /// Measure many live answers, each written token by token and followed by one reader.
+    Answers(Answers),
     /// Measure the latency and the rate of acknowledged appends.
     Append(Append),
     /// Measure the latency from an append to its delivery on a tail, and the speed of a replay.
@@ -63,6 +65,65 @@ pub(crate) enum Scenario {
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
     /// archive configured in the environment, as a server does, else a directory.
     Archive(Archive),
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Answers {
+    /// The loads to measure, as numbers of simultaneous answers.
+    #[arg(long, value_delimiter = ',', default_value = "100,300,600,800,1000,2000")]
+    pub(crate) answers: Vec<NonZeroU32>,
+    /// Tokens a second of each answer, at fixed times (open loop).
+    #[arg(long, default_value = "50")]
+    pub(crate) rate: NonZeroU32,
+    /// The measured time of each load, in seconds.
+    #[arg(long, default_value_t = 5.0)]
+    pub(crate) seconds: f64,
+    /// The warm-up before it, in seconds.
+    #[arg(long, default_value_t = 2.0)]
+    pub(crate) warmup: f64,
+    /// How tokens are written to Starcite; several ways are measured in turns.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "pipe")]
+    pub(crate) way: Vec<Way>,
+    /// The number of nodes. In a cluster, an answer's writer and reader use different nodes.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
+    pub(crate) nodes: u8,
+    /// Kill the node that leads the most groups, after a third of the measured time. Needs three
+    /// nodes.
+    #[arg(long, conflicts_with = "beside")]
+    pub(crate) kill_leader: bool,
+    /// Apply the same load to other installed programs, in turns with the server.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PEER")]
+    pub(crate) beside: Vec<Broker>,
+    /// The number of JetStream streams that the answers are divided over.
+    #[arg(long, default_value = "16", value_name = "N")]
+    pub(crate) nats_streams: NonZeroUsize,
+    /// Another binary of Starcite, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
+    /// Write a plot of delay against load to this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) plot: Option<PathBuf>,
+}
+
+/// How the tokens of an answer are written and read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Way {
+    /// One streamed append, and a tail as server-sent events.
+    Pipe,
+    /// One streamed append into a run, and the run's stream.
+    Run,
+    /// Requests of a Durable Streams producer, one at a time, and a read with `live=sse`.
+    DurableStreams,
+}
+
+/// A program that delivers live answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Broker {
+    /// Streams of one `redis-server`, with `appendfsync always`: `XADD` and `XREAD BLOCK`.
+    Redis,
+    /// JetStream of `nats-server` 2.11 or later, with `sync_interval: always` and a replica on
+    /// each node.
+    Nats,
 }
 
 /// Selects the server.

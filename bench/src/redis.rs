@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Malformed, REPLY_BYTES_MAX, Reply};
 use crate::load::{Verdict, Workload};
+use crate::process::Process;
 
 /// The timeout of an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -15,18 +16,28 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const DONE: u16 = 201;
 const REFUSED: u16 = 500;
 
-/// The server, with its data in a directory.
-pub(crate) fn command(address: SocketAddr, data: &Path) -> Command {
+/// Starts the installed server with its data in a directory, and waits until it responds.
+///
+/// # Errors
+/// If it is not installed, or does not respond.
+pub(crate) fn start(address: SocketAddr, data: &Path) -> Result<Process, String> {
     let mut command = Command::new("redis-server");
     command.args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--save", ""]);
     // A rewrite of its file would disturb a measurement.
     command.args(["--auto-aof-rewrite-percentage", "0"]).arg("--dir").arg(data);
-    command
+    let mut process = Process::start(&mut command, data)?;
+    process.wait_until(|| responds(address))?;
+    Ok(process)
 }
 
-/// Whether it responds.
-pub(crate) fn answers(address: SocketAddr) -> bool {
+/// A command in the protocol's format.
+pub(crate) fn command(words: &[&str]) -> String {
+    let text: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{text}", words.len())
+}
+
+fn responds(address: SocketAddr) -> bool {
     let ask = || {
         let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
@@ -53,11 +64,6 @@ impl Entries {
         payload: &str,
         batch: usize,
     ) -> Entries {
-        let command = |words: &[&str]| {
-            let text: String =
-                words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-            format!("*{}\r\n{text}", words.len())
-        };
         let request = |client: usize| {
             let entry = command(&["XADD", &format!("{prefix}-{client}"), "*", "event", payload]);
             let request = match batch {
@@ -123,6 +129,6 @@ pub(crate) fn scan(received: &[u8]) -> Result<Option<Reply>, Malformed> {
 }
 
 /// How many entries follow the line `*2`.
-fn entries(line: &[u8]) -> Option<usize> {
+pub(crate) fn entries(line: &[u8]) -> Option<usize> {
     std::str::from_utf8(&line[1..]).ok()?.trim_end().parse().ok()
 }

@@ -1,6 +1,8 @@
 //! The results of a scenario: figures of several rounds, summarized by minimum, median and maximum.
 //! Means are not used, and percentiles only with enough samples.
 
+pub(crate) mod plot;
+
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
@@ -248,10 +250,15 @@ impl Report {
             writeln!(text, "{words}").expect("a string takes everything");
         };
         line(format_args!("{}: {}", self.scenario, settings.join(", ")));
+        let heading = |case: &Case| format!("[{}, runs {}]", case.name, case.rounds.len());
+        let figures = self.cases.iter().flat_map(|case| case.rounds.iter().flatten());
+        let headings = self.cases.iter().map(|case| heading(case).len() - 2);
+        let width = figures.map(|it| it.name.len()).chain(headings).fold(30, usize::max);
         for case in &self.cases {
             line(format_args!(
-                "  {:<32} {:>5}  {:>12} {:>12} {:>12}",
-                format!("[{}, runs {}]", case.name, case.rounds.len()),
+                "  {:<1$} {2:>5}  {3:>12} {4:>12} {5:>12}",
+                heading(case),
+                width + 2,
                 "",
                 "min",
                 "median",
@@ -259,7 +266,7 @@ impl Report {
             ));
             for (name, unit, spread) in case.spreads() {
                 line(format_args!(
-                    "    {name:<30} {:>5}  {:>12} {:>12} {:>12}",
+                    "    {name:<width$} {:>5}  {:>12} {:>12} {:>12}",
                     unit.to_string(),
                     number(spread.min),
                     number(spread.median),
@@ -274,7 +281,6 @@ impl Report {
     }
 
     /// The median of a figure of a case.
-    #[cfg(test)]
     pub(crate) fn median(&self, case: &str, figure: &str) -> Option<f64> {
         let case = self.cases.iter().find(|known| known.name == case)?;
         let (_, _, spread) = case.spreads().into_iter().find(|(name, _, _)| name == figure)?;

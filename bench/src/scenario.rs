@@ -1,8 +1,10 @@
 //! The scenarios, and what they share: rounds, background load, server, figures.
 
+pub(crate) mod answers;
 pub(crate) mod append;
 pub(crate) mod archive;
 pub(crate) mod chats;
+mod contender;
 pub(crate) mod cores;
 pub(crate) mod disk;
 pub(crate) mod log;
@@ -14,6 +16,7 @@ pub(crate) mod smoke;
 pub(crate) mod tail;
 pub(crate) mod topics;
 
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -112,8 +115,21 @@ impl Under {
 
     /// Stops the server if it was started here.
     pub(crate) fn stop(mut self) -> Result<(), String> {
-        self.server.take().map_or(Ok(()), Server::stop)
+        self.server.take().map_or(Ok(()), |server| server.process.stop())
     }
+}
+
+/// The binaries to measure in turns, with their names in the report: the server's, and `versus`.
+///
+/// # Errors
+/// If one does not exist.
+fn binaries(common: &Common, versus: Option<&Path>) -> Result<Vec<(String, PathBuf)>, String> {
+    let mut all = vec![("Starcite".to_owned(), server::program(common.server.as_deref())?)];
+    if let Some(path) = versus {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        all.push((format!("versus {name}"), server::program(Some(path))?));
+    }
+    Ok(all)
 }
 
 /// Sessions whose names begin with the time and a number.

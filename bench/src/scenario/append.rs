@@ -20,7 +20,6 @@ use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, mebibytes, quotient, rounds,
     seconds, target,
 };
-use crate::server::Server;
 use crate::workload::{Appends, Lists, create_for_users, create_sessions};
 
 /// How long the device is measured before and after a round.
@@ -250,7 +249,7 @@ fn peer_round(
     let target = target(plan.address, None, 0);
     let _hogs = Hogs::start(background.hogs);
     let mut cpu = Vec::new();
-    let mut sample = || cpu.push(peer.cpu());
+    let mut sample = || cpu.push(peer.process.cpu());
     let ran = match peer.peer {
         Peer::Redis => {
             let entries = |own: Range<usize>| {
@@ -304,7 +303,7 @@ pub(crate) fn append_round(
             scope.spawn(move || load::run(&plan, lists, &mut || {}))
         });
         let appended = load::run(&plan, workloads, &mut || {
-            server_cpu.extend(server.map(Server::cpu));
+            server_cpu.extend(server.map(|server| server.process.cpu()));
         });
         (appended, lists.map(|lists| lists.join().expect("a load thread returns its errors")))
     });
@@ -330,7 +329,7 @@ pub(crate) fn append_round(
         let samples = server_cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
         let taken = samples[1].saturating_sub(samples[0]);
         figures.push(cpu_per_request("server cpu/append", taken, outcome.done));
-        figures.push(mebibytes("server memory peak", server.memory_peak()?));
+        figures.push(mebibytes("server memory peak", server.process.memory_peak()?));
     }
     if probe.is_some() {
         figures.extend(device.figures("device "));

@@ -241,7 +241,7 @@ fn replay_round(options: &Archive, common: &Common) -> Result<Vec<Figure>, Strin
     let alone = began.elapsed();
     let bytes = quotient(u128::from(replayed.bytes), 1024 * 1024);
     let ratio = quotient(alone.as_nanos(), replayed.time.as_nanos());
-    archived.server.stop()?;
+    archived.server.process.stop()?;
     Ok(vec![
         per_second("replay events", replayed.events, replayed.time),
         Figure::new("replay bytes", Unit::MebibytesPerSecond, bytes / replayed.time.as_secs_f64()),

@@ -12,7 +12,7 @@ use crate::options::{Chats, Common};
 use crate::report::{Figure, Latencies, Report};
 use crate::request::Target;
 use crate::scenario::{Under, describe, mebibytes, rounds};
-use crate::server::{Server, reply};
+use crate::server::reply;
 use crate::workload::{append_events, create_for_users, delete_sessions};
 
 /// Chats of each user.
@@ -44,7 +44,7 @@ pub(crate) fn run(options: &Chats, common: &Common) -> Result<Report, String> {
         report.add(&background.name, figures);
         Ok(())
     })?;
-    let memory = || under.server.as_ref().map(Server::memory).transpose();
+    let memory = || under.server.as_ref().map(|server| server.process.memory()).transpose();
     let mut figures = Vec::from_iter(memory()?.map(|bytes| mebibytes("memory before", bytes)));
     figures.extend(delete_forked(&target)?);
     let (began, mut all) = (Instant::now(), Latencies::default());

@@ -67,7 +67,7 @@ fn write(
     let (over, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
     let every = seconds(1.0 / f64::from(options.writers.get()) / f64::from(options.rate.get()))?;
     let length = seconds(options.seconds)?;
-    let cpu_before = server.cpu()?;
+    let cpu_before = server.process.cpu()?;
     let origin = Instant::now();
     let (written, delivered) = thread::scope(|scope| {
         let (over, acknowledged) = (&over, &acknowledged);
@@ -90,7 +90,7 @@ fn write(
         (written, follower.join().expect("a follower returns its errors"))
     });
     let (written, delivered) = (written?, delivered?);
-    let cpu = server.cpu()?.saturating_sub(cpu_before);
+    let cpu = server.process.cpu()?.saturating_sub(cpu_before);
     let mut figures = vec![
         Figure::count("events", written),
         cpu_per_request("server cpu/event", cpu, written),
@@ -107,7 +107,7 @@ fn payload(bytes: usize, at: Duration) -> String {
 /// The memory that the server needs for open bodies, each of which has brought an event.
 fn open_bodies(target: &Target, server: &Server, count: usize) -> Result<Figure, String> {
     create_sessions(target, count)?;
-    let before = server.memory()?;
+    let before = server.process.memory()?;
     let mut writers = Vec::with_capacity(count);
     for session in 0..count {
         let mut writer = Writer::open(target, session, true)?;
@@ -115,7 +115,7 @@ fn open_bodies(target: &Target, server: &Server, count: usize) -> Result<Figure,
         writers.push(writer);
     }
     thread::sleep(SETTLE);
-    let after = server.memory()?;
+    let after = server.process.memory()?;
     for writer in writers {
         writer.end()?;
     }

@@ -31,17 +31,17 @@ pub(crate) fn run(options: &Restart, common: &Common) -> Result<Report, String> 
     let mut missing = 0;
     rounds(common, |_, background| {
         let _hogs = Hogs::start(background.hogs);
-        server.kill();
+        server.process.kill();
         server = Server::start(&program, scratch.path())?;
         missing += lost_sessions(&filled.target, &server, sessions)?;
-        let memory = mebibytes("memory", server.memory()?);
+        let memory = mebibytes("memory", server.process.memory()?);
         report.add(&background.name, vec![millis("killed, to ready", &server), memory]);
         Ok(())
     })?;
     if 0 < missing {
         report.doubt("acknowledged sessions are missing after a restart");
     }
-    server.stop()?;
+    server.process.stop()?;
     Ok(report.conclude())
 }
 
@@ -57,11 +57,11 @@ fn fill(server: &Server, options: &Restart) -> Result<Filled, String> {
     let target = target(server.address().into(), None, 0);
     // The first requests allocate memory that does not depend on sessions.
     create_sessions(&self::target(server.address().into(), None, 1), 64)?;
-    let empty = server.memory()?;
+    let empty = server.process.memory()?;
     let start = std::time::Instant::now();
     create_sessions(&target, sessions)?;
     let creates = crate::scenario::disk::per_second("creates", sessions as u64, start.elapsed());
-    let full = server.memory()?;
+    let full = server.process.memory()?;
     let each = quotient(u128::from(full.saturating_sub(empty)), sessions as u128);
     let mut figures = vec![
         creates,
@@ -71,7 +71,7 @@ fn fill(server: &Server, options: &Restart) -> Result<Filled, String> {
     ];
     if 0 < options.events {
         append_events(&target, sessions, u64::from(options.events), options.bytes)?;
-        figures.push(mebibytes("memory, with events", server.memory()?));
+        figures.push(mebibytes("memory, with events", server.process.memory()?));
     }
     Ok(Filled { target, figures })
 }

@@ -3,10 +3,13 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Api, Append, Archive, Chats, Common, Cores, Disk, Log, Pipe, Restart, Tail, Topics, Where,
+    Answers, Api, Append, Archive, Chats, Common, Cores, Disk, Log, Pipe, Restart, Tail, Topics,
+    Way, Where,
 };
 use crate::report::Report;
-use crate::scenario::{append, archive, chats, cores, disk, log, pipe, restart, tail, topics};
+use crate::scenario::{
+    answers, append, archive, chats, cores, disk, log, pipe, restart, tail, topics,
+};
 
 /// The length of a round in seconds.
 const SECONDS: f64 = 0.2;
@@ -31,6 +34,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
         sound &= report.sound();
         Ok(())
     };
+    run(answers::run(&answers_options(), &common))?;
     run(device(&Common { hog: Some(1), ..common.clone() }))?;
     run(logs(&common))?;
     run(shards(&common))?;
@@ -52,6 +56,22 @@ fn number(value: u32) -> NonZeroU32 {
 /// The server at `url`, or a new one.
 fn place(url: Option<String>) -> Where {
     Where { url, token: None }
+}
+
+pub(crate) fn answers_options() -> Answers {
+    Answers {
+        answers: vec![number(6)],
+        rate: number(50),
+        seconds: 2.0 * SECONDS,
+        warmup: WARMUP,
+        way: vec![Way::Pipe, Way::Run, Way::DurableStreams],
+        nodes: 1,
+        kill_leader: false,
+        beside: Vec::new(),
+        nats_streams: NonZeroUsize::MIN,
+        versus: None,
+        plot: None,
+    }
 }
 
 pub(crate) fn device(common: &Common) -> Result<Report, String> {

@@ -15,7 +15,6 @@ use crate::scenario::disk::per_second;
 use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, quotient, rounds, seconds,
 };
-use crate::server::Server;
 use crate::workload::{append_events, create_sessions};
 
 /// The producers of the tailed session: enough for one to be free at every intended time.
@@ -72,7 +71,7 @@ fn delivery_round(
         let (over, acknowledged) = (&over, &acknowledged);
         let follower = scope.spawn(move || tails.follow(origin, begin, over, acknowledged));
         let outcome = load::run(&plan, vec![(STAMPERS, stamped)], &mut || {
-            server_cpu.extend(server.map(Server::cpu));
+            server_cpu.extend(server.map(|server| server.process.cpu()));
         });
         over.store(true, Ordering::Relaxed);
         (outcome, follower.join().expect("a follower returns its errors"))

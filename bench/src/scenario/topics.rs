@@ -35,13 +35,13 @@ pub(crate) fn run(options: &Topics, common: &Common) -> Result<Report, String> {
         create_sessions(&target, topics)?;
         // The memory of the sockets themselves is not counted.
         let mut open = (0..sockets).map(|_| connect(&server)).collect::<Result<Vec<_>, _>>()?;
-        let before = server.memory()?;
+        let before = server.process.memory()?;
         // One at a time, because many concurrent joins need additional memory for a moment.
         for topic in 0..topics {
             join(&mut open[topic % sockets], &target, topic)?;
             joined(&mut open[topic % sockets])?;
         }
-        let after = server.memory()?;
+        let after = server.process.memory()?;
         let each = quotient(u128::from(after.saturating_sub(before)), topics as u128);
         report.add(
             &background.name,
@@ -52,7 +52,7 @@ pub(crate) fn run(options: &Topics, common: &Common) -> Result<Report, String> {
             ],
         );
         drop(open);
-        server.stop()
+        server.process.stop()
     })?;
     Ok(report.conclude())
 }

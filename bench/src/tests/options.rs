@@ -35,6 +35,9 @@ fn good_lines_are_understood() {
 #[test]
 fn bad_lines_are_refused() {
     let cases = [
+        "bench answers --answers 100,0",
+        "bench answers --kill-leader --nodes 3 --beside nats",
+        "bench answers --nodes 0",
         "bench append",
         "bench append --rate 500 --closed",
         "bench append --rate 0",

@@ -1,7 +1,8 @@
 use std::path::Path;
 
 use crate::address::Address;
-use crate::server::{kibibytes_of_status, program};
+use crate::process::kibibytes_of_status;
+use crate::server::program;
 
 #[test]
 fn memory_is_found_by_name() {

@@ -1,9 +1,9 @@
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-use crate::options::Common;
+use crate::options::{Answers, Common, Way};
 use crate::report::Report;
-use crate::scenario::smoke;
+use crate::scenario::{answers, smoke};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -84,8 +84,24 @@ fn everything_runs_against_the_server_where_it_is_built() {
         scenarios.push(report.json()["scenario"].as_str().unwrap().to_owned());
     });
     assert!(sound.unwrap());
+    let before = ["answers", "disk", "log", "cores", "append", "append"];
     let after = ["tail", "topics", "pipe", "chats", "restart", "archive"];
-    assert_eq!(scenarios, [&["disk", "log", "cores", "append", "append"], &after[..]].concat());
+    assert_eq!(scenarios, [&before[..], &after[..]].concat());
+}
+
+#[test]
+fn every_token_arrives_once_and_in_order_through_the_death_of_a_leader() {
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let options =
+        Answers { nodes: 3, kill_leader: true, way: vec![Way::Pipe], ..smoke::answers_options() };
+    let report = answers::run(&options, &common(Some(server))).unwrap();
+    let case = "quiet, 6 answers, Starcite";
+    has(&report, case, &["p99", "longest gap", "server cpu/token", "server memory peak"]);
+    assert_eq!(report.median(case, "tokens"), Some(120.0));
+    assert!(Some(1.0) <= report.median(case, "reconnections"), "{}", report.table());
 }
 
 #[test]

@@ -1,0 +1,202 @@
+//! The `answers` scenario: many live answers, each written token by token and followed by one
+//! reader. It measures the delay from the time that a token is due until its reader has it.
+
+use std::fs;
+use std::num::NonZeroU32;
+use std::time::{Duration, Instant};
+
+use crate::hog::{Hogs, backgrounds};
+use crate::live::tally::Tally;
+use crate::live::timetable::Timetable;
+use crate::live::{self, Generator};
+use crate::load_result::cpu_of_thread;
+use crate::options::{Answers, Common};
+use crate::process::Process;
+use crate::report::plot::{self, Point, Series};
+use crate::report::{Figure, Report, Unit};
+use crate::scenario::contender::{Contender, Deployment};
+use crate::scenario::{DRAIN, cpu_per_request, mebibytes, quotient, rounds, seconds};
+
+/// The p99 up to which a server copes with a load, in microseconds.
+const P99_MICROS_MAX: f64 = 100_000.0;
+/// How long Starcite may take for the last tokens. A token that takes longer counts as lost.
+const LOST_AFTER: Duration = Duration::from_secs(60);
+/// The share of a CPU at which the generator is the limit.
+const CPU_SHARE_MAX: f64 = 0.9;
+const SERVER_CPU: &str = "server cpu/token";
+const LIMITED: &str = "generator was the limit";
+
+/// Runs the scenario.
+///
+/// # Errors
+/// If it cannot be completed.
+pub(crate) fn run(options: &Answers, common: &Common) -> Result<Report, String> {
+    if options.kill_leader && options.nodes < 3 {
+        return Err("--kill-leader needs a cluster that survives it: add --nodes 3".to_owned());
+    }
+    let (warmup, measured) = (seconds(options.warmup)?, seconds(options.seconds)?);
+    let mut loads = options.answers.clone();
+    loads.sort_unstable();
+    loads.dedup();
+    live::allow_connections(loads.last().map_or(0, |load| load.get()))?;
+    let contenders = Contender::all(options, common)?;
+    let mut report = Report::new("answers");
+    report.set("dir", common.dir.display().to_string());
+    report.set("nodes", options.nodes);
+    report.set("kill_leader", options.kill_leader);
+    report.set("tokens_a_second_each", options.rate.get());
+    report.set("seconds", options.seconds);
+    report.set("warmup", options.warmup);
+    rounds(common, |_, background| {
+        let _hogs = Hogs::start(background.hogs);
+        let mut remaining: Vec<&Contender> = contenders.iter().collect();
+        for load in &loads {
+            let timetable = Timetable::new(*load, options.rate, warmup, measured);
+            let mut turn = Vec::new();
+            for contender in std::mem::take(&mut remaining) {
+                let case = case(&background.name, *load, contender);
+                let (tally, figures) = contender
+                    .start(options, common, timetable.answers())
+                    .and_then(|nodes| measure(options, contender, &nodes, timetable))
+                    .map_err(|error| format!("{case}: {error}"))?;
+                judge(&tally, &case, contender, &mut report);
+                remaining.extend((tally.undelivered == 0).then_some(contender));
+                turn.push((case, contender, figures));
+            }
+            compare(&mut turn);
+            turn.into_iter().for_each(|(case, _, figures)| report.add(&case, figures));
+        }
+        Ok(())
+    })?;
+    for background in backgrounds(common.hog) {
+        for contender in &contenders {
+            summarize(&background.name, &loads, contender, &mut report);
+        }
+    }
+    if let Some(path) = &options.plot {
+        let background = &backgrounds(None)[0].name;
+        let series = contenders.iter().map(|it| series(background, &loads, it, &report));
+        if let Err(error) = fs::write(path, plot::svg(&series.collect::<Vec<_>>())) {
+            report.doubt(format!("the plot is missing: {}: {error}", path.display()));
+        }
+    }
+    Ok(report.conclude())
+}
+
+fn case(background: &str, load: NonZeroU32, contender: &Contender) -> String {
+    format!("{background}, {load} answers, {}", contender.name)
+}
+
+/// Applies one load to one server.
+fn measure(
+    options: &Answers,
+    contender: &Contender,
+    nodes: &Deployment,
+    timetable: Timetable,
+) -> Result<(Tally, Vec<Figure>), String> {
+    let server_cpu = || nodes.processes.iter().map(Process::cpu).sum::<Result<Duration, _>>();
+    let mut generator = Generator::open(&nodes.protocol, &nodes.addresses, timetable)?;
+    generator.run_until(timetable.warmup)?;
+    let (began, arrived_before) = (Instant::now(), generator.tally.arrived);
+    let (server_before, own_before) = (server_cpu()?, cpu_of_thread());
+    let mut survivors: Vec<&Process> = nodes.processes.iter().collect();
+    let mut memory = 0;
+    if options.kill_leader {
+        generator.run_until(timetable.warmup + (timetable.end - timetable.warmup) / 3)?;
+        let leader = survivors.remove(nodes.leader);
+        memory += leader.memory_peak()?;
+        leader.crash();
+    }
+    generator.run_until(timetable.end)?;
+    let share = quotient((cpu_of_thread() - own_before).as_nanos(), began.elapsed().as_nanos());
+    let is_patient = contender.is_starcite() && generator.tally.fault.is_none();
+    generator.run_until(timetable.end + if is_patient { LOST_AFTER } else { DRAIN })?;
+    let (server, own) = (server_cpu()? - server_before, cpu_of_thread() - own_before);
+    memory += survivors.into_iter().map(Process::memory_peak).sum::<Result<u64, _>>()?;
+    let tally = generator.finish();
+    let arrived = tally.arrived - arrived_before;
+    let (lag, delay) = (tally.lags.percentile("p99"), tally.delays.percentile("p99"));
+    let is_late = lag.zip(delay).is_some_and(|(lag, delay)| delay <= 2.0 * lag);
+    let mut figures = vec![Figure::count("tokens", tally.delays.count())];
+    figures.extend(tally.delays.figures(""));
+    figures.extend([
+        Figure::new("longest gap", Unit::Micros, quotient(tally.gap_max.as_nanos(), 1_000)),
+        cpu_per_request(SERVER_CPU, server, arrived),
+        mebibytes("server memory peak", memory),
+        cpu_per_request("generator cpu/token", own, arrived),
+        Figure::new("generator share of a cpu", Unit::Ratio, share),
+    ]);
+    figures.extend(lag.map(|lag| Figure::new("generator lag p99", Unit::Micros, lag)));
+    figures.extend([
+        Figure::count(LIMITED, u64::from(is_late || CPU_SHARE_MAX <= share)),
+        Figure::count("reconnections", tally.reconnections),
+        Figure::count("undelivered", tally.undelivered),
+    ]);
+    Ok((tally, figures))
+}
+
+/// Notes what went wrong. A failure of Starcite makes the whole report invalid.
+fn judge(tally: &Tally, case: &str, contender: &Contender, report: &mut Report) {
+    let undelivered = (0 < tally.undelivered).then_some(
+        "tokens did not arrive; the delays include the time that they had waited, and higher \
+         loads were skipped",
+    );
+    for problem in tally.fault.as_deref().into_iter().chain(undelivered) {
+        match contender.is_starcite() {
+            true => report.doubt(format!("{case}: {problem}")),
+            false => report.note(format!("{case}: {problem}")),
+        }
+    }
+    if let Some(cause) = &tally.disconnection {
+        report.note(format!("{case}: clients reconnected, first because {cause}"));
+    }
+}
+
+/// Adds the first contender's figures, as ratios to those of each other contender in the turn.
+fn compare(turn: &mut [(String, &Contender, Vec<Figure>)]) {
+    let Some(((_, _, ours), others)) = turn.split_first_mut() else { return };
+    for (_, other, theirs) in others {
+        for name in ["p50", "p99", SERVER_CPU] {
+            let value = |all: &[Figure]| all.iter().find(|it| it.name == name).map(|it| it.value);
+            if let (Some(our), Some(their)) = (value(ours), value(theirs).filter(|it| 0.0 < *it)) {
+                ours.push(Figure::new(
+                    format!("{name} / {}", other.name),
+                    Unit::Ratio,
+                    our / their,
+                ));
+            }
+        }
+    }
+}
+
+/// Adds the highest load that the contender copes with, and names the loads that the generator
+/// did not cope with. Both go by medians.
+fn summarize(background: &str, loads: &[NonZeroU32], contender: &Contender, report: &mut Report) {
+    let median = |load: &NonZeroU32, name| report.median(&case(background, *load, contender), name);
+    let copes = |load: &&NonZeroU32| median(load, "p99").is_some_and(|p99| p99 <= P99_MICROS_MAX);
+    let most = loads.iter().rfind(copes).map_or(0, |load| load.get());
+    let limited = loads.iter().filter(|load| median(load, LIMITED) == Some(1.0));
+    let limited: Vec<String> = limited.map(NonZeroU32::to_string).collect();
+    let name = format!("{background}, {}", contender.name);
+    report.add(&name, vec![Figure::count("most answers, p99 <= 100 ms", most.into())]);
+    if !limited.is_empty() {
+        report.note(format!(
+            "{name}: the generator was the limit at {} answers: it used {CPU_SHARE_MAX} of a CPU, \
+             or its lag was half of the p99",
+            limited.join(", ")
+        ));
+    }
+}
+
+fn series(
+    background: &str,
+    loads: &[NonZeroU32],
+    contender: &Contender,
+    report: &Report,
+) -> Series {
+    let point = |load: &NonZeroU32| {
+        let millis = |name| Some(report.median(&case(background, *load, contender), name)? / 1e3);
+        Some(Point { answers: load.get(), p50_millis: millis("p50")?, p99_millis: millis("p99")? })
+    };
+    Series { name: contender.name.clone(), points: loads.iter().filter_map(point).collect() }
+}

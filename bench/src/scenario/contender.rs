@@ -1,0 +1,141 @@
+//! The servers that the `answers` scenario compares, each started anew for one measurement.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use model::metric::Metric;
+
+use crate::client::blocking::Client;
+use crate::live::nats;
+use crate::live::protocol::{Kind, Protocol};
+use crate::options::{Answers, Api, Broker, Common, Way};
+use crate::process::Process;
+use crate::redis;
+use crate::request::Target;
+use crate::scenario::{binaries, target, until};
+use crate::scratch::Scratch;
+use crate::server::{Server, free_address};
+use crate::workload::create_sessions;
+
+/// How long a new cluster may take to spread its leaders over the nodes.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(super) struct Contender {
+    pub(super) name: String,
+    program: Program,
+}
+
+#[derive(Debug)]
+enum Program {
+    Starcite(PathBuf, Way),
+    Other(Broker),
+}
+
+/// The nodes of a contender, ready for a number of answers. They end when this is dropped.
+#[derive(Debug)]
+pub(super) struct Deployment {
+    pub(super) addresses: Vec<SocketAddr>,
+    pub(super) processes: Vec<Process>,
+    pub(super) protocol: Protocol,
+    /// The index of the node that leads the most groups.
+    pub(super) leader: usize,
+    _scratch: Scratch,
+}
+
+impl Contender {
+    /// The contenders that the options select. The first is the server under test.
+    pub(super) fn all(options: &Answers, common: &Common) -> Result<Vec<Contender>, String> {
+        let mut all = Vec::new();
+        for (name, path) in binaries(common, options.versus.as_deref())? {
+            all.extend(options.way.iter().map(|way| {
+                let name = match way {
+                    Way::Pipe => name.clone(),
+                    Way::Run => format!("{name}, run"),
+                    Way::DurableStreams => format!("{name}, Durable Streams"),
+                };
+                Contender { name, program: Program::Starcite(path.clone(), *way) }
+            }));
+        }
+        all.extend(options.beside.iter().map(|broker| {
+            let name = match broker {
+                Broker::Redis if 1 < options.nodes => "Redis, one node",
+                Broker::Redis => "Redis",
+                Broker::Nats => "NATS",
+            };
+            Contender { name: name.to_owned(), program: Program::Other(*broker) }
+        }));
+        Ok(all)
+    }
+
+    pub(super) fn is_starcite(&self) -> bool {
+        matches!(self.program, Program::Starcite(..))
+    }
+
+    pub(super) fn start(
+        &self,
+        options: &Answers,
+        common: &Common,
+        answers: usize,
+    ) -> Result<Deployment, String> {
+        let (scratch, count) = (Scratch::new(&common.dir)?, usize::from(options.nodes));
+        let (nodes, protocol, leader) = match &self.program {
+            Program::Starcite(path, way) => {
+                let servers = Server::start_nodes(path, scratch.path(), count)?;
+                let timeout = if common.smoke { Duration::ZERO } else { BALANCE_TIMEOUT };
+                let leader = await_balance(&servers, timeout)?;
+                let protocol = create(&servers, *way, answers)?;
+                let nodes = servers.into_iter().map(|server| (server.address(), server.process));
+                (nodes.collect(), protocol, leader)
+            }
+            Program::Other(Broker::Redis) => {
+                let address = free_address()?;
+                let names = (0..answers).map(|answer| format!("answer-{answer}")).collect();
+                let node = (address, redis::start(address, scratch.path())?);
+                (vec![node], Protocol { kind: Kind::Redis, names }, 0)
+            }
+            Program::Other(Broker::Nats) => {
+                let nodes = nats::start(scratch.path(), count)?;
+                let addresses: Vec<_> = nodes.iter().map(|(address, _)| *address).collect();
+                let names = nats::create(&addresses, options.nats_streams.get(), answers)?;
+                (nodes, Protocol { kind: Kind::Nats, names }, 0)
+            }
+        };
+        let (addresses, processes) = nodes.into_iter().unzip();
+        Ok(Deployment { addresses, processes, protocol, leader, _scratch: scratch })
+    }
+}
+
+/// Waits until each node leads its share of the groups. Returns the node that leads the most.
+fn await_balance(servers: &[Server], timeout: Duration) -> Result<usize, String> {
+    let (began, mut leader) = (Instant::now(), 0);
+    if 1 < servers.len() {
+        until("the leaders are balanced", || {
+            let led = servers.iter().map(|server| server.metric(Metric::GroupsLed));
+            let led = led.collect::<Result<Vec<f64>, _>>()?;
+            leader = (0..led.len()).max_by(|a, b| led[*a].total_cmp(&led[*b])).unwrap_or(0);
+            let is_balanced = led.iter().all(|groups| 0.75 * led[leader] < *groups);
+            Ok(is_balanced || timeout <= began.elapsed())
+        })?;
+    }
+    Ok(leader)
+}
+
+/// Creates a session for each answer, and its run if the way needs one.
+fn create(servers: &[Server], way: Way, answers: usize) -> Result<Protocol, String> {
+    let api = if way == Way::DurableStreams { Api::Streams } else { Api::Sessions };
+    let target = Target { api, ..target(servers[0].address().into(), None, 0) };
+    create_sessions(&target, answers)?;
+    let kind = match way {
+        // A single node has no failover that a writer could resume after.
+        Way::Pipe => Kind::Pipe { has_producer: 1 < servers.len() },
+        Way::Run => {
+            let mut client = Client::connect(target.address)?;
+            let runs = (0..answers).map(|answer| client.start_run(&target, answer));
+            Kind::Run { runs: runs.collect::<Result<_, _>>()? }
+        }
+        Way::DurableStreams => Kind::DurableStreams,
+    };
+    Ok(Protocol { kind, names: (0..answers).map(|answer| target.session(answer)).collect() })
+}
