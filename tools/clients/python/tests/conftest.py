@@ -13,12 +13,14 @@ import time
 import urllib.request
 from collections.abc import Iterator, Mapping
 from functools import partial
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 from typing import Callable
 
 import pytest
 from blocking import Loop, blocking
 from gateway import Gateway
+from issuer import Issuer
 
 from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
@@ -83,6 +85,17 @@ class Server:
     def kill(self) -> None:
         self._process.send_signal(signal.SIGKILL)
         self._process.wait()
+
+
+def leader(cluster: list[Server]) -> Server:
+    """The node that leads the only group."""
+    for node in cluster:
+        command = [program(), "ops", "--data-dir", str(node.data), "members"]
+        members = subprocess.run(command, capture_output=True, timeout=10)
+        for line in members.stdout.decode().splitlines():
+            if "leads=1 " in line:
+                return next(node for node in cluster if f"node={node.name} " in line)
+    raise AssertionError("no node knows a leader")
 
 
 class Network:
@@ -201,6 +214,28 @@ def cluster(tmp_path: Path) -> Iterator[list[Server]]:
         node.kill()
 
 
+@pytest.fixture(scope="session")
+def token_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A server that requires the tokens of `issuer.token`."""
+    issuer = ThreadingHTTPServer(("127.0.0.1", 0), Issuer)
+    threading.Thread(target=issuer.serve_forever, daemon=True).start()
+    settings = {
+        "STARCITE_AUTH_MODE": "jwt",
+        "STARCITE_AUTH_JWT_ISSUER": "https://issuer.example",
+        "STARCITE_AUTH_JWT_AUDIENCE": "starcite-api",
+        "STARCITE_AUTH_JWT_LEEWAY_SECONDS": "0",
+        "STARCITE_AUTH_JWKS_URL": f"http://127.0.0.1:{issuer.server_port}/jwks.json",
+        "STARCITE_BIND": "127.0.0.1",
+        "SECRET_KEY_BASE": "a secret of the tests, of 32 bytes at least",
+    }
+    server = Server(tmp_path_factory.mktemp("tokens"), settings)
+    server.start()
+    server.wait()
+    yield server.url
+    server.kill()
+    issuer.shutdown()
+
+
 @pytest.fixture
 def network(shared_server: Server) -> Iterator[Network]:
     """A network in front of the shared server."""
@@ -258,3 +293,9 @@ def connect(request: pytest.FixtureRequest, connect_either: Connect) -> Connect:
 def connect_both(connect_either: Connect) -> Callable[[str], list[Starcite]]:
     """Makes a client of each kind, for tests that take long."""
     return lambda url: [connect_either(kind, url) for kind in KINDS]
+
+
+@pytest.fixture
+def anyio_backend() -> str:
+    """What runs the tests that are marked with `anyio`."""
+    return "asyncio"

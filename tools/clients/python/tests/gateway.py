@@ -25,6 +25,8 @@ class Gateway:
         self.requests: list[tuple[str, dict[str, str], Any]] = []
         #: Gets the path and query of each request before the server does.
         self.before: Callable[[str, dict[str, str]], object] = lambda path, query: None
+        #: Gets the path and status of each response, and returns whether the client receives the response.
+        self.after: Callable[[str, int], bool] = lambda path, status: True
         self.tails: list[socket.socket] = []
         self._http = ThreadingHTTPServer(("127.0.0.1", 0), type("Handler", (_Handler,), {"gateway": self}))
         self.url = f"http://127.0.0.1:{self._http.server_port}"
@@ -63,6 +65,8 @@ class _Handler(BaseHTTPRequestHandler):
             if url.path.endswith("/tail"):
                 gateway.tails += [self.connection, server.sock]
             response = server.getresponse()
+            if not gateway.after(url.path, response.status):
+                return
             if self.command == "POST" and gateway.timeouts:
                 status, text = gateway.timeouts.pop(0)
                 self.send_response(status)
@@ -78,7 +82,7 @@ class _Handler(BaseHTTPRequestHandler):
                 while data := response.read1():
                     self.wfile.write(data)
 
-    do_GET = do_POST = do_DELETE = _forward
+    do_GET = do_POST = do_PATCH = do_DELETE = _forward
 
     def log_message(self, format: str, *args: object) -> None:
         pass

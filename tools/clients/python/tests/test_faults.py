@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -11,7 +10,7 @@ from itertools import count
 from typing import Callable
 
 import pytest
-from conftest import Network, Server, program
+from conftest import Network, Server, leader
 
 from starcite import Session, Starcite, StarciteError, _core
 
@@ -64,17 +63,6 @@ def test_a_killed_server_loses_and_doubles_nothing(connect_both: ConnectBoth, se
             server.wait()
 
     write_while(connect_both(server.url), restart)
-
-
-def leader(cluster: list[Server]) -> Server:
-    """The node that leads the only group."""
-    for node in cluster:
-        command = [program(), "ops", "--data-dir", str(node.data), "members"]
-        members = subprocess.run(command, capture_output=True, timeout=10)
-        for line in members.stdout.decode().splitlines():
-            if "leads=1 " in line:
-                return next(node for node in cluster if f"node={node.name} " in line)
-    raise AssertionError("no node knows a leader")
 
 
 def test_a_cluster_whose_leader_is_killed_loses_and_doubles_nothing(

@@ -1,0 +1,248 @@
+"""Conversation store for Pydantic AI.
+
+store = StarciteConversationStore(AsyncStarcite("http://127.0.0.1:4000"))
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextvars import ContextVar
+from dataclasses import replace
+from functools import lru_cache
+from hashlib import sha256
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from pydantic import ConfigDict, TypeAdapter
+from pydantic_ai.conversation_store import (
+    ConversationConflict,
+    ConversationDetails,
+    ConversationEntry,
+    ConversationRecord,
+    ConversationStore,
+)
+from pydantic_ai.messages import ModelMessagesTypeAdapter
+
+from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
+from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
+from .types import BatchEvent, Event
+
+ENTRY = "pydantic_ai.entry"
+#: The newest event of these types is the conversation's record. Entries count only once a record names them.
+SAVED, UPDATED, DELETED = RECORD_TYPES = ("pydantic_ai.saved", "pydantic_ai.updated", "pydantic_ai.deleted")
+
+# Pydantic applies a configuration to a list of dataclasses, but not to a dataclass alone.
+_RECORDS = TypeAdapter(list[ConversationRecord], config=ConfigDict(ser_json_bytes="base64", val_json_bytes="base64"))
+#: `read_history` gets no conversation id. The base class always reads the record first, in the same task.
+_conversation_read: ContextVar[str | None] = ContextVar("conversation_read", default=None)
+
+
+class _State(NamedTuple):
+    """The end of a conversation's session."""
+
+    record: ConversationRecord | None = None
+    last_seq: int = 0
+    #: `None` if there is no session.
+    created_at: str | None = None
+    #: Whether a deletion was decided, and the session still exists.
+    is_deleted: bool = False
+
+
+class StarciteConversationStore(ConversationStore):
+    """Keeps each conversation in a session whose id begins with `prefix`.
+
+    `delete` deletes all messages of a conversation. A fork has its own copy of the messages that it keeps. The server
+    deletes a conversation `ttl_seconds` after its last change."""
+
+    def __init__(self, starcite: AsyncStarcite, *, prefix: str = "pydantic-ai", ttl_seconds: int | None = None) -> None:
+        if not isinstance(starcite, AsyncStarcite):
+            raise TypeError(f"StarciteConversationStore needs an AsyncStarcite, not {type(starcite).__name__}")
+        self._starcite, self._prefix, self._ttl_seconds = starcite, prefix, ttl_seconds
+        self._handle = lru_cache(HANDLES_MAX)(starcite.session)
+
+    def session(self, conversation_id: str) -> AsyncSession:
+        """The session that holds a conversation. Sends nothing."""
+        return self._handle(session_id(self._prefix, conversation_id))
+
+    async def read_record(self, conversation_id: str) -> ConversationRecord | None:
+        _conversation_read.set(conversation_id)
+        return (await self._state(conversation_id)).record
+
+    async def read_records(self, *, scope: str | None = None, limit: int | None = None) -> Sequence[ConversationRecord]:
+        records: dict[str, ConversationRecord] = {}
+        saves = 0
+        async for session in self._starcite.list(
+            metadata={"store": self._prefix, **_scope_mark(scope)},
+            # Only the order by id visits every session while others write.
+            order="id" if limit is None else "recent",
+            include="last_event",
+            archived="all",
+        ):
+            id, last = session["metadata"]["conversation_id"], session.get("last_event")
+            # A fork of a session inherits the metadata, but is no conversation.
+            if last is None or session["id"] != self.session(id).id:
+                continue
+            record = _record(last) if last["type"] in RECORD_TYPES else (await self._state(id)).record
+            if record is not None and scope in (None, record.scope):
+                records[id] = record
+                # Other events move a session to the front, although its conversation is no newer.
+                saves += last["type"] == SAVED
+            if limit is not None and saves >= limit:
+                break
+        return sorted(records.values(), key=lambda record: record.updated_at, reverse=True)[:limit]
+
+    async def read_entry(self, entry_id: str) -> ConversationEntry:
+        """An entry of the conversation that this task has read last."""
+        (entry,) = await self.read_history(entry_id, limit=1)
+        return entry
+
+    async def read_history(self, head_id: str | None, *, limit: int | None = None) -> list[ConversationEntry]:
+        """Entries of the conversation that this task has read last."""
+        if head_id is None or limit == 0:
+            return []
+        conversation_id = _conversation_read.get()
+        if conversation_id is None:
+            raise LookupError(f"to read the entry {head_id!r}, call `read_record` for its conversation first")
+        payloads = await self._chain(conversation_id, head_id, limit)
+        messages = ModelMessagesTypeAdapter.validate_json(json.dumps([payload["message"] for payload in payloads]))
+        return [
+            ConversationEntry(id=payload["id"], parent_id=payload["parent_id"], message=message)
+            for payload, message in zip(payloads, messages)
+        ]
+
+    async def write_record(
+        self,
+        record: ConversationRecord,
+        *,
+        new_entries: Sequence[ConversationEntry] = (),
+        expected_revision: str | None,
+    ) -> None:
+        id, session = record.conversation_id, self.session(record.conversation_id)
+        messages = json.loads(ModelMessagesTypeAdapter.dump_json([entry.message for entry in new_entries]))
+        payloads = [
+            {"id": entry.id, "parent_id": entry.parent_id, "message": message}
+            for entry, message in zip(new_entries, messages)
+        ]
+        base_id = new_entries[0].parent_id if new_entries else record.head_id
+        if expected_revision is None and base_id is not None:
+            # A fork of the session would also hold the messages that the conversation's fork leaves out.
+            try:
+                payloads[:0] = await self._chain(record.forked_from or id, base_id, None)
+            except LookupError as error:
+                raise ConversationConflict(id) from error
+        entries: list[BatchEvent] = [{"type": ENTRY, "payload": payload} for payload in payloads]
+        while True:
+            state = await self._state(id)
+            stored = state.record
+            if stored and stored.revision == record.revision != expected_revision:
+                return  # An attempt whose response was lost has stored it.
+            if (stored.revision if stored else None) != expected_revision:
+                raise ConversationConflict(id)
+            if state.is_deleted:
+                await self._erase(id, state)
+            elif state.created_at is None:
+                metadata = {"store": self._prefix, "conversation_id": id}
+                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl_seconds)
+            else:
+                if record.scope is not None and (stored is None or stored.scope != record.scope):
+                    with ignoring(*GONE):
+                        await session.update(metadata=_scope_mark(record.scope))
+                if stored:
+                    record = replace(record, title=stored.title, metadata=stored.metadata)
+                if await self._commit(id, state, [*entries, _event(SAVED, record)]):
+                    return
+
+    async def write_details(
+        self,
+        conversation_id: str,
+        details: ConversationDetails,
+        *,
+        expected_revision: str,
+        expected: ConversationDetails | None = None,
+    ) -> ConversationRecord:
+        if unknown := {*details, *(expected or {})} - {"title", "metadata"}:
+            raise NotImplementedError(f"StarciteConversationStore does not store {sorted(unknown)}")
+        while True:
+            state = await self._state(conversation_id)
+            stored = state.record
+            if stored is None or stored.revision != expected_revision:
+                raise ConversationConflict(conversation_id)
+            if any(getattr(stored, name) != value for name, value in (expected or {}).items()):
+                raise ConversationConflict(conversation_id)
+            record = replace(stored, **details)
+            if await self._commit(conversation_id, state, [_event(UPDATED, record)]):
+                return record
+
+    async def delete(self, conversation_id: str, *, scope: str | None = None) -> None:
+        # The base class finds no record after an interrupted deletion, and would leave the messages.
+        if (state := await self._state(conversation_id)).is_deleted:
+            await self._erase(conversation_id, state)
+        await super().delete(conversation_id, scope=scope)
+
+    async def delete_record(self, conversation_id: str, *, expected_revision: str) -> None:
+        # Reading a receipt needs the same scope as deleting. A token without it must fail before the event below.
+        with ignoring("session_not_found"):
+            await self._starcite._request("GET", "/v1/deletions/" + quote(self.session(conversation_id).id, safe=""))
+        while True:
+            state = await self._state(conversation_id)
+            if state.record is None or state.record.revision != expected_revision:
+                raise ConversationConflict(conversation_id)
+            # The server deletes without a condition, so an event decides between this deletion and a concurrent save.
+            if await self._commit(conversation_id, state, [{"type": DELETED, "payload": {}}]):
+                return await self._erase(conversation_id, state)
+
+    async def _state(self, conversation_id: str) -> _State:
+        with ignoring(*GONE):
+            page = await self.session(conversation_id).events(last=1, types=RECORD_TYPES)
+            state = _State(last_seq=page["last_seq"], created_at=page["created_at"])
+            for event in page["events"]:
+                return state._replace(record=_record(event), is_deleted=event["type"] == DELETED)
+            return state
+        return _State()
+
+    async def _commit(self, conversation_id: str, state: _State, events: list[BatchEvent]) -> bool:
+        """Appends the events, and returns false if the session has changed since `state`."""
+        seq = state.last_seq
+        with ignoring("expected_seq_conflict", *GONE):
+            for batch in batches(events):
+                seq = (await self.session(conversation_id).append_batch(batch, expected_seq=seq))[-1]["seq"]
+            return True
+        return False
+
+    async def _erase(self, conversation_id: str, state: _State) -> None:
+        """Deletes the session that `state` was read from, and no later one with its id."""
+        with ignoring(*GONE):
+            await self.session(conversation_id)._ask("DELETE", query={"created_at": state.created_at})
+
+    async def _chain(self, conversation_id: str, head_id: str, limit: int | None) -> list[dict[str, Any]]:
+        """The payloads of an entry and its ancestors, oldest first. A parent always precedes its children."""
+        session, chain, wanted = self.session(conversation_id), [], head_id
+        with ignoring(*GONE):
+            page = await session.events(last=min(limit or PAGE_EVENTS_MAX, PAGE_EVENTS_MAX), types=ENTRY)
+            while True:
+                for event in reversed(page["events"]):
+                    if event["payload"]["id"] == wanted:
+                        chain.append(event["payload"])
+                        wanted = event["payload"]["parent_id"]
+                        if wanted is None or len(chain) == limit:
+                            return chain[::-1]
+                if (before := page["previous_cursor"]) is None:
+                    break
+                page = await session.events(
+                    before=before, limit=PAGE_EVENTS_MAX, types=ENTRY, created_at=page["created_at"]
+                )
+        raise LookupError(f"the conversation {conversation_id!r} has no entry {wanted!r}")
+
+
+def _scope_mark(scope: str | None) -> dict[str, str]:
+    """Metadata by which a list finds a scope. Each scope has its own key, so that racing creators undo nothing."""
+    return {} if scope is None else {"scope_" + sha256(scope.encode()).hexdigest()[:32]: scope}
+
+
+def _event(type: str, record: ConversationRecord) -> BatchEvent:
+    return {"type": type, "payload": json.loads(_RECORDS.dump_json([record]))[0]}
+
+
+def _record(event: Event) -> ConversationRecord | None:
+    return None if event["type"] == DELETED else _RECORDS.validate_json(json.dumps([event["payload"]]))[0]
