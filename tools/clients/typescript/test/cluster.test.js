@@ -2,29 +2,10 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { Starcite } from "../starcite.js"
-import { freePort, network, numbers, serve, take, texts } from "./server.js"
+import { cluster, network, numbers, take, texts } from "./server.js"
 
 test("the leader of a cluster is killed while a session is written to and read from", async context => {
-  const names = ["a", "b", "c"]
-  const peers = await Promise.all(names.map(async name => `${name}@127.0.0.1:${await freePort()}`))
-  const nodes = await Promise.all(names.map(name => serve(context, {
-    env: {
-      NODE_NAME: name,
-      CLUSTER_NODES: peers.join(),
-      SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef",
-      STARCITE_NUM_GROUPS: 1,
-    },
-  })))
-  await Promise.all(nodes.map(node => node.ready()))
-  const leader = async () => {
-    for (;;) {
-      for (const node of nodes) {
-        const metrics = await (await fetch(`${node.url}/metrics`)).text()
-        if (/^starcite_groups_led\S* 1$/m.test(metrics)) return node
-      }
-      await pause(50)
-    }
-  }
+  const { nodes, leader } = await cluster(context)
 
   // One client keeps its node, which is not the leader. The other has a balancer before it, and loses its node.
   const first = await leader()

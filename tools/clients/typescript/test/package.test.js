@@ -58,15 +58,21 @@ export async function use(starcite: Starcite): Promise<number> {
 }
 `
 const adapters = `
+import type { SessionStore } from "@anthropic-ai/claude-agent-sdk"
+import type { BaseCheckpointSaver } from "@langchain/langgraph"
 import type { EventStore } from "@modelcontextprotocol/sdk/server/streamableHttp.js"
 import type { ResumableStreamStore } from "assistant-stream/resumable"
 import type { ResumableStreamContext } from "resumable-stream"
 import { Starcite } from "starcite"
 import { createResumableStreamStore } from "starcite/assistant-ui"
+import { createSessionStore } from "starcite/claude-agent-sdk"
+import { StarciteSaver } from "starcite/langgraph"
 import { createEventStore } from "starcite/mcp"
 import { createResumableStreamContext } from "starcite/resumable-stream"
 
 const starcite = new Starcite("http://127.0.0.1:4000", { token: async () => "t" })
+export const transcripts: SessionStore = createSessionStore(starcite, { ttlSeconds: 60 })
+export const checkpointer: BaseCheckpointSaver = new StarciteSaver(starcite, { prefix: "app" })
 export const context: ResumableStreamContext = createResumableStreamContext(starcite)
 export const events: EventStore = createEventStore(starcite, "s")
 export const store: ResumableStreamStore = createResumableStreamStore(starcite)
@@ -86,7 +92,7 @@ test("a TypeScript project can install and use it", async context => {
   const run = 'import { Starcite } from "starcite"; console.log(new Starcite().session("a").id)'
   assert.equal((await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout, "a\n")
 
-  for (const name of ["@modelcontextprotocol", "assistant-stream", "resumable-stream"]) {
+  for (const name of ["@anthropic-ai", "@langchain", "@modelcontextprotocol", "assistant-stream", "resumable-stream"]) {
     await symlink(join(root, "node_modules", name), join(dir, "node_modules", name))
   }
   await writeFile(join(dir, "use.ts"), program)

@@ -42,6 +42,31 @@ export async function serve(test, { env = {} } = {}) {
   return server
 }
 
+/** Three nodes with one group, and a function that waits for its leader. */
+export async function cluster(test) {
+  const names = ["a", "b", "c"]
+  const peers = await Promise.all(names.map(async name => `${name}@127.0.0.1:${await freePort()}`))
+  const nodes = await Promise.all(names.map(name => serve(test, {
+    env: {
+      NODE_NAME: name,
+      CLUSTER_NODES: peers.join(),
+      SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef",
+      STARCITE_NUM_GROUPS: 1,
+    },
+  })))
+  await Promise.all(nodes.map(node => node.ready()))
+  const leader = async () => {
+    for (;;) {
+      for (const node of nodes) {
+        const metrics = await (await fetch(`${node.url}/metrics`)).text()
+        if (/^starcite_groups_led\S* 1$/m.test(metrics)) return node
+      }
+      await pause(50)
+    }
+  }
+  return { nodes, leader }
+}
+
 export async function folder(test) {
   const dir = await mkdtemp(join(tmpdir(), "starcite-client-"))
   test.after(() => rm(dir, { recursive: true, force: true, maxRetries: 5 }))
@@ -100,6 +125,8 @@ export async function take(stream, count = Infinity) {
 }
 
 export const numbers = count => Array.from({ length: count }, (_, n) => n)
+/** A function that chooses from a list, the same way for each seed. */
+export const dice = seed => list => list[(seed = (seed * 48271) % 2147483647) % list.length]
 export const texts = events => events.map(({ payload }) => payload.text)
 
 /** A `fetch` without what version 0.2.0 ignores and does not send: lives, and forks that share. */

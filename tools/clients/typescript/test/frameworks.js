@@ -1,0 +1,53 @@
+// What the tests of the stores for agent frameworks have in common.
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { readFile } from "node:fs/promises"
+import { join } from "node:path"
+import { fileURLToPath } from "node:url"
+import { promisify } from "node:util"
+import { Starcite } from "../starcite.js"
+import { cluster } from "./server.js"
+
+const root = fileURLToPath(new URL("..", import.meta.url))
+// The gate runs these tests in a copy of the client's folder, from `tools/cli`.
+const guides = join(process.env.CARGO_MANIFEST_DIR ?? join(root, ".."), "../../docs/guides")
+
+/** The first JavaScript program of a guide, for the server at this address. */
+export async function example(page, url) {
+  const [, program] = /```js\n(.*?)```/s.exec(await readFile(join(guides, page), "utf8"))
+  return program.replace("http://127.0.0.1:4000", url)
+}
+
+/** Runs a program that imports the package, and returns its output. */
+export async function run(program, { words = [], env } = {}) {
+  const options = { cwd: root, env: { ...process.env, ...env } }
+  const command = ["--input-type=module", "-e", program, "program", ...words]
+  return (await promisify(execFile)(process.execPath, command, options)).stdout
+}
+
+/**
+ * A client of a cluster whose leader is killed when it has stored so many appends. The client gets
+ * no receipt for the last of them, and its further requests go to another node.
+ */
+export async function losingLeader(test, appends) {
+  const { nodes, leader } = await cluster(test)
+  const first = await leader()
+  let node = first
+  test.after(() => assert.notEqual(node, first, "the leader was not killed"))
+  return new Starcite(first.url, {
+    async fetch(address, init) {
+      const response = await fetch(String(address).replace(first.url, node.url), init)
+      if (!new URL(address).pathname.endsWith("/append") || !response.ok || --appends !== 0) return response
+      await first.kill()
+      node = nodes.find(other => other !== first)
+      throw new TypeError("The connection broke")
+    },
+  })
+}
+
+/** A client for the sessions that the user creates. */
+export async function user(backend, url, id) {
+  const scopes = ["session:create", "session:read", "session:append", "session:delete"]
+  const { token } = await backend.issueToken({ principal: { tenant_id: "acme", id, type: "user" }, scopes })
+  return new Starcite(url, { token })
+}
