@@ -12,7 +12,10 @@ import { serve } from "./server.js"
 export const root = fileURLToPath(new URL("..", import.meta.url))
 // openapi-typescript still needs an earlier version, which has the name.
 export const tsc = join(root, "node_modules/typescript7/bin/tsc")
-const modules = ["starcite", "resumable-stream", "assistant-ui", "mcp", "claude-agent-sdk", "langgraph"]
+const modules = [
+  ...["starcite", "resumable-stream", "assistant-ui", "mcp", "claude-agent-sdk", "langgraph"],
+  ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages"],
+]
 const schemasWanted = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Session"]
 
 /** The types of what the server at this address sends. */

@@ -77,6 +77,30 @@ export const context: ResumableStreamContext = createResumableStreamContext(star
 export const events: EventStore = createEventStore(starcite, "s")
 export const store: ResumableStreamStore = createResumableStreamStore(starcite)
 `
+const chat = `
+import { useChat } from "@ai-sdk/react"
+import { convertToModelMessages, streamText, toUIMessageStream, tool, jsonSchema, type UIMessage } from "ai"
+import { Starcite } from "starcite"
+import { StarciteChatTransport, respond } from "starcite/ai"
+
+type Message = UIMessage<{ mood: string }>
+const starcite = new Starcite()
+const tools = { where: tool({ inputSchema: jsonSchema<{ city: string }>({}), execute: ({ city }) => city }) }
+
+export const plain = (request: Request): Promise<Response> =>
+  respond(starcite, request, async ({ messages, abortSignal }) =>
+    streamText({ model: "m", tools, messages: await convertToModelMessages(messages), abortSignal }),
+  )
+export const typed = (request: Request) =>
+  respond<Message>(starcite, request, ({ messages }) => {
+    const { stream } = streamText({ model: "m", prompt: messages[0].metadata?.mood ?? "" })
+    return toUIMessageStream({ stream })
+  })
+
+const [transport, typedTransport] = [new StarciteChatTransport(starcite, "a"), new StarciteChatTransport<Message>(starcite, "b")]
+export const disconnect: () => void = transport.connect(useChat({ id: transport.id, transport }))
+typedTransport.connect(useChat<Message>({ id: "b", transport: typedTransport }))
+`
 
 test("a TypeScript project can install and use it", async context => {
   const dir = await folder(context)
@@ -92,16 +116,17 @@ test("a TypeScript project can install and use it", async context => {
   const run = 'import { Starcite } from "starcite"; console.log(new Starcite().session("a").id)'
   assert.equal((await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout, "a\n")
 
-  for (const name of ["@anthropic-ai", "@langchain", "@modelcontextprotocol", "assistant-stream", "resumable-stream"]) {
+  for (const name of ["@ai-sdk", "@anthropic-ai", "@langchain", "@modelcontextprotocol", "ai", "assistant-stream", "resumable-stream"]) {
     await symlink(join(root, "node_modules", name), join(dir, "node_modules", name))
   }
   await writeFile(join(dir, "use.ts"), program)
   await writeFile(join(dir, "adapters.ts"), adapters)
+  await writeFile(join(dir, "chat.ts"), chat)
   const options = ["--noEmit", "--strict", "--target", "es2022", "--module", "nodenext", "--lib", "es2022,dom"]
   const compile = (...rest) =>
     execute("node", [tsc, ...options, ...rest], { cwd: dir }).catch(({ stdout }) => assert.fail(stdout))
   // Declarations of other packages may need what is not installed here.
-  await Promise.all([compile("use.ts"), compile("adapters.ts", "--skipLibCheck")])
+  await Promise.all([compile("use.ts"), compile("adapters.ts", "chat.ts", "--skipLibCheck")])
 })
 
 test("the example of the README works", async context => {

@@ -1,0 +1,91 @@
+import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai";
+import type { Starcite } from "./starcite.js";
+export type TransportOptions = {
+    /**
+     * the route; `/api/chat` if absent
+     */
+    api?: string;
+    /**
+     * for the route
+     */
+    headers?: HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>);
+    /**
+     * more members for the route
+     */
+    body?: object | (() => object | PromiseLike<object>);
+    credentials?: RequestCredentials;
+    /**
+     * sends the requests to the route
+     */
+    fetch?: typeof fetch;
+    /**
+     * the messages in a page of history; 50 if absent
+     */
+    pageSize?: number;
+};
+export type ChatHelpers<Message extends UIMessage> = {
+    setMessages: (update: (messages: Message[]) => Message[]) => void;
+    sendMessage: () => Promise<void>;
+};
+export type SendOptions = ChatRequestOptions & {
+    trigger: string;
+    chatId: string;
+    messageId?: string;
+    messages: UIMessage[];
+    abortSignal?: AbortSignal;
+};
+/**
+ * @typedef {object} TransportOptions
+ * @property {string} [api] the route; `/api/chat` if absent
+ * @property {HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>)} [headers] for the route
+ * @property {object | (() => object | PromiseLike<object>)} [body] more members for the route
+ * @property {RequestCredentials} [credentials]
+ * @property {typeof fetch} [fetch] sends the requests to the route
+ * @property {number} [pageSize] the messages in a page of history; 50 if absent
+ */
+/**
+ * What the transport needs from the result of `useChat`.
+ * @template {UIMessage} Message
+ * @typedef {object} ChatHelpers
+ * @property {(update: (messages: Message[]) => Message[]) => void} setMessages
+ * @property {() => Promise<void>} sendMessage
+ */
+/**
+ * @typedef {ChatRequestOptions & {
+ *   trigger: string, chatId: string, messageId?: string, messages: UIMessage[],
+ *   abortSignal?: AbortSignal
+ * }} SendOptions
+ */
+/**
+ * The transport of one chat.
+ * @template {UIMessage} [Message=UIMessage]
+ * @implements {ChatTransport<Message>}
+ */
+export declare class StarciteChatTransport<Message extends UIMessage = UIMessage> implements ChatTransport<Message> {
+    #private;
+    id: string;
+    /**
+     * Sends no request.
+     * @param {Starcite} starcite @param {string} id @param {TransportOptions} [options]
+     */
+    constructor(starcite: Starcite, id: string, { api, pageSize, ...options }?: TransportOptions);
+    /** Whether the newest page of history has arrived. */
+    get isLoaded(): boolean;
+    /** Whether `loadOlder` would add messages. */
+    get hasOlder(): boolean;
+    /**
+     * Keeps the chat equal to the stored chat, until the returned function is called. Call it in an
+     * effect, which may run after every render.
+     * @param {ChatHelpers<Message>} chat @returns {() => void}
+     */
+    connect(chat: ChatHelpers<Message>): () => void;
+    /** Adds the previous page of history to the chat. */
+    loadOlder(): Promise<void>;
+    /** For `useChat`. `connect` resumes answers, so this only retries after a failure to read. */
+    reconnectToStream(): Promise<null>;
+    /**
+     * For `useChat`.
+     * @param {SendOptions} options @returns {Promise<ReadableStream<UIMessageChunk>>}
+     */
+    sendMessages(options: SendOptions): Promise<ReadableStream<UIMessageChunk>>;
+}

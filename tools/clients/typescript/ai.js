@@ -1,0 +1,6 @@
+/**
+ * Stores the chats of the AI SDK's `useChat`: `respond` in the route, and `StarciteChatTransport`
+ * in the page.
+ */
+export { respond } from "./ai-route.js"
+export { StarciteChatTransport } from "./ai-transport.js"

@@ -1,0 +1,153 @@
+// The route of `starcite/ai`, with requests as pages send them. `ai/` has the tests in a browser.
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { createUIMessageStream } from "ai"
+import { Transcript } from "../ai-transcript.js"
+import { respond } from "../ai.js"
+import { Starcite } from "../starcite.js"
+import { numbers, serve } from "./server.js"
+
+const server = await serve({ after })
+await server.ready()
+const starcite = new Starcite(server.url)
+
+const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
+const words = (...deltas) => [
+  { type: "text-start", id: "t" },
+  ...deltas.map(delta => ({ type: "text-delta", id: "t", delta })),
+  { type: "text-end", id: "t" },
+]
+const call = toolCallId => ({ type: "tool-input-available", toolCallId, toolName: "where", input: { n: 1 } })
+const streamOf = chunks => createUIMessageStream({ execute: ({ writer }) => chunks.forEach(writer.write) })
+const textsOf = messages => messages.map(({ parts }) => parts.map(part => part.text ?? part.state).join())
+const load = (id, count = Infinity) => Transcript.load(starcite.session(id), count)
+const stored = async (id, count) => textsOf((await load(id, count)).messages)
+
+/** Sends a request, and waits for the end of its answer. `output` is chunks or a function. */
+async function post(body, output = words("Because"), options = {}) {
+  const text = typeof body === "string" ? body : JSON.stringify(body)
+  const request = new Request("http://app/", { method: "POST", body: text })
+  const [result, answers] = [{ errors: [] }, []]
+  const generate = turn => {
+    result.messages = turn.messages
+    return Array.isArray(output) ? streamOf(output) : output(turn)
+  }
+  const hooks = { waitUntil: answer => answers.push(answer), onError: error => result.errors.push(error) }
+  const response = await respond(starcite, request, generate, { ...hooks, ...options })
+  await Promise.all(answers)
+  return { ...result, status: response.status, ...(await response.json()) }
+}
+
+/** The body with which a page continues the newest answer, after `change` to its last part. */
+async function continuation(id, change) {
+  const { message, seq } = (await load(id)).entries.at(-1)
+  Object.assign(message.parts.at(-1), change)
+  return { id, messages: [message], version: seq }
+}
+
+test("a message can return under its id with other content", async () => {
+  for (const text of ["Why?", "How?"]) {
+    assert.equal((await post({ id: "edit", messages: [question("q", text)] })).status, 202)
+  }
+  assert.deepEqual(await stored("edit"), ["How?", "Because"])
+
+  await post({ id: "tools", messages: [question("Why?")] }, [call("1")])
+  for (const chunks of [[call("2")], words("Because")]) {
+    const body = await continuation("tools", { state: "output-available", output: "here" })
+    assert.equal((await post(body, chunks)).status, 202)
+  }
+  assert.deepEqual(await stored("tools"), ["Why?", "output-available,output-available,Because"])
+})
+
+test("of many approvals one continues the answer, with the stored input", async () => {
+  const request = { type: "tool-approval-request", toolCallId: "1", approvalId: "a" }
+  await post({ id: "race", messages: [question("Go")] }, [call("1"), request])
+  const approval = { id: "a", approved: true }
+  const body = await continuation("race", { state: "approval-responded", approval, input: { n: 2 } })
+  const output = [{ type: "tool-output-available", toolCallId: "1", output: "done" }]
+  const results = await Promise.all(numbers(4).map(() => post(body, output)))
+  results.push(await post(body, output))
+  assert.deepEqual(results.map(({ status }) => status).sort(), [200, 200, 200, 200, 202])
+  const [part] = results.find(({ status }) => status === 202).messages.at(-1).parts
+  assert.deepEqual([part.state, part.input], ["approval-responded", { n: 1 }])
+})
+
+test("a new question carries the outputs that the page has not sent yet", async () => {
+  await post({ id: "late", messages: [question("Where?")] }, [call("1"), call("2")])
+  const { messages } = await continuation("late", { state: "output-available", output: "here" })
+  const result = await post({ id: "late", messages: [...messages, question("And?")] })
+  const history = ["Where?", "output-error,output-available", "And?"]
+  assert.deepEqual(textsOf(result.messages), history)
+  assert.deepEqual(await stored("late"), [...history, "Because"])
+})
+
+test("`last` limits the history, and an edit still finds an older message", async () => {
+  const id = "last"
+  for (const n of numbers(5)) await post({ id, messages: [question(`q${n}`)] }, words(`a${n}`))
+  const next = await post({ id, messages: [question("q5")] }, words("a5"), { last: 4 })
+  assert.deepEqual(textsOf(next.messages), ["q4", "a4", "q5"])
+  const edit = await post({ id, messageId: "q2", messages: [question("q2", "new")] }, [call("1")], { last: 3 })
+  assert.deepEqual(textsOf(edit.messages), ["q1", "a1", "new"])
+  const body = await continuation(id, { state: "output-error", errorText: "No" })
+  assert.deepEqual(textsOf((await post(body, [], { last: 1 })).messages), ["new", "output-error"])
+  assert.deepEqual(await stored(id), ["q0", "a0", "q1", "a1", "new", "output-error"])
+})
+
+test("pages of history skip replaced messages and thousands of chunks", async () => {
+  const id = "pages"
+  await post({ id, messages: [question("a")] }, words("first"))
+  for (const n of numbers(4)) await post({ id, messages: [question("b")] }, words(`try ${n}`))
+  await post({ id, messages: [question("c")] }, words(...numbers(10_500).map(() => "x")))
+  const transcript = await load(id, 1)
+  while (transcript.hasOlder) await transcript.loadOlder(1)
+  assert.deepEqual(textsOf(transcript.messages), ["a", "first", "b", "try 3", "c", "x".repeat(10_500)])
+})
+
+test("a fork that cuts through an answer keeps its start, and continues", async () => {
+  const { seq } = await post({ id: "source", messages: [question("a")] }, words("1 ", "2 ", "3"))
+  const fork = await starcite.session("source").fork({ seq: seq + 3 })
+  const transcript = await load(fork.id)
+  assert.deepEqual([transcript.activeAnswer, ...textsOf(transcript.messages)], [undefined, "a", "1 2 "])
+  await post({ id: fork.id, messages: [question("b")] })
+  assert.deepEqual(await stored(fork.id), ["a", "1 2 ", "b", "Because"])
+  assert.deepEqual(await stored("source"), ["a", "1 2 3"])
+})
+
+test("an error of the app's function fails the run, and keeps the question", async () => {
+  const failure = new Error("No key")
+  const { errors } = await post({ id: "throws", messages: [question("a")] }, () => Promise.reject(failure))
+  assert.deepEqual(errors, [failure])
+  assert.equal((await starcite.session("throws").events({ last: 1 })).events[0].payload.status, "failed")
+  assert.deepEqual(textsOf((await post({ id: "throws", messages: [question("b")] })).messages), ["a", "b"])
+})
+
+test("invalid requests are rejected with their cause, and change no message", async () => {
+  const id = "invalid"
+  await post({ id, messages: [question("a")] })
+  const { messages: [answer], version } = await continuation(id, {})
+  const cases = [
+    ["{", /not JSON/],
+    ["null", /`id`/],
+    [{ id: "..", messages: [question("b")] }, /`id`/],
+    [{ id }, /`messages` must be a list/],
+    [{ id, messages: [] }, /not UI messages/],
+    [{ id, messages: [{ ...question("b"), parts: [{ type: "text" }] }] }, /not UI messages.*0, parts, 0/],
+    [{ id, messages: [{ ...question("b"), role: "system" }] }, /system message/],
+    [{ id, messages: [question(answer.id)] }, /belongs to an answer/],
+    [{ id, messages: [answer] }, /`version`/],
+    [{ id, messages: [{ ...answer, id: "other" }], version }, /not the newest answer/],
+  ]
+  for (const [body, cause] of cases) {
+    const { status, error, message } = await post(body)
+    assert.deepEqual([status, error], [400, "invalid_chat_request"], message)
+    assert.match(message, cause)
+  }
+  const large = await post({ id, messages: [question("b", "x".repeat(8_000_000))] })
+  assert.deepEqual([large.status, large.error], [413, "payload_too_large"])
+  await assert.rejects(post({ id }, [], { last: 0 }), RangeError)
+  assert.deepEqual(await stored(id), ["a", "Because"])
+  assert.equal((await starcite.session(id).get()).run, undefined)
+
+  const { seq } = await starcite.session(id).append("ai.message", { text: "b" })
+  await assert.rejects(load(id), { code: "invalid_event", message: new RegExp(`Event ${seq} `) })
+})
