@@ -1,14 +1,16 @@
 //! Benchmarks of a Starcite server, its log and its disk.
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
-//! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`disk`], [`log`],
-//! [`cores`], [`restart`] and [`archive`] are the scenarios, and [`smoke`] runs all of them
-//! briefly. [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`],
-//! over a [`client`] for each connection to an [`address`], with the bytes of a [`request`].
-//! [`follow`] reads tails, [`server`] starts the server as a [`process`], [`relay`] slows an
-//! archive down, [`filler`] writes to one, [`null_disk`] stands below a shard without IO, [`hog`]
-//! uses CPU time, [`scratch`] creates temporary directories, [`leftovers`] cleans up after an
-//! interrupted run, [`report`] summarizes the results, and [`cpu`] measures other programs.
+//! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
+//! [`log`], [`cores`], [`restart`] and [`archive`] are the scenarios, and [`smoke`] runs all of
+//! them briefly.
+//!
+//! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
+//! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
+//! reads tails, [`server`] starts the server as a [`process`], [`relay`] slows an archive down,
+//! [`filler`] writes to one, [`null_disk`] stands below a shard without IO, [`hog`] uses CPU time,
+//! [`scratch`] creates temporary directories, [`leftovers`] cleans up after an interrupted run,
+//! [`report`] summarizes the results, and [`cpu`] measures other programs.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;
@@ -18,7 +20,8 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, disk, log, pipe, restart, smoke, tail, topics,
+    answers, append, archive, chats, cores, disk, footprint, log, pipe, restart, smoke, tail,
+    topics,
 };
 
 mod address;
@@ -86,6 +89,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Topics(options) => topics::run(options, common),
         Scenario::Pipe(options) => pipe::run(options, common),
         Scenario::Chats(options) => chats::run(options, common),
+        Scenario::Footprint(options) => footprint::run(options, common),
         Scenario::Disk(options) => disk::run(options, common),
         Scenario::Log(options) => log::run(options, common),
         Scenario::Cores(options) => cores::run(options, common),

@@ -54,6 +54,8 @@ pub(crate) enum Scenario {
     Pipe(Pipe),
     /// Measure lists of a user's chats, the end of a long chat, its forks, and deletions.
     Chats(Chats),
+    /// Measure the bytes that a token takes, and the reads of a chat with long answers.
+    Footprint(Footprint),
     /// Measure the device: one block written and synced at a time.
     Disk(Disk),
     /// Measure the log; if built with `--features raft-engine`, compare it with that log.
@@ -301,6 +303,54 @@ pub(crate) struct Chats {
     /// How often each list and page is read.
     #[arg(long, default_value = "2000")]
     pub(crate) requests: NonZeroU32,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Footprint {
+    /// The number of answers, each of 900 to 1,500 tokens; 0 to measure no sizes.
+    #[arg(long, default_value_t = 100)]
+    pub(crate) answers: usize,
+    /// The JSON of a token.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "ai-sdk,openai")]
+    pub(crate) form: Vec<Form>,
+    /// How the answers are written to Starcite.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "piped,single")]
+    pub(crate) writes: Vec<Writes>,
+    /// Store the same events in other installed programs.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PEER")]
+    pub(crate) beside: Vec<Store>,
+    /// The number of turns of the chat, each with an answer of 1,500 tokens; 0 to measure no reads.
+    #[arg(long, default_value_t = 40)]
+    pub(crate) turns: usize,
+    /// Another binary of Starcite, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Form {
+    /// A `text-delta` of the AI SDK.
+    AiSdk,
+    /// A chunk of OpenAI's Chat Completions, with its random `obfuscation`.
+    Openai,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Writes {
+    /// One answer after the other, each as one streamed append.
+    Piped,
+    /// All answers at once, with a request for each token.
+    Single,
+}
+
+/// A program that stores events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Store {
+    /// A stream of `redis-server` for each answer.
+    Redis,
+    /// A table of PostgreSQL with a row for each token, and its primary key. Without a system
+    /// installation, the server comes from PyPI, as it does for the tests.
+    Postgres,
 }
 
 #[derive(Debug, Clone, Args)]

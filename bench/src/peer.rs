@@ -1,4 +1,4 @@
-//! A program that `append` compares with ours: an installed server, started with its data in a
+//! A program that a scenario compares with ours: an installed server, started with its data in a
 //! scratch directory.
 
 use std::net::{SocketAddr, TcpStream};
@@ -18,7 +18,7 @@ pub(crate) struct PeerServer {
     pub(crate) address: SocketAddr,
     pub(crate) process: Process,
     /// The directory of its files.
-    _scratch: Scratch,
+    pub(crate) scratch: Scratch,
 }
 
 impl PeerServer {
@@ -41,6 +41,6 @@ impl PeerServer {
                 process
             }
         };
-        Ok(PeerServer { peer, address, process, _scratch: scratch })
+        Ok(PeerServer { peer, address, process, scratch })
     }
 }

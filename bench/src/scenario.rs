@@ -7,12 +7,17 @@ pub(crate) mod chats;
 mod contender;
 pub(crate) mod cores;
 pub(crate) mod disk;
+pub(crate) mod footprint;
 pub(crate) mod log;
+mod long_chat;
+pub(crate) mod model_output;
+mod other_stores;
 pub(crate) mod pipe;
 #[cfg(feature = "raft-engine")]
 mod raft_engine;
 pub(crate) mod restart;
 pub(crate) mod smoke;
+mod stored;
 pub(crate) mod tail;
 pub(crate) mod topics;
 

@@ -5,6 +5,7 @@ mod fake_server;
 mod follow;
 mod live;
 mod load;
+mod model_output;
 mod options;
 mod pace;
 mod plot;

@@ -239,7 +239,11 @@ pub(crate) fn append_events(
 }
 
 /// Runs a workload until it is complete.
-fn exhaust(target: &Target, clients: usize, work: impl Workload) -> Result<LoadResult, String> {
+pub(crate) fn exhaust(
+    target: &Target,
+    clients: usize,
+    work: impl Workload,
+) -> Result<LoadResult, String> {
     let plan = Plan {
         address: target.address,
         pace: Pace::Closed,

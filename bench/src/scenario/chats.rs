@@ -1,18 +1,14 @@
 //! The `chats` scenario: what a chat product asks for beside appends. A user's newest chats among
 //! those of many users, the end of a long chat, a fork of it, and deletions.
 
-use std::io::Write as _;
 use std::time::Instant;
 
-use net::ClientStream;
-
-use crate::address::Address;
+use crate::client::blocking;
 use crate::hog::Hogs;
 use crate::options::{Chats, Common};
 use crate::report::{Figure, Latencies, Report};
 use crate::request::Target;
 use crate::scenario::{Under, describe, mebibytes, rounds};
-use crate::server::reply;
 use crate::workload::{append_events, create_for_users, delete_sessions};
 
 /// Chats of each user.
@@ -65,18 +61,18 @@ fn measure(options: &Chats, target: &Target, users: usize) -> Result<Vec<Figure>
     for number in 0..options.requests.get() as usize {
         let user = number * 7919 % users;
         let list = format!("/v1/sessions?metadata.user={user}&order=recent&limit=20");
-        client.ask(&mut lists, 200, "GET", &list, "")?;
-        client.ask(&mut pages, 200, "GET", &format!("{long}/events?last=20"), "")?;
+        client.ask(&mut lists, "GET", &list, "")?;
+        client.ask(&mut pages, "GET", &format!("{long}/events?last=20"), "")?;
     }
     let [mut forks, mut copies, mut fork_pages, mut deletions] =
         std::array::from_fn(|_| Latencies::default());
     for _ in 0..FORKS {
         let fork = client.fork(&mut forks, "")?;
-        client.ask(&mut fork_pages, 200, "GET", &format!("{fork}/events?last=20"), "")?;
-        client.ask(&mut deletions, 200, "DELETE", &fork, "")?;
+        client.ask(&mut fork_pages, "GET", &format!("{fork}/events?last=20"), "")?;
+        client.ask(&mut deletions, "DELETE", &fork, "")?;
     }
     let copy = client.fork(&mut copies, &format!(r#""id":"{}-copy","#, target.prefix))?;
-    client.ask(&mut deletions, 200, "DELETE", &copy, "")?;
+    client.ask(&mut deletions, "DELETE", &copy, "")?;
     let all = [
         ("newest chats of a user ", lists),
         ("newest events ", pages),
@@ -94,27 +90,27 @@ fn delete_forked(target: &Target) -> Result<Vec<Figure>, String> {
     let (id, mut others, mut reuse) =
         (target.session(0), Latencies::default(), Latencies::default());
     let fork = client.fork(&mut others, "")?;
-    client.ask(&mut others, 200, "DELETE", &format!("/v1/sessions/{id}"), "")?;
-    client.ask(&mut reuse, 201, "POST", "/v1/sessions", &format!(r#"{{"id":"{id}"}}"#))?;
-    client.ask(&mut others, 200, "DELETE", &fork, "")?;
+    client.ask(&mut others, "DELETE", &format!("/v1/sessions/{id}"), "")?;
+    client.ask(&mut reuse, "POST", "/v1/sessions", &format!(r#"{{"id":"{id}"}}"#))?;
+    client.ask(&mut others, "DELETE", &fork, "")?;
     Ok(reuse.figures("id of a forked chat used again ").into_iter().take(1).collect())
 }
 
 /// A connection that asks one thing after the other.
 struct Client<'a> {
-    stream: ClientStream,
+    connection: blocking::Client,
     target: &'a Target,
 }
 
 impl Client<'_> {
     fn connect(target: &Target) -> Result<Client<'_>, String> {
-        Ok(Client { stream: target.address.connect().map_err(|it| it.to_string())?, target })
+        Ok(Client { connection: blocking::Client::connect(target.address)?, target })
     }
 
     /// Forks the long chat, with more members in the request. Returns the path of the fork.
     fn fork(&mut self, latencies: &mut Latencies, members: &str) -> Result<String, String> {
         let body = format!(r#"{{{members}"fork":{{"session":"{}"}}}}"#, self.target.session(0));
-        let row = self.ask(latencies, 201, "POST", "/v1/sessions", &body)?;
+        let row = self.ask(latencies, "POST", "/v1/sessions", &body)?;
         let row: serde_json::Value = serde_json::from_slice(&row).map_err(|it| it.to_string())?;
         Ok(format!("/v1/sessions/{}", row["id"].as_str().ok_or("a fork has no id")?))
     }
@@ -122,21 +118,14 @@ impl Client<'_> {
     fn ask(
         &mut self,
         latencies: &mut Latencies,
-        wanted: u16,
         method: &str,
         path: &str,
         body: &str,
     ) -> Result<Vec<u8>, String> {
-        let address: Address = self.target.address;
         let request = self.target.request(&format!("{method} {path}"), body);
         let began = Instant::now();
-        self.stream.write_all(&request).map_err(|error| format!("{address}: {error}"))?;
-        let (status, answer) = reply(&mut self.stream, address)?;
+        let response = self.connection.send(&request)?;
         latencies.record(began.elapsed());
-        if status != wanted {
-            let answer = String::from_utf8_lossy(&answer);
-            return Err(format!("{method} {path}: {status} {answer}"));
-        }
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -3,12 +3,12 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Answers, Api, Append, Archive, Chats, Common, Cores, Disk, Log, Pipe, Restart, Tail, Topics,
-    Way, Where,
+    Answers, Api, Append, Archive, Chats, Common, Cores, Disk, Footprint, Form, Log, Pipe, Restart,
+    Tail, Topics, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, disk, log, pipe, restart, tail, topics,
+    answers, append, archive, chats, cores, disk, footprint, log, pipe, restart, tail, topics,
 };
 
 /// The length of a round in seconds.
@@ -44,6 +44,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     run(idle_topics(&common))?;
     run(pipes(&common))?;
     run(some_chats(&common))?;
+    run(footprint::run(&footprint_options(), &common))?;
     run(restarts(&common))?;
     run(archives(&common))?;
     Ok(sound)
@@ -155,6 +156,11 @@ pub(crate) fn some_chats(common: &Common) -> Result<Report, String> {
         requests: number(50),
     };
     chats::run(&options, common)
+}
+
+pub(crate) fn footprint_options() -> Footprint {
+    let (form, writes) = (vec![Form::Openai], vec![Writes::Piped]);
+    Footprint { answers: 1, form, writes, beside: Vec::new(), turns: 1, versus: None }
 }
 
 pub(crate) fn restarts(common: &Common) -> Result<Report, String> {

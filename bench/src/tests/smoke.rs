@@ -1,9 +1,9 @@
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-use crate::options::{Answers, Common, Way};
+use crate::options::{Answers, Common, Footprint, Store, Way, Writes};
 use crate::report::Report;
-use crate::scenario::{answers, smoke};
+use crate::scenario::{answers, footprint, smoke};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -85,7 +85,7 @@ fn everything_runs_against_the_server_where_it_is_built() {
     });
     assert!(sound.unwrap());
     let before = ["answers", "disk", "log", "cores", "append", "append"];
-    let after = ["tail", "topics", "pipe", "chats", "restart", "archive"];
+    let after = ["tail", "topics", "pipe", "chats", "footprint", "restart", "archive"];
     assert_eq!(scenarios, [&before[..], &after[..]].concat());
 }
 
@@ -102,6 +102,26 @@ fn every_token_arrives_once_and_in_order_through_the_death_of_a_leader() {
     has(&report, case, &["p99", "longest gap", "server cpu/token", "server memory peak"]);
     assert_eq!(report.median(case, "tokens"), Some(120.0));
     assert!(Some(1.0) <= report.median(case, "reconnections"), "{}", report.table());
+}
+
+#[test]
+fn single_appends_are_measured_beside_a_table() {
+    services::needs("PostgreSQL");
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let (writes, beside) = (vec![Writes::Single], vec![Store::Postgres]);
+    let options = Footprint { writes, beside, turns: 0, ..smoke::footprint_options() };
+    let report = footprint::run(&options, &common(Some(server))).unwrap();
+    let figures = [
+        ("OpenAI, Starcite, single appends", "chunks/token"),
+        ("OpenAI, PostgreSQL", "table/token"),
+        ("OpenAI, PostgreSQL", "log (WAL)/token"),
+    ];
+    for (case, figure) in figures {
+        assert!(Some(5.0) < report.median(case, figure), "{figure} in\n{}", report.table());
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Declares that the test needs more than Rust, so it belongs to `cargo xtask full`. In a smaller
 /// tier the test ends here, and the gate counts it as skipped.
@@ -52,12 +52,15 @@ pub fn lock(name: &str) -> File {
     lock
 }
 
-/// The directory for locks and installed packages, in cargo's build directory.
+/// The directory for locks and installed packages, in cargo's build directory, or beside a program
+/// that is no test.
 pub(crate) fn directory() -> PathBuf {
-    // The test's binary is in `PROFILE/deps`.
+    // A test's binary is in `PROFILE/deps`.
     let binary = env::current_exe().expect("a process knows its binary");
-    let build = binary.ancestors().nth(3).map_or_else(env::temp_dir, Path::to_owned);
-    let directory = build.join("services");
+    let deps = binary.parent().filter(|parent| parent.ends_with("deps"));
+    let build = deps.and_then(|deps| deps.ancestors().nth(2));
+    let directory =
+        build.map_or_else(|| binary.with_file_name("services"), |it| it.join("services"));
     fs::create_dir_all(&directory).expect("the build directory can be written");
     directory
 }
