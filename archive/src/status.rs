@@ -128,12 +128,12 @@ impl StatusBoard {
         if !failed || !inner.errors.is_empty() {
             return;
         }
-        let away = inner.status.since.elapsed().unwrap_or_default();
+        let outage = inner.status.since.elapsed().unwrap_or_default();
         inner.status.since = SystemTime::now();
         metrics::gauge!(Metric::ArchiveUp.name()).set(1.0);
         tracing::info!(
             archive = inner.status.place,
-            away_seconds = away.as_secs(),
+            away_seconds = outage.as_secs(),
             "archive is available again"
         );
     }

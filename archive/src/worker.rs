@@ -242,7 +242,7 @@ impl Worker {
             let some = self.attempts(ArchiveOperation::Read, read).await?;
             found.extend(some.into_iter().filter(|line| next <= line.seq));
             match found.last().map(|line| line.seq.next()) {
-                Some(behind) if next < behind && behind <= last => next = behind,
+                Some(after) if next < after && after <= last => next = after,
                 Some(_) | None => return Ok(found),
             }
         }

@@ -278,7 +278,7 @@ impl Socket {
                     }
                     Payload::Text(json) => frame.push(json),
                 }
-                frame.push(Bytes::from_static(envelope.behind.as_bytes()));
+                frame.push(Bytes::from_static(envelope.after.as_bytes()));
                 self.speaker = Some(id);
             }
             TopicOutput::Failed => self.end(id, "phx_error", TailClosed::Unreadable),

@@ -55,7 +55,7 @@ fn below_root(path: &str) -> Option<&str> {
     ROOTS.iter().find_map(|root| path.strip_prefix(root)).filter(|rest| !rest.is_empty())
 }
 
-/// What a path has behind the segment that the protocol keeps for subscriptions; `None` for the
+/// What a path has after the segment that the protocol keeps for subscriptions; `None` for the
 /// path of a stream.
 pub(crate) fn control_path(path: &str) -> Option<&str> {
     let below = below_root(path)?;
@@ -63,7 +63,7 @@ pub(crate) fn control_path(path: &str) -> Option<&str> {
     (first == RESERVED).then_some(rest)
 }
 
-/// The session behind the path of a stream.
+/// The session that the path of a stream names.
 ///
 /// # Errors
 /// `InvalidSessionId`.

@@ -70,13 +70,13 @@ impl<'a> Iterator for Parts<'a> {
             if !(1..=3).contains(&digits) {
                 return None;
             }
-            let (number, behind) = rest.split_at_checked(digits)?;
+            let (number, after) = rest.split_at_checked(digits)?;
             length = number.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
-            rest = behind;
+            rest = after;
         }
-        let (content, behind) = rest.split_at_checked(length)?;
-        let whole = &self.0[..self.0.len() - behind.len()];
-        self.0 = behind;
+        let (content, after) = rest.split_at_checked(length)?;
+        let whole = &self.0[..self.0.len() - after.len()];
+        self.0 = after;
         Some(Part { tag, content, whole })
     }
 }

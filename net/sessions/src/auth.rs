@@ -58,7 +58,7 @@ pub use model::claims::Scope;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     /// Not at all: the server takes no tokens.
-    Anybody,
+    Anonymous,
     /// By a token of an issuer (JWT).
     Issuer,
     /// By a token that this server signed.
@@ -100,10 +100,10 @@ impl Caller {
     }
 
     /// The caller of every request on a server without tokens.
-    fn anybody(refusals: &Rc<Refusals>) -> Caller {
+    fn anonymous(refusals: &Rc<Refusals>) -> Caller {
         Caller {
             identity: Identity::service(),
-            source: Source::Anybody,
+            source: Source::Anonymous,
             role: Role::Service,
             scopes: Scope::ALL.to_vec(),
             only: Vec::new(),
@@ -118,7 +118,7 @@ impl Caller {
     /// The caller with the key of the older APIs, which have no tenants and no scopes. Requests for
     /// sessions refuse this caller.
     fn with_key(refusals: &Rc<Refusals>) -> Caller {
-        Caller { scopes: Vec::new(), ..Caller::anybody(refusals) }
+        Caller { scopes: Vec::new(), ..Caller::anonymous(refusals) }
     }
 
     /// The caller of an issuer's token.
@@ -143,7 +143,7 @@ impl Caller {
             expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(claims.expires_at)),
             identity: Identity::proven(claims.principal),
             token,
-            ..Caller::anybody(refusals)
+            ..Caller::anonymous(refusals)
         }
     }
 
@@ -159,7 +159,7 @@ impl Caller {
             expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(grant.exp)),
             identity: Identity::proven(principal),
             token,
-            ..Caller::anybody(refusals)
+            ..Caller::anonymous(refusals)
         }
     }
 
@@ -176,7 +176,7 @@ impl Caller {
     /// The kind of its token, as audit lines name it; `None` without a token.
     pub(crate) fn token_kind(&self) -> Option<&'static str> {
         match self.source {
-            Source::Anybody => None,
+            Source::Anonymous => None,
             Source::Issuer => Some("jwt"),
             Source::Server => Some("issued_token"),
         }

@@ -40,7 +40,7 @@ pub fn sessions(
     out.extend_from_slice(b"{\"sessions\":[");
     let (mut passed, mut is_first) = (0, true);
     for row in rows {
-        // The page goes on behind a session that no client sees.
+        // The page continues after a session that no client sees.
         if is_private(row.id.as_str()) || row.is_unfinished_copy() {
             passed += 1;
             continue;

@@ -279,7 +279,7 @@ pub fn includes_last_event(params: &Params, limit: u32) -> Result<bool, Problem>
     Ok(true)
 }
 
-/// Where a list by activity goes on behind a session.
+/// Where a list by activity continues after a session.
 pub(crate) fn write_place(last: &SessionRow) -> String {
     format!("{}.{}", last.active_at().0, last.id)
 }
@@ -336,7 +336,7 @@ fn one_place(params: &Params, places: &[&str]) -> Result<(), Problem> {
 /// Where a tail begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// Behind this seq.
+    /// After this seq.
     After(Seq),
     /// So many events before the end.
     Last(u32),

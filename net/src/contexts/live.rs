@@ -39,7 +39,7 @@ pub(crate) struct Live {
     /// Notices to be returned next.
     notices: VecDeque<Notice>,
     /// Notices to be returned after the messages that are being read.
-    behind: VecDeque<Notice>,
+    pending: VecDeque<Notice>,
     /// A read of missed messages, up to a seq.
     reading: Option<(Reading, Seq)>,
     watch: Result<Tail, Opening>,
@@ -67,7 +67,7 @@ impl Live {
             version,
             reported: None,
             notices: VecDeque::new(),
-            behind: VecDeque::new(),
+            pending: VecDeque::new(),
             reading: None,
         })
     }
@@ -90,7 +90,7 @@ impl Live {
                 }
                 continue;
             }
-            if let Some(notice) = self.behind.pop_front() {
+            if let Some(notice) = self.pending.pop_front() {
                 return Poll::Ready(Ok(notice));
             }
             match &mut self.watch {
@@ -144,10 +144,10 @@ impl Live {
             self.read_up_to(now.last_seq);
         }
         if compactions(reported) < compactions(now) {
-            self.behind.push_back(Notice::Compacted(now));
+            self.pending.push_back(Notice::Compacted(now));
         }
         if now.tombstoned && !reported.tombstoned {
-            self.behind.push_back(Notice::Tombstoned(now));
+            self.pending.push_back(Notice::Tombstoned(now));
         }
     }
 

@@ -151,8 +151,8 @@ impl Encoding {
 fn pieces(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     std::iter::from_fn(move || {
-        let (piece, behind) = rest.split_at(piece_end(rest));
-        rest = behind;
+        let (piece, after) = rest.split_at(piece_end(rest));
+        rest = after;
         (!piece.is_empty()).then_some(piece)
     })
 }

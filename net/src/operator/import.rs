@@ -131,8 +131,8 @@ async fn import_part(gateway: &Gateway, mut with: ImportWith) -> Result<Imported
             // Another import has added events after this part: this one must not end the import
             // here.
             let is_opening = part.first == 1 && part.made.is_some();
-            let is_behind = part.is_last || (part.events.is_empty() && !is_opening);
-            return if is_behind { Err(refusal) } else { Ok(Imported::Known) };
+            let is_after_events = part.is_last || (part.events.is_empty() && !is_opening);
+            return if is_after_events { Err(refusal) } else { Ok(Imported::Known) };
         }
         let known = part.events.len() - usize::try_from(missing).expect("it has no more events");
         part.events.drain(..known);

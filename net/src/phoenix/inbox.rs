@@ -52,8 +52,8 @@ impl Inbox {
             return self.came.push_back(Came { message, due: None });
         };
         let own = events.iter().position(|event| self.is_own(event)).unwrap_or(events.len());
-        let behind = events.split_off(own);
-        for (events, due) in [(events, None), (behind, Some(Instant::now() + EVENT_DELAY))] {
+        let delayed = events.split_off(own);
+        for (events, due) in [(events, None), (delayed, Some(Instant::now() + EVENT_DELAY))] {
             if !events.is_empty() {
                 let message = Some(TailMessage::Events { events, replay: false });
                 self.came.push_back(Came { message, due });

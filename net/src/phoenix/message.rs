@@ -36,7 +36,7 @@ pub(crate) struct Message<'a> {
 #[derive(Debug)]
 pub(crate) struct Envelope {
     pub(crate) before: String,
-    pub(crate) behind: &'static str,
+    pub(crate) after: &'static str,
 }
 
 #[derive(Deserialize)]
@@ -119,13 +119,13 @@ impl Format {
         match self {
             Format::Arrays => Envelope {
                 before: format!("[{join_ref},{reference},{topic},\"{event}\","),
-                behind: "]",
+                after: "]",
             },
             Format::Objects => Envelope {
                 before: format!(
                     "{{\"topic\":{topic},\"event\":\"{event}\",\"ref\":{reference},\"payload\":"
                 ),
-                behind: "}",
+                after: "}",
             },
         }
     }
@@ -138,9 +138,9 @@ impl Format {
         event: &str,
         payload: &str,
     ) -> String {
-        let Envelope { mut before, behind } = self.envelope(join_ref, reference, topic, event);
+        let Envelope { mut before, after } = self.envelope(join_ref, reference, topic, event);
         before.push_str(payload);
-        before.push_str(behind);
+        before.push_str(after);
         before
     }
 }

@@ -39,7 +39,7 @@ struct Beginning {
     source: SessionId,
     /// `None` for the present end of the source.
     offset: Option<Position>,
-    /// Messages of a JSON stream, or bytes of the next message, behind the offset.
+    /// Messages of a JSON stream, or bytes of the next message, after the offset.
     further: u64,
 }
 
@@ -80,7 +80,7 @@ impl Beginning {
 struct Source {
     row: Box<SessionRow>,
     fork: StreamFork,
-    /// The bytes that the fork has of the message behind `fork.seq`.
+    /// The bytes that the fork has of the message after `fork.seq`.
     part: Vec<u8>,
 }
 

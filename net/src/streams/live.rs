@@ -46,7 +46,7 @@ pub(super) struct MessageStream {
 }
 
 impl MessageStream {
-    /// `tail` is `None` if the stream is closed, and has nothing behind `from`.
+    /// `tail` is `None` if the stream is closed, and has nothing after `from`.
     pub(super) fn new(
         client: &Client<'_>,
         tail: Option<Tail>,

@@ -200,7 +200,7 @@ impl Stream<'_> {
         }
     }
 
-    /// Follows the stream; `None` if it is closed, and has nothing behind the offset.
+    /// Follows the stream; `None` if it is closed, and has nothing after the offset.
     async fn follow(&self, life: &Life, from: Seq) -> Result<Option<Tail>, Problem> {
         match self.client.follow(life, from).await {
             Err(problem) if problem.code() == Code::SessionClosed => Ok(None),

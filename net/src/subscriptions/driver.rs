@@ -5,7 +5,7 @@
 //! It knows nothing that it could not find out again. After a start, and once this node leads
 //! another group, it looks at the streams of the subscriptions there. Two nodes may both believe
 //! for a moment that they lead. Only one of them can begin a wake, since that is stored before
-//! anybody is told.
+//! a worker is notified.
 //!
 //! On a node without subscriptions it asks the node's own shards once a second whether there are
 //! any, and watches nothing.

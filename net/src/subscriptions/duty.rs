@@ -300,7 +300,7 @@ impl Driver {
         record: &Record,
         fresh: &[(Box<str>, u64)],
     ) -> Result<Option<Effect>, Problem> {
-        // A replica that is behind has not told of all messages.
+        // A lagging replica has not reported all messages.
         let is_settled =
             driven.is_complete.get() && self.shared.gateway.readiness() == Readiness::Ready;
         let taken = fresh.iter().map(|(_, from)| *from);

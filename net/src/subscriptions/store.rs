@@ -26,7 +26,7 @@ use sessions::{Shared, system, unexpected};
 
 use super::state::{Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
-/// What the ids of these sessions begin with, behind [`SUBSCRIPTION_STATE`].
+/// What the ids of these sessions begin with, after [`SUBSCRIPTION_STATE`].
 const FOLDER: &str = "subscriptions/";
 /// The member of their metadata by which lists find them, and its value.
 const MARK: (&str, &str) = ("durable_streams", "subscription");

@@ -28,7 +28,7 @@ fn is_of(schema: &Value, name: &str) -> bool {
 
 /// Checks for what client generators for Go, TypeScript, Java and others cannot handle.
 #[test]
-fn clients_can_be_made_of_the_description() {
+fn clients_can_be_generated_from_the_description() {
     let document: Value = serde_json::from_slice(&description()).expect("it is JSON");
     let schemas = document["components"]["schemas"].as_object().expect("there are schemas");
     for (name, schema) in schemas {

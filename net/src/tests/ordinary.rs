@@ -42,7 +42,7 @@ fn a_page_that_is_closed_makes_room_for_the_next() {
 }
 
 #[test]
-fn a_reader_that_has_said_all_goes_on_reading() {
+fn a_reader_that_half_closes_keeps_reading() {
     let server = Server::start();
     assert_eq!(server.ask("POST", "/v1/sessions", r#"{"id":"s"}"#).status, 201);
     let mut reader = browse(&server);

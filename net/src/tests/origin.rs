@@ -31,7 +31,7 @@ fn pages_of_this_machine_are_distinguished_from_others() {
 }
 
 #[test]
-fn a_server_for_one_machine_answers_its_pages_only() {
+fn a_local_server_serves_only_local_pages() {
     let server = Server::special(Special { local_only: true, ..Special::default() });
     let ask = |headers: &str| {
         let mut client = server.connect();

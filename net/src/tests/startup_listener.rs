@@ -26,7 +26,7 @@ fn a_starting_server_lives_and_is_not_ready() {
     let (public, ops) = (free_address(), free_address());
     let token = Secret::new(*b"0123");
     let progress = StartProgress::default();
-    progress.wait_for("a cluster: b is away".to_owned());
+    progress.wait_for("a cluster: b is unavailable".to_owned());
     let node =
         StartingNode { name: "a".to_owned(), is_router: false, groups: 256, token, progress };
     let listener = StartupListener::open([(public, None), (ops, None)], node).expect("it listens");
@@ -39,7 +39,7 @@ fn a_starting_server_lives_and_is_not_ready() {
         let ready = ask(address, "GET /health/ready?x=1 HTTP/1.1\r\nhost: a\r\n\r\n");
         assert!(ready.starts_with("HTTP/1.1 503 Service Unavailable\r\n"), "{ready}");
         assert!(ready.contains("\"reason\":\"raft_sync\"") && ready.contains("startup_sync"));
-        assert!(ready.contains("\"waits_for\":\"a cluster: b is away\""), "{ready}");
+        assert!(ready.contains("\"waits_for\":\"a cluster: b is unavailable\""), "{ready}");
         let status = |token: &str| {
             let head = "GET /ops/status HTTP/1.1\r\nX-Starcite-Ops-Token:";
             ask(address, &format!("{head} {token}\r\n\r\n"))
@@ -49,7 +49,7 @@ fn a_starting_server_lives_and_is_not_ready() {
         let overview =
             ask(address, "GET /ops/overview HTTP/1.1\r\nx-starcite-ops-token: 0123\r\n\r\n");
         assert!(overview.contains("\"verdict\":\"starting\""), "{overview}");
-        assert!(overview.contains("a is starting and waits for a cluster: b is away"));
+        assert!(overview.contains("a is starting and waits for a cluster: b is unavailable"));
         let refusal = ask(address, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
         assert_eq!(refusal.as_bytes(), http::http2::preface::REFUSAL);
         let head = ask(address, "HEAD /health/ready HTTP/1.1\r\nhost: a\r\n\r\n");

@@ -212,7 +212,7 @@ fn handshakes_count_as_connections_and_end() {
 }
 
 #[test]
-fn a_client_that_asks_nothing_is_let_go() {
+fn a_client_without_requests_is_disconnected() {
     let files = Files::new();
     let (tls, idle) = (Some(files.load()), Duration::from_millis(200));
     let server = Server::special(Special { idle, tls, ..Special::default() });
@@ -258,7 +258,7 @@ fn a_renewed_certificate_is_shown_and_a_broken_one_is_not() {
 }
 
 #[test]
-fn a_server_that_starts_answers_in_tls() {
+fn a_starting_server_responds_over_tls() {
     let files = Files::new();
     let address = {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -106,7 +106,7 @@ fn a_chunked_body_is_a_body() {
 }
 
 #[test]
-fn pipelined_requests_are_answered_in_order() {
+fn pipelined_requests_get_responses_in_order() {
     let server = Server::start();
     let mut client = server.connect();
     let bodies = ["1", "2", "3", "4"].map(|id| format!("{{\"id\":\"{id}\"}}"));
@@ -251,7 +251,7 @@ fn a_stop_lets_requests_finish_and_idle_connections_go() {
 }
 
 #[test]
-fn a_client_that_has_said_all_gets_its_answer() {
+fn a_client_that_half_closes_gets_its_response() {
     let server = Server::start();
     let mut client = server.connect();
     client
@@ -273,7 +273,7 @@ fn an_idle_connection_ends_after_what_is_set() {
 }
 
 #[test]
-fn a_stop_answers_clients_that_have_just_connected() {
+fn a_stop_serves_clients_that_have_just_connected() {
     let server = Server::start();
     let mut idle = server.connect();
     assert_eq!(idle.ask("GET", "/health/live", "").status, 200);

@@ -59,7 +59,7 @@ fn shows(list: &List, row: &SessionRow) -> bool {
         Visibility::Hidden => row.hidden,
         Visibility::All | Visibility::WithExpired => true,
     };
-    let is_behind = match &list.order {
+    let is_after_cursor = match &list.order {
         ListOrder::Recent(Some(place)) => place.is_before(row.active_at(), row.id.as_str()),
         ListOrder::Recent(None) => true,
         ListOrder::ById => list.cursor.as_deref().is_none_or(|cursor| cursor < row.id.as_str()),
@@ -68,5 +68,5 @@ fn shows(list: &List, row: &SessionRow) -> bool {
         .forked_from
         .as_ref()
         .is_none_or(|origin| row.forked_from.as_ref().is_some_and(|from| from.session == *origin));
-    visible && is_behind && is_fork && has_members(&row.metadata, &list.metadata)
+    visible && is_after_cursor && is_fork && has_members(&row.metadata, &list.metadata)
 }

@@ -92,7 +92,7 @@ impl Auth {
 #[derive(Debug)]
 pub struct Gate {
     auth: Auth,
-    anybody: Rc<Caller>,
+    anonymous: Rc<Caller>,
     key_holder: Rc<Caller>,
     known: RefCell<Recent<Digest, Known>>,
     refusals: Rc<Refusals>,
@@ -112,11 +112,11 @@ struct Known {
 impl Gate {
     pub fn new(auth: Auth) -> Gate {
         let refusals = Rc::new(Refusals::new());
-        let mut anybody = Caller::anybody(&refusals);
-        anybody.bound(auth.rates.as_ref());
+        let mut anonymous = Caller::anonymous(&refusals);
+        anonymous.bound(auth.rates.as_ref());
         let key_holder = Rc::new(Caller::with_key(&refusals));
-        let (anybody, known) = (Rc::new(anybody), RefCell::new(Recent::new(TOKENS_PER_CORE)));
-        Gate { auth, anybody, key_holder, known, refusals }
+        let (anonymous, known) = (Rc::new(anonymous), RefCell::new(Recent::new(TOKENS_PER_CORE)));
+        Gate { auth, anonymous, key_holder, known, refusals }
     }
 
     /// Whether callers need a token.
@@ -157,7 +157,7 @@ impl Gate {
 
     async fn caller(&self, head: &Head<'_>) -> Result<Rc<Caller>, Problem> {
         let Some(Tokens { keys, .. }) = &self.auth.tokens else {
-            return Ok(Rc::clone(&self.anybody));
+            return Ok(Rc::clone(&self.anonymous));
         };
         let token = head.token()?.ok_or(Challenge::Missing)?;
         let hash = *blake3::hash(token.as_bytes()).as_bytes();

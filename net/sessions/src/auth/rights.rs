@@ -92,7 +92,7 @@ impl Caller {
     /// # Errors
     /// `Forbidden` for a caller with a token.
     pub fn may_use_contexts(&self) -> Result<(), Code> {
-        if self.source == Source::Anybody { Ok(()) } else { Err(Code::Forbidden) }
+        if self.source == Source::Anonymous { Ok(()) } else { Err(Code::Forbidden) }
     }
 
     /// Checks that the caller may have tokens issued.
@@ -102,7 +102,7 @@ impl Caller {
     pub(super) fn may_issue(&self) -> Result<(), Problem> {
         let because = |code, cause: &str| Err(Problem::because(code, cause));
         match self.source {
-            Source::Anybody => Ok(()),
+            Source::Anonymous => Ok(()),
             Source::Server => {
                 Err(Challenge::Invalid("A token that was issued here issues no others".into())
                     .into())

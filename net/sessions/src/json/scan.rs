@@ -140,7 +140,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// A number behind its sign.
+    /// A number after its sign.
     fn number(&mut self, first: u8) -> Option<()> {
         match first {
             b'0' if self.rest.first().is_some_and(u8::is_ascii_digit) => return None,
@@ -230,11 +230,11 @@ fn plain_bytes(text: &[u8]) -> usize {
     text.len() - rest.len() + last
 }
 
-/// The highest bit of each special byte among eight. Bits behind the lowest one may be wrong.
+/// The highest bit of each special byte among eight. Bits above the lowest one may be wrong.
 fn specials(bytes: u64) -> u64 {
     const ONES: u64 = u64::MAX / 255;
     const HIGHEST: u64 = ONES << 7;
-    // A byte below `least` borrows from the one behind it.
+    // A byte below `least` borrows from the next byte.
     let below = |bytes: u64, least: u8| bytes.wrapping_sub(ONES * u64::from(least)) & !bytes;
     let is = |other: u8| below(bytes ^ (ONES * u64::from(other)), 1);
     (below(bytes, b' ') | is(b'"') | is(b'\\')) & HIGHEST

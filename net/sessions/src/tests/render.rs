@@ -80,7 +80,7 @@ fn a_page_names_the_next_cursor_only_if_more_follows() {
 }
 
 #[test]
-fn an_append_answers_with_places() {
+fn an_append_returns_its_positions() {
     let place = Appended { seq: Seq(7), last_seq: Seq(9), deduped: true, archived_seq: Seq(5) };
     check(
         &render::appended(&place, false),
@@ -89,7 +89,7 @@ fn an_append_answers_with_places() {
 }
 
 #[test]
-fn a_page_of_events_says_where_to_go_on() {
+fn a_page_of_events_has_a_next_cursor() {
     let event = |seq| Event { seq: Seq(seq), json: format!("{{\"seq\":{seq}}}").into() };
     let page = |events, next_cursor, previous_cursor| {
         joined(render::events(&Page { events, last_seq: Seq(5), next_cursor, previous_cursor }))

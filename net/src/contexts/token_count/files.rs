@@ -14,8 +14,8 @@ pub(super) fn take_out(part: &str) -> (Cow<'_, str>, u64) {
     }
     let (mut without, mut files, mut rest) = (String::new(), 0, part);
     while let Some(quote) = rest.find('"') {
-        let (before, behind) = rest.split_at(quote + 1);
-        let (text, behind) = behind.split_at(string_end(behind));
+        let (before, after) = rest.split_at(quote + 1);
+        let (text, after) = after.split_at(string_end(after));
         without.push_str(before);
         if is_data_url(text) || is_base64(text) {
             files += 1;
@@ -23,9 +23,9 @@ pub(super) fn take_out(part: &str) -> (Cow<'_, str>, u64) {
             without.push_str(text);
         }
         // The closing quote.
-        let (quote, behind) = behind.split_at(1);
+        let (quote, after) = after.split_at(1);
         without.push_str(quote);
-        rest = behind;
+        rest = after;
     }
     without.push_str(rest);
     (without.into(), files)

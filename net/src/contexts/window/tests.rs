@@ -26,7 +26,7 @@ fn check(call: &str, result: &str) {
 }
 
 #[test]
-fn results_are_shown_behind_their_calls() {
+fn results_are_shown_after_their_calls() {
     for (call, result) in [
         (r#"{"type":"tool_call","name":"a"}"#, r#"{"type":"tool_result","name":"a","text":"5"}"#),
         (r#"{"type":"tool_call","id":"c1"}"#, r#"{"type":"tool_result","id":"r","call_id":"c1"}"#),

@@ -11,7 +11,7 @@ fn read(payload: &Value) -> Value {
 }
 
 #[test]
-fn an_item_gets_what_a_model_asks_for_and_nothing_else() {
+fn an_item_gets_only_the_fields_that_a_model_requires() {
     let id = "msg_00000000000000ab7";
     let cases = [
         (

@@ -97,7 +97,7 @@ impl World {
 }
 
 #[test]
-fn a_worker_is_told_of_new_messages_once() {
+fn a_worker_is_notified_of_new_messages_once() {
     let mut world = World::webhook();
     assert_eq!(world.look(), Ok(Effect::Nothing));
     assert_eq!(world.duty(0), Duty::Look);
@@ -157,7 +157,7 @@ fn a_lease_ends_unless_the_worker_reports() {
 }
 
 #[test]
-fn a_webhook_that_fails_is_called_again_later_and_later() {
+fn a_failing_webhook_is_retried_with_backoff() {
     let mut world = World::webhook();
     world.append(11);
     assert_eq!(world.look(), Ok(Effect::Woken));
@@ -183,7 +183,7 @@ fn one_worker_gets_a_wake() {
     assert_eq!(world.claim("x"), Ok(Effect::Idle));
     world.append(11);
     assert_eq!(world.look(), Ok(Effect::Woken));
-    assert_eq!(world.duty(1), Duty::Wait(None), "nobody has to hurry");
+    assert_eq!(world.duty(1), Duty::Wait(None), "no deadline is near");
     world.append(12);
     assert_eq!(world.claim("x"), Ok(Effect::Claimed));
     assert_eq!(world.wake().generation, 1);
@@ -201,7 +201,7 @@ fn one_worker_gets_a_wake() {
 }
 
 #[test]
-fn nobody_claims_the_wakes_of_a_webhook() {
+fn the_wakes_of_a_webhook_cannot_be_claimed() {
     assert_eq!(World::webhook().claim("x"), Err(Refused::NotPull));
 }
 
@@ -224,7 +224,7 @@ fn only_messages_that_are_there_and_new_are_acknowledged() {
 }
 
 #[test]
-fn a_stream_that_was_made_anew_begins_anew() {
+fn a_recreated_stream_is_followed_from_its_start() {
     let mut world = World::pull();
     world.tails.insert("a/1".into(), Tail { last: 3, created_at: 2, active_at: world.now });
     assert_eq!(world.claim("x"), Ok(Effect::Claimed));

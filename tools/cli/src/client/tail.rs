@@ -1,7 +1,7 @@
 //! Follows a session: prints each event once, in order, across any number of lost connections.
 //!
 //! All events come over a WebSocket, where a hole would be noticed. Some of them, joined ones and
-//! payloads come as server-sent events, which name the seq where a client goes on, also behind
+//! payloads come as server-sent events, which name the seq where a client resumes, also after
 //! events that it is not shown.
 
 mod stream;

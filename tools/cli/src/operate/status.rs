@@ -117,7 +117,7 @@ fn io_paths(nodes: &[Value]) -> Vec<String> {
 /// The archive, and how many events are not archived yet.
 fn archive(archive: &Value) -> String {
     let place = archive["place"].as_str().unwrap_or_default();
-    let behind = match (archive["pending_events"].as_u64(), archive["pending_sessions"].as_u64()) {
+    let lag = match (archive["pending_events"].as_u64(), archive["pending_sessions"].as_u64()) {
         (Some(0), _) => "all events are archived".to_owned(),
         (Some(events), Some(sessions)) => {
             format!("{events} events of {sessions} sessions are not archived yet")
@@ -125,7 +125,7 @@ fn archive(archive: &Value) -> String {
         _ => "the number of unarchived events is unknown".to_owned(),
     };
     let advice = archive["advice"].as_str().map(|advice| format!("\n  {}", escaped(advice)));
-    format!("archive: {place}; {behind}{}", advice.unwrap_or_default())
+    format!("archive: {place}; {lag}{}", advice.unwrap_or_default())
 }
 
 fn row(node: &Value) -> Vec<String> {

@@ -74,7 +74,7 @@ fn a_stream_of_changes_names_the_newest_event_of_each_session() {
 }
 
 #[test]
-fn a_topic_reports_activity_if_its_client_asks_for_it() {
+fn a_topic_reports_activity_on_request() {
     let server = Server::start();
     let api = server.api();
     let id = api.session("active");

@@ -186,7 +186,7 @@ fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
 }
 
 #[test]
-fn an_issuer_may_be_away() {
+fn an_issuer_may_be_unavailable() {
     let issuer = Issuer::start();
     let secret = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
     let mut server = start(&issuer, &[secret, ("STARCITE_AUTH_JWKS_REFRESH_MS", "300")]);

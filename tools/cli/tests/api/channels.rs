@@ -211,7 +211,7 @@ fn a_client_may_say_its_text_in_binary_frames() {
 }
 
 #[test]
-fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_answer() {
+fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_reply() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     let (api, token) = (server.api(), issuer.token("acme", &json!({"sub": "user:u1"})));

@@ -154,7 +154,7 @@ fn text_is_read_as_it_was_written() {
     assert_eq!(api.call(&text("  go\r\nevent: control")).status, 204);
     assert_eq!(api.call(&Request::post(stream).header("stream-closed", "true")).status, 204);
     assert_eq!(api.get(stream).text(), "if so:\n  go\r\nevent: control");
-    // Clients leave out one blank behind the colon.
+    // Clients leave out one blank after the colon.
     let events = api.get(&format!("{stream}?offset=-1&live=sse")).text();
     let data = "event: data\ndata:if so:\ndata:   go\ndata:event: control\n\nevent: control\n";
     assert!(events.starts_with(data), "{events}");

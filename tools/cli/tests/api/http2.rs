@@ -276,7 +276,7 @@ fn ten_tails_share_a_connection_with_requests() {
 }
 
 #[test]
-fn a_body_that_goes_on_is_appended_as_it_comes() {
+fn a_streamed_body_is_appended_as_it_arrives() {
     let secured = Secured::start(&[]);
     run(async {
         let client = Client::open(&secured).await;
@@ -361,7 +361,7 @@ fn a_head_has_the_bounds_of_http1() {
 }
 
 #[test]
-fn a_stop_answers_requests_and_ends_tails() {
+fn a_stop_completes_requests_and_ends_tails() {
     let mut secured = Secured::start(&[]);
     run(async {
         let client = Client::open(&secured).await;
@@ -447,7 +447,7 @@ fn a_full_server_refuses_streams() {
 }
 
 #[test]
-fn a_client_that_resets_without_end_is_sent_away() {
+fn a_client_that_resets_without_end_is_disconnected() {
     let secured = Secured::start(&[]);
     run(async {
         let client = Client::open(&secured).await;

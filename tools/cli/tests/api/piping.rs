@@ -132,7 +132,7 @@ fn a_models_stream_is_kept_as_it_comes() {
 }
 
 #[test]
-fn a_stream_that_is_sent_again_is_there_once() {
+fn a_retried_stream_is_stored_once() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("again");

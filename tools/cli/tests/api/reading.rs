@@ -125,7 +125,7 @@ fn text_of(event: &Value) -> String {
 }
 
 #[test]
-fn a_page_that_finds_nothing_says_where_to_go_on() {
+fn a_page_that_finds_nothing_has_a_next_cursor() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("rare");
@@ -225,7 +225,7 @@ fn joined_events_have_the_whole_text_and_every_seq_between_is_a_cursor() {
         let shown = page(&api, &id, &format!("cursor={cursor}&{join}"));
         let [event] = &events_of(&shown)[..] else { panic!("one event was due: {shown}") };
         let text = texts[cursor..].concat();
-        assert_eq!(event["payload"], part(0, &text)["payload"], "behind {cursor}");
+        assert_eq!(event["payload"], part(0, &text)["payload"], "after {cursor}");
         assert_eq!((&event["seq"], &event["producer_seq"]), (&json!(7), &json!(7)));
         let first = (cursor < 6).then(|| json!(cursor + 1));
         assert_eq!(event.get("first_seq"), first.as_ref(), "one event alone is as it was");
@@ -355,7 +355,7 @@ fn a_channel_shows_some_types_and_sends_its_cursor() {
     assert_eq!(found, [61, 81]);
     append_all(&api, &id, &[token(1), token(2)]);
     // This comes ten seconds after the last event that was shown.
-    assert!((0..10).any(|_| socket.hear() == cursor(102)), "the cursor behind what is not shown");
+    assert!((0..10).any(|_| socket.hear() == cursor(102)), "the cursor after the hidden events");
     api.append(&id, &json!({"type": "message", "payload": {}})).expect(201);
     assert_eq!(seqs(&socket.events("1", &topic)), [103]);
     assert_eq!(socket.join("2", "tail:none", &params)["response"]["reason"], "session_not_found");

@@ -167,7 +167,7 @@ fn is_refused(answer: &Response, status: u16, code: &str) {
 }
 
 #[test]
-fn a_webhook_that_fails_is_called_again() {
+fn a_failing_webhook_is_retried() {
     let server = Server::start_with(&allowed());
     let api = server.api();
     let webhook =
@@ -195,7 +195,7 @@ fn a_webhook_that_fails_is_called_again() {
 }
 
 #[test]
-fn operators_learn_of_workers_that_cannot_be_told() {
+fn operators_learn_of_unreachable_workers() {
     let server = Server::start_with(&allowed());
     let api = server.api();
     let webhook = Webhook::start(&[(503, json!({}))]);
@@ -317,7 +317,7 @@ fn one_of_many_workers_gets_the_work() {
 }
 
 #[test]
-fn a_subscription_that_is_made_anew_begins_anew() {
+fn a_recreated_subscription_starts_afresh() {
     let server = Server::start();
     let api = server.api();
     let (id, wakes_of) = subscribe_workers(&api, "tasks", 1_000);
@@ -348,7 +348,7 @@ fn a_subscription_that_is_made_anew_begins_anew() {
 }
 
 #[test]
-fn messages_from_before_are_not_told_of() {
+fn earlier_messages_wake_no_worker() {
     let server = Server::start();
     let api = server.api();
     (0..3).for_each(|n| stream(&api, &format!("tasks/{n}")));
@@ -456,7 +456,7 @@ fn wakes_outlive_the_node_that_drives_them() {
                 return;
             }
         }
-        panic!("nobody was told of {name}");
+        panic!("no worker was notified of {name}");
     };
     stream(&api, "jobs/first");
     told("jobs/first");

@@ -17,7 +17,7 @@ fn seq(event: &Value) -> u64 {
 }
 
 #[test]
-fn a03_what_cannot_be_upgraded_is_answered_as_json_in_the_contracts_order() {
+fn a03_failed_upgrades_return_json_in_the_contracts_order() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("upgrade");

@@ -41,7 +41,7 @@ fn leader(cluster: &Cluster, session: &str) -> usize {
 }
 
 #[test]
-fn an_append_is_answered_though_its_leader_died() {
+fn an_append_gets_a_response_though_its_leader_died() {
     let mut cluster = Cluster::start();
     let api = cluster.nodes[0].api();
     api.post("/v1/sessions", &json!({"id": "s"})).expect(201);

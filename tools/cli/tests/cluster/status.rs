@@ -172,19 +172,19 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
     let mut browser = Browser::open(&format!("{}/", left(&server, "ops-address")));
     browser.await_true("document.getElementById('main').hidden");
     browser.value(&log_in(&left(&server, "ops-token")));
-    let away = directory.path().join("away");
-    fs::rename(&archive, &away).expect("it can be moved");
+    let moved = directory.path().join("moved");
+    fs::rename(&archive, &moved).expect("it can be moved");
     fs::write(&archive, "no directory").expect("a file can be written");
     let session = server.api().session("waits");
     server.api().append_numbered(&session, "p", 1, 3);
     browser.await_true(&says("problems", "cannot use its archive, 4 events wait: "));
     browser.await_true(&says("archives", "4 events of 2 sessions are yet to be copied"));
-    browser.picture("6-archive-away");
+    browser.picture("6-archive-unavailable");
     let (status, text) = run(&server, &["status"]);
     assert!(status == 1 && text.contains("cannot use its archive"), "{text}");
 
     fs::remove_file(&archive).expect("it was there");
-    fs::rename(&away, &archive).expect("it can be moved");
+    fs::rename(&moved, &archive).expect("it can be moved");
     until("all but the refused event is copied", || {
         pending(&server) == 1 && problems(&overview(&server)) == [refused]
     });

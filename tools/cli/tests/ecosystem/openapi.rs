@@ -14,7 +14,7 @@ use crate::harness::server::Server;
 const REQUESTS: &str = "8";
 
 #[test]
-fn no_request_that_is_described_gets_an_answer_that_is_not() {
+fn every_described_request_gets_a_described_response() {
     // Tokens are issued only if there is a secret to sign them with.
     let server =
         Server::start_with(&[("SECRET_KEY_BASE", "a secret of more than thirty-two bytes")]);

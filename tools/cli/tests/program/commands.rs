@@ -123,7 +123,7 @@ fn lines_are_appended_in_batches() {
 }
 
 #[test]
-fn an_append_that_stops_says_where_and_how_to_go_on() {
+fn an_append_that_stops_says_where_and_how_to_resume() {
     let server = Server::shared();
     let url = url(&server);
     let good = "{\"n\":1}\n";
@@ -191,7 +191,7 @@ fn a_batch_waits_neither_for_slow_lines_nor_longer_than_a_signal() {
 }
 
 #[test]
-fn an_append_sent_again_is_one_event() {
+fn a_retried_append_is_one_event() {
     let server = Server::shared();
     let url = url(&server);
     let id = server.api().session("again");
@@ -220,7 +220,7 @@ fn refusals_are_printed_in_one_line() {
 }
 
 #[test]
-fn a_tail_goes_on_when_the_server_comes_back() {
+fn a_tail_resumes_when_the_server_comes_back() {
     let mut server = Server::start();
     let id = server.api().session("on");
     server.api().append_numbered(&id, "p", 1, 3);
@@ -239,7 +239,7 @@ fn a_tail_goes_on_when_the_server_comes_back() {
 }
 
 #[test]
-fn a_tail_prints_what_is_asked_for() {
+fn a_tail_prints_the_requested_events() {
     let server = Server::shared();
     let (api, url) = (server.api(), url(&server));
     let id = api.session("views");
@@ -272,7 +272,7 @@ fn a_tail_prints_what_is_asked_for() {
 }
 
 #[test]
-fn a_tail_of_some_types_goes_on_when_the_server_comes_back() {
+fn a_tail_of_some_types_resumes_when_the_server_comes_back() {
     let mut server = Server::start();
     let id = server.api().session("on");
     let append = |server: &Server, kinds: &[&str]| {

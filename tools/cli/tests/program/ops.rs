@@ -87,7 +87,7 @@ fn metrics_have_no_label_that_grows_with_the_data() {
 }
 
 #[test]
-fn a_port_of_its_own_takes_health_and_metrics_away_from_the_public_one() {
+fn an_operator_port_removes_health_and_metrics_from_the_public_port() {
     for name in ["STARCITE_OPS_PORT", "STARCITE_PPROF_PORT"] {
         let directory = Arc::new(Directory::new());
         let data = directory.path().join("data");

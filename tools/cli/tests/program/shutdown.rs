@@ -19,7 +19,7 @@ use crate::harness::session::{Api, numbered};
 use crate::harness::ws::Frame;
 
 #[test]
-fn a_stop_under_load_answers_what_it_accepted_and_loses_nothing() {
+fn a_stop_under_load_completes_accepted_requests_and_loses_nothing() {
     let _alone = alone();
     let mut server = Server::start();
     let id = server.api().session("load");
@@ -91,7 +91,7 @@ fn a_stop_under_load_answers_what_it_accepted_and_loses_nothing() {
 }
 
 #[test]
-fn a_request_that_was_read_is_answered_before_the_end() {
+fn a_request_that_was_read_gets_its_response_before_the_end() {
     let _alone = alone();
     let mut server = Server::start();
     let api = server.api();

@@ -210,7 +210,7 @@ fn a_database_that_falters_has_every_event_in_the_end() {
 }
 
 #[test]
-fn an_archive_that_does_not_answer_holds_up_no_start() {
+fn an_unresponsive_archive_does_not_delay_the_start() {
     let plain = {
         let began = Instant::now();
         drop(Server::start());

@@ -308,17 +308,17 @@ fn a_log_that_lacks_a_segment_is_not_served() {
 }
 
 /// Moves the segments from the one with an event on out of the log; returns both paths of each.
-fn take_away_from(server: &Server, event: u64) -> Vec<(PathBuf, PathBuf)> {
+fn remove_segments_from(server: &Server, event: u64) -> Vec<(PathBuf, PathBuf)> {
     let found = find(server.data(), marker(event).as_bytes());
     let [(first, _)] = found.as_slice() else { panic!("it is once in the log: {found:?}") };
     let entries = fs::read_dir(first.parent().expect("a log")).expect("a directory can be read");
     let paths = entries.map(|entry| entry.expect("an entry can be read").path());
-    let take_away = |path: PathBuf| {
+    let remove = |path: PathBuf| {
         let aside = server.directory().join(path.file_name().expect("a file has a name"));
         fs::rename(&path, &aside).expect("a file can be moved");
         (path, aside)
     };
-    paths.filter(|path| first <= path).collect::<Vec<_>>().into_iter().map(take_away).collect()
+    paths.filter(|path| first <= path).collect::<Vec<_>>().into_iter().map(remove).collect()
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn a_log_that_lacks_its_newest_segments_is_not_served() {
         server.kill();
     }
     for n in 1..=3 {
-        let moved = take_away_from(&server, n);
+        let moved = remove_segments_from(&server, n);
         let before = server.log().len();
         assert_eq!(server.run_to_end().code(), Some(CORRUPTION), "{}", server.log());
         assert!(server.log()[before..].contains(&format!("{n:016x}.log")), "{}", server.log());
@@ -351,7 +351,7 @@ fn a_log_that_lacks_its_newest_segments_is_not_served() {
     server.run();
     check_marked(&server.api(), &id, 3);
     server.kill();
-    take_away_from(&server, 3);
+    remove_segments_from(&server, 3);
     assert_eq!(server.run_to_end().code(), Some(CORRUPTION), "{}", server.log());
 }
 

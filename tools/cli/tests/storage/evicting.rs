@@ -31,16 +31,16 @@ fn b09_b10_a_session_replays_from_a_directory_through_a_crash() {
     events = api.events(&id);
     assert_eq!(events.len(), 1_201);
     // A live tail that stalls for a while gets events that were evicted meanwhile.
-    let mut behind = api.tail(&id, "cursor=1201");
+    let mut later = api.tail(&id, "cursor=1201");
     let evicted = || metric(&api, "starcite_archive_evicted_bytes_total");
     let before = evicted();
     fill(&api, &id, 1_202, 2_400);
     until("what was there leaves, and some of the new", || before + 3_500_000.0 < evicted());
-    assert!(behind.events(1_199) == api.events(&id)[1_201..]);
+    assert!(later.events(1_199) == api.events(&id)[1_201..]);
 }
 
 #[test]
-fn a_session_replays_from_a_database_that_was_away() {
+fn a_session_replays_from_a_database_that_was_unavailable() {
     let mut postgres = services::Postgres::start();
     let url = postgres.database("evicting");
     let (server, id, events) =
@@ -75,7 +75,7 @@ fn a_bucket_behind_tls_is_read_if_its_authority_is_trusted() {
 }
 
 #[test]
-fn a_session_replays_from_a_bucket_that_was_away() {
+fn a_session_replays_from_a_bucket_that_was_unavailable() {
     let mut store = services::Seaweed::start();
     let bucket = store.bucket("evicting");
     let (mut server, id, events) = evicted(&s3(&bucket));

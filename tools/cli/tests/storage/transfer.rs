@@ -202,7 +202,7 @@ fn without_digests(lines: &str) -> String {
 }
 
 #[test]
-fn an_import_that_was_cut_off_goes_on() {
+fn an_interrupted_import_resumes() {
     let mut from = Server::start();
     from.api().post("/v1/sessions", &json!({"id": "long"})).expect(201);
     from.api().append_numbered("long", "p", 1, 2_500);

@@ -47,10 +47,10 @@ fn keys_are_taken_as_libraries_write_them() {
     let rsa = Pair::of("RS256");
     let jwk = rsa.jwk("k");
     let plain = only(&jwk);
-    let behind_zero = encode([vec![0], decode(&jwk["n"])].concat());
+    let with_leading_zero = encode([vec![0], decode(&jwk["n"])].concat());
     let padded = format!("{}==", jwk["n"].as_str().unwrap());
     for (name, value) in [
-        ("n", json!(behind_zero)),
+        ("n", json!(with_leading_zero)),
         ("n", json!(padded)),
         ("e", json!("AAEAAQ")),
         ("use", json!("sig")),

@@ -134,7 +134,7 @@ impl<S: Read> EventStream<S> {
     }
 }
 
-/// A line without its end; `None` behind the last one.
+/// A line without its end; `None` after the last one.
 fn line(from: &mut impl BufRead) -> io::Result<Option<String>> {
     let mut line = String::new();
     let bytes = from.read_line(&mut line)?;
@@ -154,7 +154,7 @@ impl<S: Read> Read for Body<S> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.left == 0 {
             let Some(length) = line(&mut self.stream)? else { return Ok(0) };
-            // The line break behind the chunk before.
+            // The line break after the chunk before.
             if length.is_empty() {
                 continue;
             }

@@ -10,7 +10,7 @@ use crate::harness::tokens::with;
 use crate::harness::wait::until;
 
 #[test]
-fn an_open_node_reaches_nothing_through_one_that_asks_for_tokens() {
+fn an_open_node_reaches_nothing_through_one_that_requires_tokens() {
     let issuer = Issuer::start();
     let environment = issuer.environment();
     let all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();

@@ -231,14 +231,14 @@ fn compare(issuer: &Issuer, api: &Api, draws: u64) {
 }
 
 #[test]
-fn whatever_is_drawn_is_answered_as_the_table_says() {
+fn random_requests_get_the_responses_of_the_table() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[SECRET]);
     compare(&issuer, &server.api(), 60);
 }
 
 #[test]
-fn three_nodes_answer_as_the_table_says() {
+fn three_nodes_respond_as_the_table_says() {
     let issuer = Issuer::start();
     let environment = issuer.environment();
     let mut all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();

@@ -50,7 +50,7 @@ fn a_move_holds_on_every_node_at_once() {
 }
 
 #[test]
-fn sessions_made_without_tokens_are_given_to_a_tenant() {
+fn sessions_created_without_tokens_are_given_to_a_tenant() {
     let issuer = Issuer::start();
     let mut server = Server::start();
     let api = server.api();

@@ -38,7 +38,7 @@ fn stream(address: SocketAddr, target: &str, query: &str) -> Tail {
 }
 
 #[test]
-fn a_context_is_followed_from_before_it_is_made() {
+fn a_context_is_followed_from_before_it_is_created() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("early");
@@ -96,7 +96,7 @@ fn a_conversation_is_followed_to_its_end() {
 }
 
 #[test]
-fn a_contexts_stream_goes_on_behind_a_version() {
+fn a_contexts_stream_resumes_after_a_version() {
     let server = Server::shared();
     let api = server.api();
     let target = format!("/v1/contexts/{}", unique("stream"));

@@ -88,12 +88,12 @@ fn what_could_be_two_requests_is_refused_and_the_connection_ends() {
     let api = server.api();
     let send = |(what, bytes): &(&'static str, &'static [u8])| {
         let id = unique("smuggled");
-        let (head, behind) = match bytes.strip_suffix(b"$") {
+        let (head, after) = match bytes.strip_suffix(b"$") {
             Some(head) => (head, smuggled(&id)),
             None => (*bytes, Vec::new()),
         };
         let mut connection = Connection::open(server.address()).expect("it listens");
-        connection.send(&[head, &behind].concat()).expect("sent");
+        connection.send(&[head, &after].concat()).expect("sent");
         (*what, id, connection)
     };
     // All at once: the server may linger before it closes each connection.
@@ -119,7 +119,7 @@ fn what_could_be_two_requests_is_refused_and_the_connection_ends() {
         }
         let found = api.get(&format!("/v1/sessions/{id}")).status;
         if found != 404 {
-            wrong.push(format!("{what}: the request behind it was let through"));
+            wrong.push(format!("{what}: the request after it was let through"));
         }
     }
     assert!(wrong.is_empty(), "400 and the end were due:\n{}", wrong.join("\n"));
@@ -142,7 +142,7 @@ fn what_is_spoken_elsewhere_ends_the_connection() {
 }
 
 #[test]
-fn requests_in_a_row_are_answered_in_their_order() {
+fn consecutive_requests_get_responses_in_order() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("row");
@@ -273,7 +273,7 @@ fn slow_senders_are_cut_off_while_others_are_served() {
 }
 
 #[test]
-fn a_client_that_never_reads_its_answers_is_let_go() {
+fn a_client_that_never_reads_its_responses_is_disconnected() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("unread");

@@ -9,7 +9,7 @@ use crate::harness::session::{loose, unique};
 const BODY_BYTES_MAX: usize = 8_000_000;
 
 #[test]
-fn b06_a_preflight_is_answered_before_anything_else() {
+fn b06_a_preflight_is_handled_before_anything_else() {
     let server = Server::shared();
     let api = server.api();
     let routes = ["/v1/sessions", "/v1/sessions/none", "/v1/sessions/none/append", "/v1/else"];
@@ -33,7 +33,7 @@ fn b06_a_preflight_is_answered_before_anything_else() {
 }
 
 #[test]
-fn b06_every_answer_is_readable_from_any_origin() {
+fn b06_every_response_is_readable_from_any_origin() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("cors");
@@ -325,7 +325,7 @@ fn a_head_beyond_the_bounds_is_refused() {
 }
 
 #[test]
-fn answers_name_what_they_hold() {
+fn responses_name_their_content_type() {
     let server = Server::shared();
     let api = server.api();
     let response = api.get("/v1/sessions?limit=1");

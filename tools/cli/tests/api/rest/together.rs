@@ -81,7 +81,7 @@ fn b19_many_sessions_grow_beside_each_other() {
 }
 
 #[test]
-fn b19_a_session_is_made_once() {
+fn b19_a_session_is_created_once() {
     let _alone = alone();
     let server = Server::shared();
     for _ in 0..20 {

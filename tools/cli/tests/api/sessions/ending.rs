@@ -180,7 +180,7 @@ fn a_database_and_a_bucket_forget_a_deleted_session() {
 }
 
 #[test]
-fn a_node_that_was_away_learns_of_a_deletion() {
+fn a_node_that_was_down_learns_of_a_deletion() {
     let mut cluster = Cluster::stopped(3);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[AT_ONCE]));
     let mut cluster = cluster.started();
@@ -206,9 +206,9 @@ fn a_node_that_was_away_learns_of_a_deletion() {
     for session in &sessions {
         api.await_erased(session);
     }
-    let away = Api::new(cluster.nodes[2].address());
+    let returned = Api::new(cluster.nodes[2].address());
     for session in &sessions {
-        away.get(&format!("/v1/sessions/{session}")).refused(404, "session_not_found");
+        returned.get(&format!("/v1/sessions/{session}")).refused(404, "session_not_found");
     }
     assert!(!cluster.nodes.iter().any(|node| has_text(node.data(), "the secret")));
 }

@@ -107,7 +107,7 @@ fn a_fork_keeps_events_that_only_the_archive_had() {
 }
 
 #[test]
-fn a_node_that_was_away_has_the_fork_of_a_deleted_session() {
+fn a_node_that_was_down_has_the_fork_of_a_deleted_session() {
     let mut cluster = Cluster::start();
     let chat = cluster.sessions(1);
     for n in 1..=9 {

@@ -38,7 +38,7 @@ fn fill(api: &Api, id: &str, text: &str, thousands: usize) {
 }
 
 #[test]
-fn every_reader_of_another_life_is_told() {
+fn every_reader_of_another_incarnation_is_notified() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("life");

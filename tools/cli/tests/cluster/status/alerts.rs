@@ -98,7 +98,7 @@ fn a_failed_archive_fires_an_alert() {
     ]);
     scrape(&server, "the archive is open", |page| page.contains("\nstarcite_archive_up 1"));
     let before = scrape_healthy(&server);
-    fs::rename(&archive, directory.path().join("away")).expect("it can be moved");
+    fs::rename(&archive, directory.path().join("moved")).expect("it can be moved");
     fs::write(&archive, "no directory").expect("a file can be written");
     server.api().append_numbered(&server.api().session("waits"), "p", 1, 3);
     let during = scrape_with(&server, Cause::ArchiveDown);

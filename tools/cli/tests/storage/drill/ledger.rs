@@ -133,8 +133,8 @@ impl Logs {
         let Some(mut rest) = page.strip_prefix(START) else { return (0, page.to_vec()) };
         let mut known = 0;
         for event in &self.events[session][cursor..] {
-            let Some(behind) = rest.strip_prefix(event.as_bytes()) else { break };
-            rest = behind.strip_prefix(b",").unwrap_or(behind);
+            let Some(after) = rest.strip_prefix(event.as_bytes()) else { break };
+            rest = after.strip_prefix(b",").unwrap_or(after);
             known += 1;
         }
         (known, [START, rest].concat())
