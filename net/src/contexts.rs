@@ -19,10 +19,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use fields::{Fields, elements, whole};
-use http::headers::takes_json;
 use http::ws::{Allowance, Handshake};
-use http::{Connection, Handled, Params, Problem, Reply, Request, body, reply};
-use hyper::{Method, StatusCode};
+use http::{Handled, Params, Problem, Reply, Request, reply};
+use hyper::StatusCode;
 use log::MessageLog;
 use message::{Rules, refuse};
 use model::api;
@@ -37,7 +36,6 @@ use model::ids::SessionId;
 use model::json::surrogates::replace_unpaired;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
 use notice::ClientView;
-use routes::ContextOperation;
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
 use sessions::json::{digits, string};
@@ -48,7 +46,7 @@ use crate::contexts::token_count::Counter;
 
 pub(crate) use live::Live;
 pub(crate) use notice::pushes;
-pub(crate) use routes::kind;
+
 pub use sockets::ContextSockets;
 pub(crate) use sockets::Permit;
 
@@ -57,94 +55,6 @@ pub(crate) use sockets::Permit;
 pub(crate) struct Contexts {
     pub(crate) settings: ContextSettings,
     pub(crate) sockets: ContextSockets,
-}
-
-/// Handles a request whose path belongs to one of the two APIs.
-pub(crate) async fn serve(
-    client: Client<'_>,
-    contexts: &Contexts,
-    kind: Kind,
-    request: Request,
-) -> Handled {
-    let reply = try_serve(client, contexts, kind, request).await;
-    reply.map_err(|problem| match problem {
-        Problem::Refused(refusal)
-            if matches!(
-                refusal.code,
-                Code::EventStoreBackpressure | Code::SessionStoreBackpressure
-            ) =>
-        {
-            // A message that differs from the code's default names the cause.
-            let is_plain = refusal.message == refusal.code.message();
-            let message = (!is_plain).then_some(refusal.message);
-            refuse(Code::RateLimited, message.unwrap_or(Code::RateLimited.message().into()))
-        }
-        _ => problem,
-    })
-}
-
-async fn try_serve(
-    client: Client<'_>,
-    contexts: &Contexts,
-    kind: Kind,
-    request: Request,
-) -> Handled {
-    let (operation, id) = routes::operation(kind, request.method(), request.uri().path())?;
-    if !takes_json(request.headers()) {
-        return Err(Code::NotAcceptable.into());
-    }
-    let (api, method) = (Api { client, contexts, kind, id }, request.method().clone());
-    let reply = handle(&api, operation, request).await;
-    audit::answered(audit::outcome(&reply), || {
-        (Actor::of(&api.client), audit_entry(&method, Some(api.id.as_str())))
-    });
-    reply
-}
-
-async fn handle(api: &Api<'_>, operation: ContextOperation, request: Request) -> Handled {
-    let (connection, kind) = (api.client.connection, api.kind);
-    match operation {
-        ContextOperation::Get => api.record(ContextQuery::Record(kind, api.id.clone())).await,
-        ContextOperation::Delete => api.delete().await,
-        ContextOperation::Messages => api.messages(&input::query(&request)?).await,
-        ContextOperation::Tail => api.tail(&input::query(&request)?).await,
-        ContextOperation::Window => api.window(&input::query(&request)?).await,
-        ContextOperation::Stream => api.stream(&request).await,
-        // A conversation needs no fields in the body.
-        ContextOperation::Put => {
-            let without = (kind == Kind::Context).then_some(Code::InvalidContextConfig);
-            let input = input(connection, request, without).await?;
-            api.put(&input).await.map_err(|problem| input.explain(problem))
-        }
-        ContextOperation::SetMetadata => {
-            let input = input(connection, request, Some(Code::InvalidMetadata)).await?;
-            api.set_metadata(&input).await.map_err(|problem| input.explain(problem))
-        }
-        ContextOperation::Append => {
-            let input = input(connection, request, Some(Code::InvalidMessage)).await?;
-            api.append(&input).await.map_err(|problem| input.explain(problem))
-        }
-        ContextOperation::Compact => {
-            let input = input(connection, request, Some(Code::InvalidReplacement)).await?;
-            api.compact(&input).await.map_err(|problem| input.explain(problem))
-        }
-    }
-}
-
-/// Reads the parameters. These APIs have always treated a body that is neither JSON nor a form as
-/// an empty one: `without` is the error if the request needs parameters.
-async fn input(
-    connection: &Connection,
-    request: Request,
-    without: Option<Code>,
-) -> Result<Input, Problem> {
-    body::is_plain(request.headers())?;
-    match Input::read(connection, request).await {
-        Err(Problem::Refused(refusal)) if refusal.code == Code::UnsupportedMediaType => {
-            without.map_or_else(|| Ok(Input::default()), |code| Err(refuse(code, refusal.message)))
-        }
-        input => input,
-    }
 }
 
 /// The context or conversation of one request.
@@ -168,15 +78,14 @@ impl Api<'_> {
         self.ask(change).await
     }
 
-    /// Sends a query that is answered with the record.
-    async fn record(&self, ask: ContextQuery) -> Handled {
-        match self.ask(ask).await? {
+    async fn read(&self) -> Handled {
+        match self.ask(ContextQuery::Record(self.kind, self.id.clone())).await? {
             ContextReply::Record(record) => Ok(reply::json(StatusCode::OK, write_record(&record))),
             _ => Err(unexpected()),
         }
     }
 
-    /// The same for a change.
+    /// Applies a change, and responds with the record.
     async fn changed_record(&self, action: Action) -> Handled {
         match self.change(action).await? {
             ContextReply::Record(record) => {
@@ -495,13 +404,4 @@ fn write_record(record: &Record) -> Bytes {
         ),
     };
     text.into()
-}
-
-pub(crate) fn audit_entry(method: &Method, id: Option<&str>) -> Entry {
-    let action = match *method {
-        Method::GET | Method::HEAD => audit::Action::ContextRead,
-        Method::DELETE => audit::Action::ContextDelete,
-        _ => audit::Action::ContextChange,
-    };
-    Entry::new(action, id)
 }

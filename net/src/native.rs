@@ -41,13 +41,11 @@ pub(crate) async fn serve(
     content: &mut Content,
 ) -> Handled {
     let describe = || (Actor::of(client), Entry::of_route(route));
-    if let Some((scope, session)) = route.needs()
-        && let Err(problem) = client.caller.may(scope, session)
-    {
+    if let Err(problem) = route.authorize(&client.caller) {
         audit::answered(Err(problem.code()), describe);
         return Err(problem);
     }
-    if !takes_answer(route, request.headers()) {
+    if !accepts_response(route, request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
     let reply = routes::handle(client, route, operator, request, content).await;
@@ -58,8 +56,8 @@ pub(crate) async fn serve(
     reply
 }
 
-/// Whether the client takes what a route answers with.
-fn takes_answer(route: &Route<Operation>, headers: &HeaderMap) -> bool {
+/// Whether the client accepts the media type of the route's response.
+fn accepts_response(route: &Route<Operation>, headers: &HeaderMap) -> bool {
     use Operation::{FollowChanges, FollowRun, FollowSession};
     let is_stream = matches!(route.operation, FollowSession | FollowChanges | FollowRun);
     takes_json(headers) || (is_stream && sse::is_wanted(headers))

@@ -7,9 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use http::reply::Content;
 use http::server::{Listener, Server};
-use http::{
-    Connection, Handled, Handler, Problem, Reply, Request, headers, origin, params, reply, sse,
-};
+use http::{Connection, Handled, Handler, Problem, Reply, Request, headers, origin, reply, sse};
 use hyper::{Method, StatusCode};
 use model::error::Code;
 use model::ids::SessionId;
@@ -26,6 +24,10 @@ use crate::{native, operator, phoenix, streams};
 // Operation, method, path, access, action in the audit trail, summary.
 sessions::routes! {
     Description GET "/openapi.json" Open Unknown "Read this description";
+    OpenAiDescription GET "/openapi/openai.json" Open Unknown "Describe OpenAI's conversations";
+    StreamsDescription GET "/openapi/streams.json" Open Unknown "Describe Durable Streams";
+    SubscriptionsDescription GET "/openapi/subscriptions.json" Open Unknown
+        "Describe the subscriptions of Durable Streams";
     Script GET "/starcite.js" Open Unknown "Load the client for JavaScript";
 }
 
@@ -43,7 +45,7 @@ pub(crate) struct Router {
     pub(crate) local_only: bool,
 }
 
-/// A route of one of the tables. The other APIs are recognized by the beginning of the path.
+/// A route of an API without a prefix of its own. The other APIs search their own tables.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     Native(Route<native::routes::Operation>),
@@ -76,19 +78,19 @@ impl Handler for Router {
         connection.link.request_begins();
         let method = request.method().clone();
         let wants_events = method == Method::GET && sse::is_wanted(request.headers());
-        let is_stream = streams::is_path(request.uri().path());
+        let is_stream = streams::below_root(request.uri().path()).is_some();
         let mut content = Content::Any;
-        let answer = if method == Method::OPTIONS {
+        let handled = if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
         } else {
             self.serve(connection, request, &mut content).await
         };
-        // A refusal counts as what it is, whatever its client must be told.
-        let status = match &answer {
+        // A refusal counts with its own status, even if the client's protocol needs another.
+        let status = match &handled {
             Ok(reply) => reply.status(),
             Err(problem) => reply::status(problem.code().status()),
         };
-        let mut reply = answer.unwrap_or_else(|problem| match (is_stream, wants_events) {
+        let mut reply = handled.unwrap_or_else(|problem| match (is_stream, wants_events) {
             (true, _) => streams::refusal(&problem),
             (false, true) => sse::problem(&problem),
             (false, false) => reply::problem(&problem),
@@ -109,13 +111,10 @@ impl Handler for Router {
     }
 
     fn appends_to(method: &Method, path: &str) -> Option<SessionId> {
-        if streams::is_path(path) {
-            return streams::appends_to(method, path);
+        if streams::below_root(path).is_some() {
+            return appended_session(&streams::routes::find(method, path).ok()?);
         }
-        match route::find(native::routes::ROUTES, method, path)?.ok()?.needs()? {
-            (Scope::Append, session) => session.cloned(),
-            _ => None,
-        }
+        appended_session(&route::find(native::routes::ROUTES, method, path)?.ok()?)
     }
 }
 
@@ -135,14 +134,22 @@ impl Router {
             return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));
         }
         let (is_public, path) = (connection.listener == Listener::Public, request.uri().path());
-        if is_public && let Some(kind) = contexts::kind(path) {
+        if is_public && let Some(kind) = contexts::routes::kind(path) {
             let client = self.client(connection, &request, true).await?;
-            return Box::pin(contexts::serve(client, &self.contexts, kind, *request)).await;
+            return Box::pin(contexts::routes::serve(client, &self.contexts, kind, *request)).await;
         }
         if is_public && openai::is_path(path) {
             return Ok(Box::pin(self.conversations(connection, request)).await);
         }
-        if is_public && streams::is_path(path) {
+        if is_public && streams::is_reserved(path) {
+            return Ok(Box::pin(subscriptions::routes::serve(
+                connection,
+                &self.subscriptions,
+                *request,
+            ))
+            .await);
+        }
+        if is_public && streams::below_root(path).is_some() {
             return Ok(Box::pin(self.stream(connection, request, content)).await);
         }
         match find(request.method(), path) {
@@ -167,12 +174,12 @@ impl Router {
                     }
                 }
             }
-            Ok(Found::Own(route)) => Ok(match route.operation {
-                Operation::Description => {
+            Ok(Found::Own(route)) => Ok(match openapi::description(route.operation) {
+                Some(document) => {
                     *content = Content::Own;
-                    reply::json(StatusCode::OK, openapi::description())
+                    reply::json(StatusCode::OK, document)
                 }
-                Operation::Script => operator::pages::client(),
+                None => operator::pages::client(),
             }),
             // Only an authenticated client learns which routes exist.
             Err(problem) => self.client(connection, &request, false).await.and(Err(problem)),
@@ -184,7 +191,7 @@ impl Router {
         let method = request.method().clone();
         let reply = async {
             let client = self.client(connection, &request, false).await?;
-            openai::serve(client, &self.item_indexes, *request).await
+            openai::routes::serve(client, &self.item_indexes, *request).await
         };
         reply.await.unwrap_or_else(|problem| openai::refusal(&problem, &method))
     }
@@ -196,14 +203,11 @@ impl Router {
         request: Box<Request>,
         content: &mut Content,
     ) -> Reply {
-        if streams::control_path(request.uri().path()).is_some() {
-            return Box::pin(subscriptions::serve(connection, &self.subscriptions, *request)).await;
-        }
         if request.method() == Method::POST {
             *content = Content::Own;
         }
         let reply = async {
-            streams::serve(self.client(connection, &request, false).await?, request).await
+            streams::routes::serve(self.client(connection, &request, false).await?, request).await
         };
         reply.await.unwrap_or_else(|problem| streams::refusal(&problem))
     }
@@ -222,18 +226,21 @@ impl Router {
     }
 }
 
+fn appended_session<O>(route: &Route<O>) -> Option<SessionId> {
+    route.needs().filter(|(scope, _)| *scope == Scope::Append)?.1.cloned()
+}
+
 /// The audit entry of a request to any API.
 fn audit_entry(request: &Request) -> Entry {
     let (method, path) = (request.method(), request.uri().path());
-    if contexts::kind(path).is_some() {
-        let id = route::segments(path).nth(2).and_then(params::percent_decode);
-        contexts::audit_entry(method, id.as_deref())
+    if contexts::routes::kind(path).is_some() {
+        contexts::routes::audit_entry(method, path)
     } else if openai::is_path(path) {
-        openai::audit_entry(method, path)
-    } else if let Some(control) = streams::control_path(path) {
-        subscriptions::audit_entry(method, control)
-    } else if streams::is_path(path) {
-        streams::audit_entry(method, streams::session(path).ok().as_ref())
+        openai::routes::audit_entry(method, path)
+    } else if streams::is_reserved(path) {
+        subscriptions::routes::audit_entry(method, path)
+    } else if streams::below_root(path).is_some() {
+        streams::routes::audit_entry(method, path)
     } else {
         match find(method, path) {
             Ok(Found::Native(route)) => Entry::of_route(&route),

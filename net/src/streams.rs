@@ -7,30 +7,29 @@ mod head;
 mod live;
 pub(crate) mod message;
 pub(crate) mod offset;
+pub(crate) mod openapi;
 mod read;
+pub(crate) mod routes;
 
 use std::time::Duration;
 
 use http::headers::forwarded_scheme;
-use http::params::percent_decode;
-use http::{Handled, Problem, Reply, Request, body, reply};
+use http::{Handled, Problem, Reply, body, reply};
+use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
-use hyper::{Method, StatusCode};
 use model::api::{self, List, SessionRow, Visibility};
 use model::ask::Query;
 use model::command::Command;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
-use model::intent::is_private;
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
-use sessions::audit::{Action, Actor, Entry};
 use sessions::deletion::delete_session;
 use sessions::system::now;
-use sessions::{Client, Scope, Shared, audit, unexpected};
+use sessions::{Client, Shared, unexpected};
 
 use self::offset::Offsets;
 
@@ -41,41 +40,18 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 
 /// Where streams are; the second is a name that some clients use.
-pub(crate) const ROOTS: [&str; 2] = ["/v1/stream/", "/streams/"];
+pub(crate) const ROOTS: [&str; 2] = ["/v1/stream", "/streams"];
 
-/// The first segment of paths that the protocol has for subscriptions.
-const RESERVED: &str = "__ds";
-
-/// Whether a path belongs to this protocol.
-pub(crate) fn is_path(path: &str) -> bool {
-    below_root(path).is_some()
+/// The path below its root, with the first slash; `None` for the paths of other APIs.
+pub(crate) fn below_root(path: &str) -> Option<&str> {
+    let below = ROOTS.iter().find_map(|root| path.strip_prefix(root))?;
+    (1 < below.len() && below.starts_with('/')).then_some(below)
 }
 
-fn below_root(path: &str) -> Option<&str> {
-    ROOTS.iter().find_map(|root| path.strip_prefix(root)).filter(|rest| !rest.is_empty())
-}
-
-/// What a path has after the segment that the protocol keeps for subscriptions; `None` for the
-/// path of a stream.
-pub(crate) fn control_path(path: &str) -> Option<&str> {
-    let below = below_root(path)?;
-    let (first, rest) = below.split_once('/').unwrap_or((below, ""));
-    (first == RESERVED).then_some(rest)
-}
-
-/// The session that the path of a stream names.
-///
-/// # Errors
-/// `InvalidSessionId`.
-pub(crate) fn session(path: &str) -> Result<SessionId, Problem> {
-    let below = below_root(path).filter(|_| control_path(path).is_none());
-    let id = below.and_then(percent_decode).and_then(SessionId::new);
-    id.filter(|id| !is_private(id.as_str())).ok_or_else(|| Code::InvalidSessionId.into())
-}
-
-/// The session that a request appends to.
-pub(crate) fn appends_to(method: &Method, path: &str) -> Option<SessionId> {
-    session(path).ok().filter(|_| *method == Method::POST)
+/// Whether the protocol reserves a path for subscriptions.
+pub(crate) fn is_reserved(path: &str) -> bool {
+    let rest = below_root(path).and_then(|below| below.strip_prefix("/__ds"));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// A refusal as clients of this protocol take it.
@@ -101,34 +77,6 @@ pub(crate) fn complete(reply: &mut Reply) {
     let headers = reply.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
     headers.insert(RESOURCE_POLICY, const { HeaderValue::from_static("cross-origin") });
-}
-
-/// Handles a request for a stream.
-pub(crate) async fn serve(client: Client<'_>, request: Box<Request>) -> Handled {
-    let session = session(request.uri().path())?;
-    let (scope, method) = match request.method().clone() {
-        Method::POST => (Scope::Append, Method::POST),
-        Method::PUT => (Scope::Create, Method::PUT),
-        Method::DELETE => (Scope::Delete, Method::DELETE),
-        method @ (Method::GET | Method::HEAD) => (Scope::Read, method),
-        _ => return Err(Code::MethodNotAllowed.into()),
-    };
-    let stream = Stream { client: &client, session };
-    let describe = || (Actor::of(&client), audit_entry(&method, Some(&stream.session)));
-    if let Err(problem) = client.caller.may(scope, Some(&stream.session)) {
-        audit::answered(Err(problem.code()), describe);
-        return Err(problem);
-    }
-    let reply = match method {
-        Method::POST => stream.append(request).await,
-        // Boxed, so that an append keeps no room for them.
-        Method::PUT => Box::pin(stream.create(*request)).await,
-        Method::DELETE => Box::pin(stream.delete()).await,
-        Method::HEAD => Box::pin(stream.head()).await,
-        _ => Box::pin(stream.read(&request)).await,
-    };
-    audit::answered(audit::outcome(&reply), describe);
-    reply
 }
 
 /// One stream, as a request reaches it.
@@ -279,15 +227,4 @@ fn no_store(reply: &mut Reply) {
 /// The time between a request and a moment.
 fn left(until: Micros) -> Duration {
     Duration::from_micros(until.0.saturating_sub(now().0))
-}
-
-pub(crate) fn audit_entry(method: &Method, session: Option<&SessionId>) -> Entry {
-    let action = match *method {
-        Method::GET | Method::HEAD => Action::SessionRead,
-        Method::PUT => Action::SessionCreate,
-        Method::POST => Action::SessionAppend,
-        Method::DELETE => Action::SessionDelete,
-        _ => Action::Unknown,
-    };
-    Entry::new(action, session.map(SessionId::as_str))
 }

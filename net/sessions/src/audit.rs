@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use http::params::percent_decode;
 use http::{Connection, Link, Problem};
 use model::audit::AuditClass;
 use model::error::{CarriedOut, Code};
@@ -17,7 +18,7 @@ use tracing::Level;
 
 use crate::auth::Caller;
 use crate::client::Client;
-use crate::route::Route;
+use crate::route::{Match, Route};
 use crate::shared::Shared;
 
 pub use crate::route::Action;
@@ -145,6 +146,12 @@ impl Entry {
     pub fn of_route<O>(route: &Route<O>) -> Entry {
         let session = route.session().ok();
         Entry::new(route.action, session.as_ref().map(SessionId::as_str))
+    }
+
+    /// The entry of a request whose first parameter is an id, valid or not.
+    pub fn of_match<O>(found: Result<Match<'_, O>, Code>) -> Entry {
+        let Ok(Match { row, parameters: [id, _] }) = found else { return Entry::default() };
+        Entry::new(row.action, percent_decode(id).as_deref().filter(|id| !id.is_empty()))
     }
 
     /// Begins a change. It is logged when it ends or is dropped.

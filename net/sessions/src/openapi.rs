@@ -6,10 +6,10 @@ use std::fmt::Debug;
 use model::error::Code;
 use serde_json::{Map, Value, json};
 
-use crate::route::{Access, Row};
+use crate::route::{Access, Row, segments};
 
-/// Refusals of whatever a client asks for.
-pub const REFUSALS: &[Code] = &[
+/// The errors of every request.
+const REFUSALS: &[Code] = &[
     Code::MalformedRequest,
     Code::InvalidParameters,
     Code::Unauthorized,
@@ -26,12 +26,12 @@ pub const REFUSALS: &[Code] = &[
     Code::IssuerUnavailable,
 ];
 
-/// Refusals of what is about one session.
+/// The errors of a request about one session.
 const SESSION_REFUSALS: &[Code] =
     &[Code::InvalidSessionId, Code::ForbiddenSession, Code::ForbiddenTenant, Code::SessionNotFound];
 
-/// Refusals of what has a body.
-pub const BODY_REFUSALS: &[Code] = &[
+/// The errors of a request with a body.
+const BODY_REFUSALS: &[Code] = &[
     Code::InvalidJson,
     Code::RequestTimeout,
     Code::PayloadTooLarge,
@@ -40,85 +40,184 @@ pub const BODY_REFUSALS: &[Code] = &[
     Code::SessionImporting,
 ];
 
+/// Declares schemas of objects, by name. A `?` after a field's name makes the field optional.
+#[macro_export]
+macro_rules! schemas {
+    ($($name:ident { $($field:literal: $schema:expr),* $(,)? })*) => {
+        serde_json::Map::from_iter([$(
+            (stringify!($name).to_owned(), $crate::openapi::object(&[$(($field, &$schema)),*]))
+        ),*])
+    };
+}
+
+/// Schemas by name, or operations by path.
+pub type Named = Map<String, Value>;
+
 /// What a table of routes does not say about an operation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Details {
-    /// The parameters other than the session's id.
-    pub query: Vec<Value>,
-    /// Name of the body's schema.
-    pub body: Option<&'static str>,
-    pub status: u16,
-    pub answer: Value,
-    /// Another status that is no refusal, and its description.
-    pub also: Option<(u16, &'static str)>,
-    /// Refusals that not every operation has.
-    pub refusals: &'static [Code],
+    parameters: Vec<Value>,
+    body: Option<Value>,
+    status: u16,
+    content: Option<Value>,
+    also: Vec<(u16, &'static str)>,
+    errors: &'static [Code],
+    /// The tag and the errors of an operation whose `{id}` is not a session.
+    resource: Option<(&'static str, &'static [Code])>,
 }
 
 impl Details {
+    /// An operation that responds without a body.
+    pub fn empty(status: u16) -> Details {
+        Details { status, ..Details::default() }
+    }
+
     /// An operation that responds with 200 and JSON of a schema.
-    pub fn json(schema: &str, refusals: &'static [Code]) -> Details {
-        let answer = content("application/json", &reference(schema));
-        Details { query: Vec::new(), body: None, status: 200, answer, also: None, refusals }
+    pub fn json(schema: &str) -> Details {
+        Details::media("application/json", &reference(schema))
     }
 
     /// An operation that responds with 200 and text.
-    pub fn text(media: &str, refusals: &'static [Code]) -> Details {
-        Details {
-            answer: content(media, &json!({"type": "string"})),
-            ..Details::json("", refusals)
-        }
+    pub fn text(media: &str) -> Details {
+        Details::media(media, &string())
+    }
+
+    pub fn media(media: &str, schema: &Value) -> Details {
+        Details { content: Some(content(media, schema)), ..Details::empty(200) }
+    }
+
+    pub fn created(self) -> Details {
+        Details { status: 201, ..self }
+    }
+
+    /// Adds a status that is not an error.
+    pub fn also(mut self, status: u16, description: &'static str) -> Details {
+        self.also.push((status, description));
+        self
+    }
+
+    /// A parameter of the path that is not among these is a text.
+    pub fn parameters(self, parameters: impl Into<Vec<Value>>) -> Details {
+        Details { parameters: parameters.into(), ..self }
+    }
+
+    /// Requires JSON of a schema as the request's body.
+    pub fn body(self, schema: &str) -> Details {
+        let content = content("application/json", &reference(schema));
+        Details { body: Some(json!({"required": true, "content": content})), ..self }
+    }
+
+    /// Allows a body of any media type.
+    pub fn any_body(self) -> Details {
+        Details { body: Some(json!({"content": content("*/*", &json!({}))})), ..self }
+    }
+
+    /// Sets the errors that not every operation has.
+    pub fn errors(self, errors: &'static [Code]) -> Details {
+        Details { errors, ..self }
+    }
+
+    /// Says that `{id}` is not a session. These errors replace those of a session.
+    pub fn resource(self, tag: &'static str, errors: &'static [Code]) -> Details {
+        Details { resource: Some((tag, errors)), ..self }
     }
 }
 
-/// Adds the routes of a table for which there are details.
+/// A whole document. Its paths are below each of the `servers`.
+pub fn document(
+    (title, description): (&str, &str),
+    servers: &[&str],
+    paths: Named,
+    mut schemas: Named,
+) -> Value {
+    let any_object = json!({"type": "object", "additionalProperties": true});
+    schemas.insert("JsonObject".to_owned(), any_object);
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": title,
+            "description": description,
+            "version": env!("CARGO_PKG_VERSION"),
+            "license": {"name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE")},
+        },
+        "servers": servers.iter().map(|url| json!({"url": url})).collect::<Value>(),
+        "paths": Value::Object(paths),
+        "components": {
+            "schemas": schemas,
+            "securitySchemes": {"token": {
+                "type": "http",
+                "scheme": "bearer",
+                "bearerFormat": "JWT",
+                "description": "Needed if the server is set up for tokens",
+            }},
+        },
+    })
+}
+
+/// Adds the routes of a table for which there are details, each with its error codes.
 pub fn add_paths<O: Copy + Debug>(
-    paths: &mut Map<String, Value>,
+    paths: &mut Named,
     rows: &[Row<O>],
     details: fn(O) -> Option<Details>,
 ) {
     for row in rows {
         let Some(details) = details(row.operation) else { continue };
-        let path = paths.entry(row.path).or_insert_with(|| json!({}));
-        path[row.method.to_ascii_lowercase()] = operation(row, details);
+        let of_session = if row.path.contains("{id}") { SESSION_REFUSALS } else { &[] };
+        let (tag, of_id) = details.resource.unwrap_or((tag(row.path), of_session));
+        let of_body = if details.body.is_some() { BODY_REFUSALS } else { &[] };
+        let codes = [REFUSALS, of_id, of_body, details.errors].concat();
+        let errors = refusals(if row.access == Access::Open { &[] } else { &codes });
+        add_operation(paths, row, tag, details, errors);
     }
 }
 
-fn operation(route: &Row<impl Debug>, details: Details) -> Value {
-    let Details { query, body, status, answer, also, refusals } = details;
-    let is_about_session = route.path.contains("{id}");
-    let mut parameters = Vec::new();
-    if is_about_session {
-        parameters.push(id());
+/// The paths of an API that implements another party's protocol. The protocol decides the status of
+/// each error, so one default response describes them all.
+pub fn foreign_paths<O: Copy + Debug>(
+    rows: &[Row<O>],
+    tag: &str,
+    details: fn(O) -> Details,
+) -> Named {
+    let mut paths = Named::new();
+    for row in rows {
+        let errors = Named::from_iter([("default".to_owned(), error("An error"))]);
+        add_operation(&mut paths, row, tag, details(row.operation), errors);
     }
-    parameters.extend(query);
-    let mut responses = Map::new();
-    if let Some((status, description)) = also {
-        let mut response = json!({"description": description});
-        if !matches!(status, 101 | 204) {
-            response["content"] = answer.clone();
-        }
-        responses.insert(status.to_string(), response);
-    }
-    responses.insert(status.to_string(), json!({"description": "Done", "content": answer}));
-    let mut described = json!({
-        "operationId": format!("{:?}", route.operation),
-        "summary": route.summary,
-        "tags": [tag(route.path)],
-        "parameters": parameters,
+    paths
+}
+
+fn add_operation(
+    paths: &mut Named,
+    row: &Row<impl Debug>,
+    tag: &str,
+    details: Details,
+    errors: Named,
+) {
+    let Details { parameters, body, status, content, also, .. } = details;
+    let names = segments(row.path).filter_map(|it| it.strip_prefix('{')?.strip_suffix('}'));
+    let names = names.filter(|name| parameters.iter().all(|given| given["name"] != *name));
+    let texts: Vec<Value> = names.map(|name| path_parameter(name, &text())).collect();
+    let mut operation = json!({
+        "operationId": format!("{:?}", row.operation),
+        "summary": row.summary,
+        "tags": [tag],
+        "parameters": ([texts, parameters].concat()),
+        "responses": errors,
     });
-    if let Some(schema) = body {
-        let content = content("application/json", &reference(schema));
-        described["requestBody"] = json!({"required": true, "content": content});
+    for (status, description) in also.into_iter().chain([(status, "Done")]) {
+        let response = &mut operation["responses"][status.to_string()];
+        response["description"] = description.into();
+        if let Some(content) = content.as_ref().filter(|_| !matches!(status, 101 | 204 | 304)) {
+            response["content"] = content.clone();
+        }
     }
-    if route.access != Access::Open {
-        let session: &[Code] = if is_about_session { SESSION_REFUSALS } else { &[] };
-        let body: &[Code] = if body.is_some() { BODY_REFUSALS } else { &[] };
-        responses.extend(refused([REFUSALS, session, body, refusals].concat()));
-        described["security"] = json!([{}, {"token": []}]);
+    if let Some(body) = body {
+        operation["requestBody"] = body;
     }
-    described["responses"] = responses.into();
-    described
+    if row.access != Access::Open {
+        operation["security"] = json!([{}, {"token": []}]);
+    }
+    paths.entry(row.path).or_insert(Value::Null)[row.method.to_ascii_lowercase()] = operation;
 }
 
 /// The group of an operation: generated clients have a class or a folder for each.
@@ -135,21 +234,22 @@ fn tag(path: &str) -> &'static str {
     }
 }
 
-/// Refusals by their status, with their codes.
-pub fn refused(codes: Vec<Code>) -> impl Iterator<Item = (String, Value)> {
-    let mut by_status = BTreeMap::<u16, Vec<String>>::new();
+/// The responses of errors by their status, with their codes.
+fn refusals(codes: &[Code]) -> Named {
+    let mut by_status = BTreeMap::<String, Vec<String>>::new();
     for code in codes {
         let text = format!("`{}`: {}", code.name(), code.message());
-        by_status.entry(code.status()).or_default().push(text);
+        by_status.entry(code.status().to_string()).or_default().push(text);
     }
-    by_status.into_iter().map(|(status, texts)| {
-        let content = content("application/json", &reference("ErrorResponse"));
-        let description = texts.join("\n\n");
-        (status.to_string(), json!({"description": description, "content": content}))
-    })
+    by_status.into_iter().map(|(status, texts)| (status, error(&texts.join("\n\n")))).collect()
 }
 
-pub fn content(media: &str, schema: &Value) -> Value {
+fn error(description: &str) -> Value {
+    let content = content("application/json", &reference("ErrorResponse"));
+    json!({"description": description, "content": content})
+}
+
+fn content(media: &str, schema: &Value) -> Value {
     json!({media: {"schema": schema}})
 }
 
@@ -157,10 +257,8 @@ pub fn reference(schema: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{schema}")})
 }
 
-/// The id in a path.
-pub fn id() -> Value {
-    let schema = json!({"type": "string", "minLength": 1});
-    json!({"name": "id", "in": "path", "required": true, "schema": schema})
+pub fn path_parameter(name: &str, schema: &Value) -> Value {
+    json!({"name": name, "in": "path", "required": true, "schema": schema})
 }
 
 pub fn parameter(name: &str, description: &str, schema: &Value) -> Value {
@@ -168,9 +266,7 @@ pub fn parameter(name: &str, description: &str, schema: &Value) -> Value {
 }
 
 pub fn from_to(least: u32, most: u64) -> Value {
-    let mut schema = integer(least);
-    schema["maximum"] = most.into();
-    schema
+    with(integer(least), "maximum", most)
 }
 
 /// A number with its least and its most. Only the text has its default: some clients send a
@@ -180,13 +276,23 @@ pub fn count(name: &str, description: &str, least: u32, most: u64, default: u32)
     parameter(name, &description, &from_to(least, most))
 }
 
+/// The schema of an object, for [`schemas!`](crate::schemas).
+pub fn object(fields: &[(&str, &Value)]) -> Value {
+    let mut object = json!({"type": "object"});
+    for (name, schema) in fields {
+        object["properties"][name.trim_end_matches('?')] = (*schema).clone();
+    }
+    let required = fields.iter().map(|(name, _)| *name).filter(|name| !name.ends_with('?'));
+    let required: Vec<&str> = required.collect();
+    if !required.is_empty() {
+        object["required"] = required.into();
+    }
+    object
+}
+
 /// An object with any fields.
 pub fn any_object() -> Value {
     reference("JsonObject")
-}
-
-pub fn optional_object() -> Value {
-    json!({"anyOf": [any_object(), {"type": "null"}]})
 }
 
 /// An integer that may need 64 bits.
@@ -194,6 +300,44 @@ pub fn integer(least: u32) -> Value {
     json!({"type": "integer", "format": "int64", "minimum": least})
 }
 
-pub fn optional_integer(least: u32) -> Value {
-    json!({"type": ["integer", "null"], "format": "int64", "minimum": least})
+pub fn string() -> Value {
+    json!({"type": "string"})
+}
+
+/// A string that is not empty.
+pub fn text() -> Value {
+    with(string(), "minLength", 1)
+}
+
+pub fn time() -> Value {
+    with(string(), "format", "date-time")
+}
+
+pub fn one_of(words: &[&str]) -> Value {
+    with(string(), "enum", words)
+}
+
+pub fn boolean() -> Value {
+    json!({"type": "boolean"})
+}
+
+pub fn list(items: &Value) -> Value {
+    json!({"type": "array", "items": items})
+}
+
+pub fn or_null(schema: Value) -> Value {
+    match schema["type"].clone() {
+        Value::Null => json!({"anyOf": [schema, {"type": "null"}]}),
+        kind => with(schema, "type", json!([kind, "null"])),
+    }
+}
+
+pub fn described(schema: Value, description: &str) -> Value {
+    with(schema, "description", description)
+}
+
+/// A schema with one more keyword.
+pub fn with(mut schema: Value, keyword: &str, value: impl Into<Value>) -> Value {
+    schema[keyword] = value.into();
+    schema
 }

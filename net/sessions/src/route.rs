@@ -10,12 +10,9 @@ use model::error::Code;
 use model::ids::SessionId;
 use model::intent::is_private;
 
-use crate::auth::Scope;
+use crate::auth::{Caller, Scope};
 
 pub use action::Action;
-
-/// Segments of the longest path.
-const SEGMENTS_MAX: usize = 6;
 
 /// Declares the enum `Operation` and the table `ROUTES`. Rows are tried in their order.
 #[macro_export]
@@ -62,33 +59,47 @@ pub enum Access {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row<O> {
     pub operation: O,
-    /// `HEAD` is served wherever `GET` is.
+
     pub method: &'static str,
-    /// A segment in braces matches any text.
+    /// A segment in braces matches any segment, and `{path}` matches the rest of the path. Empty
+    /// segments do not count, except within `{path}`.
     pub path: &'static str,
     pub access: Access,
     pub action: Action,
     pub summary: &'static str,
 }
 
-/// A row of a table, and the parameters in the request's path.
+/// The row of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Match<'a, O> {
+    pub row: Row<O>,
+    /// The texts that match the segments in braces, not decoded; empty where the row has none.
+    pub parameters: [&'a str; 2],
+}
+
+/// The row of a request whose first parameter is a session, unless it is a `{number}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route<O> {
     pub operation: O,
     pub action: Action,
     access: Access,
-    named: Named,
-    /// The run that the path names, as text.
-    run: Option<Box<str>>,
+    session: Option<SessionId>,
+    parameter: Option<Box<str>>,
 }
 
-/// The parameter in a path.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Named {
-    Nothing,
-    Session(SessionId),
-    /// A group's number, as text.
-    Group(Box<str>),
+impl<O: Copy> Match<'_, O> {
+    /// # Errors
+    /// `InvalidSessionId` if the id cannot be decoded.
+    pub fn route(&self) -> Result<Route<O>, Problem> {
+        let Row { operation, action, access, path, .. } = self.row;
+        let (session, parameter) = match self.parameters {
+            ["", _] => (None, ""),
+            [number, _] if path.ends_with("{number}") => (None, number),
+            [id, parameter] => (Some(session(id)?), parameter),
+        };
+        let parameter = (!parameter.is_empty()).then(|| parameter.into());
+        Ok(Route { operation, action, access, session, parameter })
+    }
 }
 
 impl<O> Route<O> {
@@ -103,11 +114,12 @@ impl<O> Route<O> {
             Access::Stop => Scope::Stop,
             Access::Open | Access::Token | Access::Operator => return None,
         };
-        let session = match &self.named {
-            Named::Session(session) => Some(session),
-            Named::Nothing | Named::Group(_) => None,
-        };
-        Some((scope, session))
+        Some((scope, self.session.as_ref()))
+    }
+
+    /// Checks that the caller has what the route [needs](Route::needs).
+    pub fn authorize(&self, caller: &Caller) -> Result<(), Problem> {
+        self.needs().map_or(Ok(()), |(scope, session)| caller.may(scope, session))
     }
 
     /// The session in the path.
@@ -115,23 +127,12 @@ impl<O> Route<O> {
     /// # Errors
     /// `NotFound` if there is none.
     pub fn session(&self) -> Result<SessionId, Problem> {
-        match &self.named {
-            Named::Session(session) => Ok(session.clone()),
-            Named::Nothing | Named::Group(_) => Err(Code::NotFound.into()),
-        }
+        self.session.clone().ok_or_else(|| Code::NotFound.into())
     }
 
-    /// The run in the path, as text.
-    pub fn run(&self) -> Option<&str> {
-        self.run.as_deref()
-    }
-
-    /// The group's number in the path, as text; empty if there is none.
-    pub fn group(&self) -> &str {
-        match &self.named {
-            Named::Group(number) => number,
-            Named::Nothing | Named::Session(_) => "",
-        }
+    /// The run, item or group in the path, not decoded.
+    pub fn parameter(&self) -> Option<&str> {
+        self.parameter.as_deref()
     }
 }
 
@@ -144,40 +145,53 @@ pub fn find<O: Copy>(
     method: &Method,
     path: &str,
 ) -> Option<Result<Route<O>, Problem>> {
-    let mut given = [""; SEGMENTS_MAX];
-    let mut count = 0;
-    for segment in segments(path) {
-        *given.get_mut(count)? = segment;
-        count += 1;
-    }
-    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    let mut rows = rows.iter().filter(|row| row.method == method);
-    let (row, [open, run]) =
-        rows.find_map(|row| Some((row, open_segments(row.path, &given[..count])?)))?;
-    let named = match open {
-        None => Ok(Named::Nothing),
-        Some(number) if row.path.ends_with("{number}") => Ok(Named::Group(number.into())),
-        Some(id) => session(id).map(Named::Session),
-    };
-    let Row { operation, action, access, .. } = *row;
-    Some(named.map(|named| Route { operation, action, access, named, run: run.map(Box::from) }))
+    lookup(rows, head_as_get(method), path).map(|found| found.route())
 }
 
-/// The texts that match the segments in braces; `None` if a path does not match a row.
+/// Finds the row of a request to an API that has all paths below a prefix.
+///
+/// # Errors
+/// `NotFound`, or `MethodNotAllowed` for a known path with another method.
+pub fn resolve<'a, O: Copy>(
+    rows: &[Row<O>],
+    method: &str,
+    path: &'a str,
+) -> Result<Match<'a, O>, Code> {
+    lookup(rows, method, path).ok_or_else(|| {
+        let is_known = rows.iter().any(|row| parameters(row.path, path).is_some());
+        if is_known { Code::MethodNotAllowed } else { Code::NotFound }
+    })
+}
+
+/// The method's name, for an API that serves `HEAD` wherever it serves `GET`.
+pub fn head_as_get(method: &Method) -> &str {
+    if method == Method::HEAD { "GET" } else { method.as_str() }
+}
+
+fn lookup<'a, O: Copy>(rows: &[Row<O>], method: &str, path: &'a str) -> Option<Match<'a, O>> {
+    let mut rows = rows.iter().filter(|row| row.method == method);
+    rows.find_map(|row| Some(Match { parameters: parameters(row.path, path)?, row: *row }))
+}
+
+/// The texts that match the segments in braces; `None` if the path does not match the pattern.
 #[inline]
-fn open_segments<'a>(row: &str, given: &[&'a str]) -> Option<[Option<&'a str>; 2]> {
-    let mut open = [None; 2];
-    let mut given = given.iter();
-    for expected in segments(row) {
-        let segment = given.next()?;
-        if expected.starts_with('{') {
-            let place = usize::from(open[0].is_some());
-            open[place] = Some(*segment);
-        } else if expected != *segment {
+fn parameters<'a>(pattern: &str, mut path: &'a str) -> Option<[&'a str; 2]> {
+    let mut found = [""; 2];
+    for expected in segments(pattern) {
+        let given;
+        (given, path) = if expected == "{path}" {
+            (path.strip_prefix('/')?, "")
+        } else {
+            let rest = path.trim_start_matches(['/']);
+            rest.split_at(rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len()))
+        };
+        if expected.starts_with('{') && !given.is_empty() {
+            found[usize::from(!found[0].is_empty())] = given;
+        } else if expected != given {
             return None;
         }
     }
-    given.next().is_none().then_some(open)
+    path.bytes().all(|byte| byte == b'/').then_some(found)
 }
 
 /// The segments of a path. Empty ones do not count.

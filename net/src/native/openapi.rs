@@ -1,45 +1,39 @@
 //! The parameters and schemas of this API in the OpenAPI description.
 
-pub(crate) mod runs;
 pub(crate) mod schemas;
 
 use model::limits::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
 use serde_json::{Value, json};
-use sessions::openapi::{count, from_to, integer, parameter};
+use sessions::openapi::{
+    boolean, count, described, from_to, integer, one_of, parameter, path_parameter, string, text,
+    time, with,
+};
 
 pub(crate) fn list_parameters() -> Vec<Value> {
     vec![
         count("limit", "Sessions at most", 1, LIST_LIMIT_MAX.into(), LIST_LIMIT_DEFAULT),
         parameter(
             "cursor",
-            "Sessions behind this place: the `next_cursor` of a page in the same order, or an id",
-            &json!({"type": "string", "minLength": 1}),
+            "Sessions after this position: the `next_cursor` of a page in the same order, or an id",
+            &text(),
         ),
         parameter(
             "order",
             "By id, or the newest activity first",
-            &json!({"type": "string", "enum": ["id", "recent"], "default": "id"}),
+            &with(one_of(&["id", "recent"]), "default", "id"),
         ),
         parameter(
             "include",
             "Gives each session its newest event; `limit` is then 100 at most",
-            &json!({"type": "string", "enum": ["last_event"]}),
+            &one_of(&["last_event"]),
         ),
         parameter(
             "archived",
             "Whether hidden sessions are listed",
-            &json!({"type": "string", "enum": ["false", "true", "all"], "default": "false"}),
+            &with(one_of(&["false", "true", "all"]), "default", "false"),
         ),
-        parameter(
-            "forked_from",
-            "Forks of this session alone",
-            &json!({"type": "string", "minLength": 1}),
-        ),
-        parameter(
-            "metadata.user",
-            "Sessions whose metadata has this text as `user`",
-            &json!({"type": "string"}),
-        ),
+        parameter("forked_from", "Forks of this session alone", &text()),
+        parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),
     ]
 }
@@ -49,25 +43,22 @@ pub(crate) fn deletion_parameters() -> Vec<Value> {
         parameter(
             "created_at",
             "The `created_at` of the session: a repetition never deletes a later one with the same id",
-            &json!({"type": "string", "format": "date-time"}),
+            &time(),
         ),
         parameter(
             "forks",
             "Whether its forks and their forks are deleted too, as far as the forks between them exist",
-            &json!({"type": "boolean"}),
+            &boolean(),
         ),
     ]
 }
 
 /// The run in a path. Its worker knows the number; a client that stops it need not.
 pub(crate) fn run(may_be_current: bool) -> Value {
-    let mut parameter =
-        json!({"name": "run", "in": "path", "required": true, "schema": integer(1)});
-    if may_be_current {
-        parameter["description"] = "A run, or `current` for the active one".into();
-        parameter["schema"] = json!({"type": "string", "minLength": 1});
+    if !may_be_current {
+        return path_parameter("run", &integer(1));
     }
-    parameter
+    described(path_parameter("run", &text()), "A run, or `current` for the active one")
 }
 
 pub(crate) fn after() -> Value {
@@ -83,12 +74,12 @@ pub(crate) fn last(least: u32, most: u64) -> Value {
 pub(crate) fn types() -> Value {
     let description =
         "Events of these types alone, with commas between them; `*` at the end stands for any rest";
-    parameter("types", description, &json!({"type": "string", "minLength": 1}))
+    parameter("types", description, &text())
 }
 
 pub(crate) fn life() -> Value {
     let description = "The `created_at` of the session: a later one with the same id is refused";
-    parameter("created_at", description, &json!({"type": "string", "format": "date-time"}))
+    parameter("created_at", description, &time())
 }
 
 pub(crate) fn last_event_id() -> Value {
@@ -99,14 +90,14 @@ pub(crate) fn last_event_id() -> Value {
 pub(crate) fn join_ignore() -> Value {
     let description =
         "With `join`: more members that may differ, as paths with commas between them";
-    parameter("join_ignore", description, &json!({"type": "string", "minLength": 1}))
+    parameter("join_ignore", description, &text())
 }
 
 /// The text in which joined events differ.
 pub(crate) fn join() -> Value {
     let description =
         "Neighbours that differ in the text at this path of the payload are one event";
-    parameter("join", description, &json!({"type": "string", "minLength": 1}))
+    parameter("join", description, &text())
 }
 
 /// A parameter that a WebSocket does not take.
@@ -126,8 +117,5 @@ fn filters() -> Value {
         "additionalProperties": {"type": "string"},
     });
     let description = "The same for any keys, each given as `metadata.KEY`";
-    let mut filters = parameter("metadata", description, &schema);
-    filters["style"] = "form".into();
-    filters["explode"] = true.into();
-    filters
+    with(with(parameter("metadata", description, &schema), "style", "form"), "explode", true)
 }

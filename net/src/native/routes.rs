@@ -6,8 +6,7 @@ use http::reply::Content;
 use http::{Handled, Request};
 use model::error::Code;
 use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, TAIL_BATCH_MAX};
-use serde_json::json;
-use sessions::openapi::{Details, count, from_to, parameter};
+use sessions::openapi::{Details, count, from_to, one_of, parameter};
 use sessions::{Client, Input, Route};
 
 use crate::native::openapi::{
@@ -129,204 +128,144 @@ async fn change(client: &Client<'_>, route: &Route<Operation>, request: Request)
 /// The OpenAPI description of an operation.
 pub(crate) fn details(operation: Operation) -> Option<Details> {
     use Operation as O;
-    const REPEATED: Option<(u16, &str)> =
-        Some((200, "What an earlier request with this `idempotency_key` created"));
-    const NO_RUN: Option<(u16, &str)> = Some((204, "No run is active, or not this one"));
-    const UPGRADED: Option<(u16, &str)> =
-        Some((101, "The connection is a WebSocket from now on; each frame holds events as JSON"));
+    const REPEATED: &str = "What an earlier request with this `idempotency_key` created";
+    const NO_RUN: &str = "No run is active, or not this one";
+    const UPGRADED: &str =
+        "The connection is a WebSocket from now on; each frame holds events as JSON";
+    const PAYLOADS: &str = "`payload` for payloads alone; with server-sent events only";
+    let seq =
+        |name, description, least| parameter(name, description, &from_to(least, i64::MAX as u64));
     Some(match operation {
-        O::AppendEvents => Details {
-            body: Some("EventOrBatch"),
-            status: 201,
-            ..Details::json(
-                "Appended",
-                &[
-                    Code::InvalidEvent,
-                    Code::InvalidMetadata,
-                    Code::InvalidRefs,
-                    Code::ExpectedSeqConflict,
-                    Code::ProducerSeqConflict,
-                    Code::ProducerReplayConflict,
-                    Code::ProducerFenced,
-                    Code::IdempotencyConflict,
-                    Code::SessionClosed,
-                    Code::RunEnded,
-                ],
-            )
-        },
+        O::AppendEvents => Details::json("Appended").created().body("EventOrBatch").errors(&[
+            Code::InvalidEvent,
+            Code::InvalidMetadata,
+            Code::InvalidRefs,
+            Code::ExpectedSeqConflict,
+            Code::ProducerSeqConflict,
+            Code::ProducerReplayConflict,
+            Code::ProducerFenced,
+            Code::IdempotencyConflict,
+            Code::SessionClosed,
+            Code::RunEnded,
+        ]),
         // Not `view`: clients that are generated from this description expect whole events.
-        O::ReadEvents => Details {
-            query: vec![
+        O::ReadEvents => Details::json("EventPage")
+            .parameters([
                 after(),
                 last(1, PAGE_LIMIT_MAX.into()),
-                parameter(
-                    "before",
-                    "The events just before this seq, in place of `cursor`",
-                    &from_to(1, i64::MAX as u64),
-                ),
+                seq("before", "The events just before this seq, in place of `cursor`", 1),
                 count("limit", "Events at most", 1, PAGE_LIMIT_MAX.into(), PAGE_LIMIT_DEFAULT),
                 types(),
                 join(),
                 life(),
                 join_ignore(),
-            ],
-            ..Details::json(
-                "EventPage",
-                &[
-                    Code::InvalidCursor,
-                    Code::InvalidLimit,
-                    Code::InvalidParameter,
-                    Code::ResumeInvalidated,
-                    Code::ArchiveReadUnavailable,
-                    Code::EventGapDetected,
-                ],
-            )
-        },
-        O::FollowSession => Details {
-            query: vec![
+            ])
+            .errors(&[
+                Code::InvalidCursor,
+                Code::InvalidLimit,
+                Code::InvalidParameter,
+                Code::ResumeInvalidated,
+                Code::ArchiveReadUnavailable,
+                Code::EventGapDetected,
+            ]),
+        O::FollowSession => Details::text("text/event-stream")
+            .also(101, UPGRADED)
+            .parameters([
                 after(),
                 last(0, u32::MAX.into()),
                 count("batch_size", "Events in a frame at most", 1, TAIL_BATCH_MAX.into(), 1),
                 for_events_alone(types()),
                 for_events_alone(join()),
-                parameter(
-                    "view",
-                    "`payload` for payloads alone; with server-sent events only",
-                    &json!({"type": "string", "enum": ["payload"]}),
-                ),
+                parameter("view", PAYLOADS, &one_of(&["payload"])),
                 life(),
                 for_events_alone(join_ignore()),
                 for_events_alone(last_event_id()),
-            ],
-            also: UPGRADED,
-            ..Details::text(
-                "text/event-stream",
-                &[
-                    Code::InvalidCursor,
-                    Code::InvalidTailBatchSize,
-                    Code::InvalidParameter,
-                    Code::InvalidWebsocketUpgrade,
-                    Code::ResumeInvalidated,
-                ],
-            )
-        },
-        O::CreateSession => Details {
-            body: Some("SessionInput"),
-            status: 201,
-            also: REPEATED,
-            ..Details::json(
-                "Session",
-                &[
-                    Code::InvalidEvent,
-                    Code::InvalidSessionId,
-                    Code::InvalidMetadata,
-                    Code::InvalidParameter,
-                    Code::ForbiddenSession,
-                    Code::ForbiddenTenant,
-                    Code::SessionNotFound,
-                    Code::SessionExists,
-                    Code::IdempotencyConflict,
-                    Code::IdInUse,
-                    Code::SessionStoreBackpressure,
-                ],
-            )
-        },
-        O::ListSessions => Details {
-            query: list_parameters(),
-            ..Details::json(
-                "SessionPage",
-                &[
-                    Code::InvalidLimit,
-                    Code::InvalidCursor,
-                    Code::InvalidListQuery,
-                    Code::InvalidMetadata,
-                ],
-            )
-        },
-        O::ReadSession => Details::json("Session", &[]),
-        O::ChangeSession => Details {
-            body: Some("SessionChange"),
-            ..Details::json(
-                "Session",
-                &[
-                    Code::InvalidSession,
-                    Code::InvalidMetadata,
-                    Code::InvalidParameter,
-                    Code::ExpectedVersionConflict,
-                    Code::SessionStoreBackpressure,
-                ],
-            )
-        },
+            ])
+            .errors(&[
+                Code::InvalidCursor,
+                Code::InvalidTailBatchSize,
+                Code::InvalidParameter,
+                Code::InvalidWebsocketUpgrade,
+                Code::ResumeInvalidated,
+            ]),
+        O::CreateSession => {
+            Details::json("Session").created().also(200, REPEATED).body("SessionInput").errors(&[
+                Code::InvalidEvent,
+                Code::InvalidSessionId,
+                Code::InvalidMetadata,
+                Code::InvalidParameter,
+                Code::ForbiddenSession,
+                Code::ForbiddenTenant,
+                Code::SessionNotFound,
+                Code::SessionExists,
+                Code::IdempotencyConflict,
+                Code::IdInUse,
+                Code::SessionStoreBackpressure,
+            ])
+        }
+        O::ListSessions => Details::json("SessionPage").parameters(list_parameters()).errors(&[
+            Code::InvalidLimit,
+            Code::InvalidCursor,
+            Code::InvalidListQuery,
+            Code::InvalidMetadata,
+        ]),
+        O::ReadSession => Details::json("Session"),
+        O::ChangeSession => Details::json("Session").body("SessionChange").errors(&[
+            Code::InvalidSession,
+            Code::InvalidMetadata,
+            Code::InvalidParameter,
+            Code::ExpectedVersionConflict,
+            Code::SessionStoreBackpressure,
+        ]),
         // A client has no use for the form that stands for another method.
         O::ChangeSessionByForm => return None,
         O::HideSession | O::ShowSession | O::CloseSession => {
-            Details::json("Session", &[Code::ClusterUpgrading, Code::SessionImporting])
+            Details::json("Session").errors(&[Code::ClusterUpgrading, Code::SessionImporting])
         }
-        O::DeleteSession => Details {
-            query: deletion_parameters(),
-            ..Details::json("Deleted", &[Code::InvalidParameter, Code::ClusterUpgrading])
-        },
-        O::ReadDeletion => Details::json("Deletion", &[Code::ClusterUpgrading]),
-        O::StartRun => Details {
-            body: Some("RunInput"),
-            status: 201,
-            also: REPEATED,
-            ..Details::json(
-                "RunStarted",
-                &[
-                    Code::InvalidParameter,
-                    Code::InvalidMetadata,
-                    Code::RunActive,
-                    Code::SessionClosed,
-                    Code::SessionStoreBackpressure,
-                ],
-            )
-        },
-        O::ReadRun => Details { also: NO_RUN, ..Details::json("ActiveRun", &[]) },
-        O::FollowRun => Details {
-            query: vec![
-                parameter(
-                    "since",
-                    "Sends the runs first that ended after this seq",
-                    &from_to(0, i64::MAX as u64),
-                ),
+        O::DeleteSession => Details::json("Deleted")
+            .parameters(deletion_parameters())
+            .errors(&[Code::InvalidParameter, Code::ClusterUpgrading]),
+        O::ReadDeletion => Details::json("Deletion").errors(&[Code::ClusterUpgrading]),
+        O::StartRun => {
+            Details::json("RunStarted").created().also(200, REPEATED).body("RunInput").errors(&[
+                Code::InvalidParameter,
+                Code::InvalidMetadata,
+                Code::RunActive,
+                Code::SessionClosed,
+                Code::SessionStoreBackpressure,
+            ])
+        }
+        O::ReadRun => Details::json("ActiveRun").also(204, NO_RUN),
+        O::FollowRun => Details::text("text/event-stream")
+            .also(204, NO_RUN)
+            .parameters([
+                seq("since", "Sends the runs first that ended after this seq", 0),
                 types(),
                 join(),
                 life(),
                 join_ignore(),
                 last_event_id(),
-            ],
-            also: NO_RUN,
-            ..Details::text(
-                "text/event-stream",
-                &[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated],
-            )
-        },
-        O::RenewRun => Details {
-            query: vec![run(false)],
-            ..Details::json(
-                "RunRenewed",
-                &[Code::RunEnded, Code::ClusterUpgrading, Code::SessionImporting],
-            )
-        },
-        O::StopRun => Details {
-            query: vec![run(true)],
-            body: Some("RunStopInput"),
-            also: NO_RUN,
-            ..Details::json("RunStopping", &[Code::InvalidParameter])
-        },
-        O::EndRun => Details {
-            query: vec![run(false)],
-            body: Some("RunEndInput"),
-            ..Details::json("RunEnded", &[Code::InvalidParameter, Code::RunEnded])
-        },
-        O::FollowChanges => Details::text("text/event-stream", &[Code::ClusterUpgrading]),
-        O::IssueToken => Details {
-            body: Some("TokenRequest"),
-            ..Details::json(
-                "IssuedToken",
-                &[Code::InvalidIssueRequest, Code::ForbiddenTenant, Code::NotFound],
-            )
-        },
+            ])
+            .errors(&[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated]),
+        O::RenewRun => Details::json("RunRenewed").parameters([run(false)]).errors(&[
+            Code::RunEnded,
+            Code::ClusterUpgrading,
+            Code::SessionImporting,
+        ]),
+        O::StopRun => Details::json("RunStopping")
+            .also(204, NO_RUN)
+            .parameters([run(true)])
+            .body("RunStopInput")
+            .errors(&[Code::InvalidParameter]),
+        O::EndRun => Details::json("RunEnded")
+            .parameters([run(false)])
+            .body("RunEndInput")
+            .errors(&[Code::InvalidParameter, Code::RunEnded]),
+        O::FollowChanges => Details::text("text/event-stream").errors(&[Code::ClusterUpgrading]),
+        O::IssueToken => Details::json("IssuedToken").body("TokenRequest").errors(&[
+            Code::InvalidIssueRequest,
+            Code::ForbiddenTenant,
+            Code::NotFound,
+        ]),
     })
 }

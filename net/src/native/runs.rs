@@ -98,7 +98,7 @@ pub(super) async fn change(
     request: Request,
 ) -> Handled {
     let (session, operation) = (route.session()?, route.operation);
-    let named = route.run().map(run).transpose()?.flatten();
+    let named = route.parameter().map(run).transpose()?.flatten();
     let input = Input::read(client.connection, request).await?;
     let fields = Fields::read(input.body())?;
     let identity = &client.caller.identity;

@@ -148,7 +148,8 @@ async fn handle(
         }
         Operation::Drained => json!({"drained": status.is_drained()}),
         Operation::Group => {
-            operator.holders(&shared.gateway, operator.group(status, route.group())?).await
+            let group = operator.group(status, route.parameter().unwrap_or_default())?;
+            operator.holders(&shared.gateway, group).await
         }
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
@@ -262,11 +263,11 @@ async fn change(
 
 /// The OpenAPI description of the routes that clients use too.
 pub(crate) fn details(operation: Operation) -> Option<Details> {
-    const NOT_READY: (u16, &str) = (503, "The node does not take requests yet, or not now");
+    const NOT_READY: &str = "The node does not take requests yet, or not now";
     match operation {
-        Operation::Live => Some(Details::json("Health", &[])),
-        Operation::Ready => Some(Details { also: Some(NOT_READY), ..Details::json("Health", &[]) }),
-        Operation::Metrics => Some(Details::text("text/plain", &[])),
+        Operation::Live => Some(Details::json("Health")),
+        Operation::Ready => Some(Details::json("Health").also(503, NOT_READY)),
+        Operation::Metrics => Some(Details::text("text/plain")),
         _ => None,
     }
 }

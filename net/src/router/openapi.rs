@@ -1,49 +1,38 @@
-//! The OpenAPI description of the clients' routes, collected from all APIs that have one.
+//! The OpenAPI documents. An API with errors of its own has a document of its own.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
-use sessions::openapi::{Details, add_paths};
+use serde_json::Value;
+use sessions::openapi::{self, Details, Named, add_paths};
 
 use super::{Operation, ROUTES};
-use crate::{contexts, native, operator};
+use crate::{contexts, native, openai, operator, streams, subscriptions};
 
-/// `GET /openapi.json`.
-pub(crate) fn description() -> Bytes {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(document().to_string()));
-    DOCUMENT.clone()
+/// The document that a route returns; `None` for other routes.
+pub(crate) fn description(operation: Operation) -> Option<Bytes> {
+    static DOCUMENTS: [OnceLock<Bytes>; ROUTES.len()] = [const { OnceLock::new() }; ROUTES.len()];
+    let build = match operation {
+        Operation::Description => document,
+        Operation::OpenAiDescription => openai::openapi::document,
+        Operation::StreamsDescription => streams::openapi::document,
+        Operation::SubscriptionsDescription => subscriptions::openapi::document,
+        Operation::Script => return None,
+    };
+    Some(DOCUMENTS[operation as usize].get_or_init(|| build().to_string().into()).clone())
 }
 
+/// The document from which Starcite's clients are generated.
 fn document() -> Value {
-    let mut paths = Map::new();
+    let mut paths = Named::new();
     add_paths(&mut paths, native::routes::ROUTES, native::routes::details);
+    add_paths(&mut paths, contexts::routes::ROUTES, contexts::routes::details);
     add_paths(&mut paths, operator::routes::ROUTES, operator::routes::details);
     add_paths(&mut paths, ROUTES, |operation| {
-        (operation == Operation::Description).then(|| Details::json("JsonObject", &[]))
+        (operation == Operation::Description).then(|| Details::json("JsonObject"))
     });
-    contexts::openapi::add_paths(&mut paths);
     let mut schemas = native::openapi::schemas::all();
-    contexts::openapi::add_schemas(&mut schemas);
-    native::openapi::runs::add_schemas(&mut schemas);
-    json!({
-        "openapi": "3.1.0",
-        "info": {
-            "title": "Starcite",
-            "description": "Sessions: ordered, append-only logs of events.",
-            "version": env!("CARGO_PKG_VERSION"),
-            "license": {"name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE")},
-        },
-        "servers": [{"url": "/"}],
-        "paths": paths,
-        "components": {
-            "schemas": schemas,
-            "securitySchemes": {"token": {
-                "type": "http",
-                "scheme": "bearer",
-                "bearerFormat": "JWT",
-                "description": "Needed if the server is set up for tokens",
-            }},
-        },
-    })
+    schemas.extend(contexts::openapi::schemas());
+    let about = ("Starcite", "Sessions: ordered, append-only logs of events.");
+    openapi::document(about, &["/"], paths, schemas)
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use http::{Handled, Problem, Reply, Request, reply};
-use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
+use hyper::{Method, StatusCode};
 use model::api::SessionRow;
 use model::error::Code;
 use model::expiry::Expiry;
@@ -57,7 +57,8 @@ impl Beginning {
                 _ => Err(wrong(&FORKED_FROM, None, "given with the offset of a fork")),
             };
         };
-        let source = super::session(path)
+        let source = super::routes::find(&Method::GET, path)
+            .and_then(|route| route.session())
             .map_err(|_| wrong(&FORKED_FROM, Some(path), "the path of a stream"))?;
         let offset = match offset {
             None => None,

@@ -43,10 +43,9 @@ impl Refusal {
         }
     }
 
-    /// The answer to the client.
-    pub(super) fn answer(&self) -> Reply {
+    pub(super) fn reply(&self) -> Reply {
         let (mut reply, error) = match self {
-            Refusal::Masked { shown, .. } => return shown.answer(),
+            Refusal::Masked { shown, .. } => return shown.reply(),
             Refusal::Own { status, error } => {
                 (reply::json(reply::status(*status), Bytes::new()), error.clone())
             }

@@ -1,6 +1,5 @@
 //! Tests the matching of methods and paths.
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use http::Problem;
@@ -14,7 +13,7 @@ use sessions::{Route, route};
 
 use crate::native::routes::Operation;
 use crate::router::{self, Found, Router};
-use crate::{native, operator, phoenix};
+use crate::{contexts, native, openai, operator, phoenix, streams, subscriptions};
 
 fn id(name: &str) -> SessionId {
     SessionId::new(name).unwrap()
@@ -24,42 +23,102 @@ fn route(method: &Method, path: &str) -> Result<Route<Operation>, Problem> {
     route::find(native::routes::ROUTES, method, path).expect("a native route")
 }
 
-/// Checks that each row is found by its own path alone, and that clients have its description
-/// unless it is in `undescribed`.
-fn check<O: Copy + Debug + PartialEq>(
-    rows: &[Row<O>],
-    undescribed: &[O],
-    seen: &mut BTreeSet<(&str, &str)>,
-) {
-    let description: Value = serde_json::from_slice(&router::openapi::description()).unwrap();
+/// Checks that each row is found by its own path, and by no path with another method.
+fn check<O: Copy + Debug + PartialEq>(rows: &[Row<O>]) {
     for row in rows {
-        assert!(seen.insert((row.method, row.path)), "{row:?} is there twice");
-        assert!(row.path.matches('{').count() <= 2, "{row:?}");
-        let (method, path) = (row.method.parse().unwrap(), row.path.replace(['{', '}'], ""));
-        for path in [path.clone(), format!("/{path}/")] {
-            let found = route::find(rows, &method, &path).unwrap().unwrap();
-            assert_eq!(found.operation, row.operation);
+        let path = row.path.replace(['{', '}'], "");
+        let names = row.path.split('/').filter(|segment| segment.starts_with('{'));
+        let mut names: Vec<&str> = names.map(|name| name.trim_matches(['{', '}'])).collect();
+        assert!(names.len() <= 2, "{row:?}");
+        names.resize(2, "");
+        let padded = (!row.path.ends_with("{path}")).then(|| format!("/{path}/"));
+        for path in padded.iter().chain([&path]) {
+            let found = route::resolve(rows, row.method, path).unwrap();
+            assert_eq!((found.row, &found.parameters[..]), (*row, &names[..]), "{path}");
+            let found = found.route().unwrap();
             assert_eq!(found.session() == Ok(id("id")), row.path.contains("{id}"), "{path}");
-            assert_eq!(found.run() == Some("run"), row.path.contains("{run}"), "{path}");
-            assert_eq!(found.group() == "number", row.path.contains("{number}"), "{path}");
+            let other = if names[0] == "number" { names[0] } else { names[1] };
+            assert_eq!(found.parameter().unwrap_or_default(), other, "{path}");
         }
-        assert!(router::find(&Method::TRACE, &path).is_err(), "{path}");
-        assert!(router::find(&method, &format!("{path}/x/y/z")).is_err(), "{path}");
-        let is_described = row.access != Access::Operator && !undescribed.contains(&row.operation);
-        let described = &description["paths"][row.path][row.method.to_ascii_lowercase()];
-        assert_eq!(described["summary"] == row.summary, is_described, "{row:?}");
+        assert_eq!(route::resolve(rows, "TRACE", &path).err(), Some(Code::MethodNotAllowed));
+        let longer = route::resolve(rows, row.method, &format!("{path}/x/y/z")).err();
+        assert_eq!(longer, padded.map(|_| Code::NotFound), "{path}");
     }
 }
 
 #[test]
-fn each_route_is_found_by_its_own_path_and_described() {
+fn each_route_is_found_by_its_own_path() {
+    check(native::routes::ROUTES);
+    check(phoenix::routes::ROUTES);
+    check(operator::routes::ROUTES);
+    check(router::ROUTES);
+    check(contexts::routes::ROUTES);
+    check(openai::routes::ROUTES);
+    check(streams::routes::ROUTES);
+    check(subscriptions::routes::ROUTES);
+}
+
+/// The method, path and summary of an operation.
+type Described = (String, String, String);
+
+/// The clients' routes of a table, except those that OpenAPI cannot or need not describe.
+fn listed<O: PartialEq>(rows: &[Row<O>], undescribed: &[O]) -> Vec<Described> {
+    let rows = rows.iter().filter(|row| row.access != Access::Operator);
+    let rows = rows.filter(|row| !undescribed.contains(&row.operation));
+    rows.map(|row| (row.method.to_lowercase(), row.path.into(), row.summary.into())).collect()
+}
+
+#[test]
+fn each_document_has_exactly_the_routes_of_its_tables() {
     use operator::routes::Operation::{Demo, DemoFile, Page};
-    use phoenix::routes::Operation::{OpenContextSocket, OpenSocket};
-    let seen = &mut BTreeSet::new();
-    check(native::routes::ROUTES, &[Operation::ChangeSessionByForm], seen);
-    check(phoenix::routes::ROUTES, &[OpenSocket, OpenContextSocket], seen);
-    check(operator::routes::ROUTES, &[Page, Demo, DemoFile], seen);
-    check(router::ROUTES, &[router::Operation::Script], seen);
+    use router::Operation as Own;
+    let [openai, streams, subscriptions] =
+        [Own::OpenAiDescription, Own::StreamsDescription, Own::SubscriptionsDescription];
+    let main = [
+        listed(native::routes::ROUTES, &[Operation::ChangeSessionByForm]),
+        listed(contexts::routes::ROUTES, &[contexts::routes::Operation::FollowContext]),
+        listed(operator::routes::ROUTES, &[Page, Demo, DemoFile]),
+        listed(router::ROUTES, &[Own::Script, openai, streams, subscriptions]),
+    ];
+    for (document, mut listed) in [
+        (Own::Description, main.concat()),
+        (openai, listed(openai::routes::ROUTES, &[])),
+        (streams, listed(streams::routes::ROUTES, &[])),
+        (subscriptions, listed(subscriptions::routes::ROUTES, &[])),
+    ] {
+        let document = router::openapi::description(document).unwrap();
+        let document: Value = serde_json::from_slice(&document).unwrap();
+        let mut described = Vec::new();
+        for (path, operations) in document["paths"].as_object().unwrap() {
+            for (method, operation) in operations.as_object().unwrap() {
+                let summary = operation["summary"].as_str().unwrap();
+                described.push((method.clone(), path.clone(), summary.to_owned()));
+            }
+        }
+        listed.sort();
+        described.sort();
+        assert_eq!(described, listed);
+    }
+}
+
+#[test]
+fn the_path_of_a_stream_keeps_its_slashes() {
+    let session = |path| streams::routes::find(&Method::GET, path)?.session();
+    for (path, name) in [
+        ("/v1/stream/a/b", "a/b"),
+        ("/streams/a%2Fb", "a/b"),
+        ("/v1/stream//a//", "/a//"),
+        ("/v1/stream//", "/"),
+        ("/v1/stream/__dsx", "__dsx"),
+    ] {
+        assert_eq!(session(path), Ok(id(name)), "{path}");
+    }
+    for path in ["/v1/stream", "/v1/stream/", "/v1/streams/a", "/streams/__ds", "/streams/__ds/a"] {
+        assert_eq!(session(path), Err(Code::NotFound.into()), "{path}");
+    }
+    for path in ["/v1/stream/%ff", "/v1/stream/%00starcite.intent", "/v1/stream/__ds%2Fa"] {
+        assert_eq!(session(path), Err(Code::InvalidSessionId.into()), "{path}");
+    }
 }
 
 #[test]
@@ -75,7 +134,10 @@ fn a_path_names_a_session_or_a_group() {
     let Ok(Found::Operator(found)) = router::find(&Method::GET, "/ops/groups/7") else {
         panic!("no route")
     };
-    assert_eq!((found.operation, found.group()), (operator::routes::Operation::Group, "7"));
+    assert_eq!(
+        (found.operation, found.parameter()),
+        (operator::routes::Operation::Group, Some("7"))
+    );
     let found = route(&Method::HEAD, "/v1/sessions").unwrap();
     assert_eq!(
         (found.operation, found.session()),
@@ -154,7 +216,10 @@ fn no_client_reaches_the_operators_session() {
 fn a_first_append_names_its_session_before_it_is_read() {
     let appends = |begin: &str| appends_to::<Router>(begin.as_bytes());
     assert_eq!(appends("POST /v1/sessions/a%20b/append?x=1 HTTP/1.1\r\nhost"), Some(id("a b")));
+    assert_eq!(appends("POST /streams/a/b HTTP/1.1\r\n"), Some(id("a/b")));
     let others = [
+        "PUT /v1/stream/a HTTP/1.1\r\n",
+        "POST /v1/stream/__ds/subscriptions/a/claim HTTP/1.1\r\n",
         "",
         "POST /v1/sessions/a/append HTTP/1.1",
         "GET /v1/sessions/a/events HTTP/1.1\r\n",

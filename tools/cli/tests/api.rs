@@ -5,6 +5,7 @@ mod auth;
 mod channels;
 mod compressed;
 mod contexts;
+mod descriptions;
 mod durable_streams;
 mod event_stream;
 mod hostile;

@@ -104,7 +104,7 @@ fn error_codes_and_their_statuses() {
 #[test]
 fn routes() {
     let server = Server::start_with(&[]);
-    // The other APIs have no table, so a server must respond with something about the request.
+    // `has_route` lacks the APIs with a prefix of their own, so a server must recognize the route.
     let is_served = |method: &str, path: &str| {
         let path = path.replace(['{', '}'], "");
         net::has_route(method, &path) || {

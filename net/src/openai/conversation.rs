@@ -1,0 +1,261 @@
+//! The handlers of conversations and their items.
+
+use bytes::Bytes;
+use http::body::unmarked;
+use http::params::percent_decode;
+use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
+use hyper::StatusCode;
+use model::api::SessionRow;
+use model::ask::Query;
+use model::command::{Command, Patch, TitleChange};
+use model::error::{Code, Refusal};
+use model::ids::SessionId;
+use model::limits::BATCH_EVENTS_MAX;
+use serde_json::{Value, json};
+use sessions::append::append_batch;
+use sessions::audit::{Action, Actor, Entry};
+use sessions::creation::new_session;
+use sessions::deletion::delete_session;
+use sessions::json::{JsonFields, all, elements, given};
+use sessions::{Client, Input, Scope, audit, event, session};
+
+use super::ItemIndexes;
+use super::item::{self, ITEM, ITEM_DELETED, Item};
+use super::items::{Among, Items, Order};
+
+/// Items of a list, unless the request says how many.
+pub(super) const LIMIT_DEFAULT: u16 = 20;
+pub(super) const LIMIT_MAX: u16 = 100;
+
+/// The items and the metadata in the body of a request.
+struct ConversationInput<'a> {
+    items: Vec<&'a str>,
+    metadata: Option<&'a str>,
+}
+
+impl<'a> ConversationInput<'a> {
+    fn read(input: &'a Input) -> Result<ConversationInput<'a>, Problem> {
+        // Says where a body is no JSON.
+        JsonFields::parse(input.body())?;
+        let text = std::str::from_utf8(unmarked(input.body())).expect("it was parsed");
+        let fields = if text.is_empty() { Vec::new() } else { all(text)? };
+        let field = |name| {
+            let found = fields.iter().rev().find(|(known, _)| known == name);
+            given(found.map(|(_, text)| *text))
+        };
+        let items = match field("items") {
+            None => Vec::new(),
+            Some(list) => {
+                let rule = format!("a list of at most {BATCH_EVENTS_MAX} items");
+                elements(list, BATCH_EVENTS_MAX).ok_or_else(|| wrong("items", list, &rule))?
+            }
+        };
+        for (place, item) in items.iter().enumerate() {
+            if !item.starts_with('{') {
+                return Err(wrong(&format!("items[{place}]"), item, "an object"));
+            }
+        }
+        Ok(ConversationInput { items, metadata: field("metadata") })
+    }
+}
+
+fn wrong(name: &str, value: &str, rule: &str) -> Problem {
+    Problem::field(Code::InvalidParameter, name, Some(value), rule)
+}
+
+pub(super) async fn create(
+    client: &Client<'_>,
+    indexes: &ItemIndexes,
+    request: Request,
+) -> Handled {
+    let input = Input::read(client.connection, request).await?;
+    let input_fields = ConversationInput::read(&input)?;
+    let members = JsonFields { metadata: input_fields.metadata, ..JsonFields::default() };
+    let create = new_session(client, &members)?;
+    let conversation = Conversation { client, indexes, session: create.session.clone() };
+    // Items that cannot be stored are refused before there is a conversation.
+    let events = match &input_fields.items[..] {
+        [] => None,
+        items => {
+            client.caller.may(Scope::Append, Some(&conversation.session))?;
+            Some(conversation.events(ITEM, items, &item::new_refs()?)?)
+        }
+    };
+    let row = client.row(create).await?;
+    if let Some(events) = events {
+        append_batch(client, events, Some(row.created_at)).await?;
+    }
+    Ok(shown(&row))
+}
+
+fn shown(row: &SessionRow) -> Reply {
+    let (id, created_at) = (Value::from(row.id.as_str()), row.created_at.0 / 1_000_000);
+    // The metadata keeps its text: a `Value` cannot hold all that JSON can.
+    let body = format!(
+        "{{\"created_at\":{created_at},\"id\":{id},\"metadata\":{},\"object\":\"conversation\"}}",
+        row.metadata
+    );
+    reply::json(StatusCode::OK, Bytes::from(body))
+}
+
+/// One conversation, as a request reaches it.
+pub(super) struct Conversation<'a> {
+    pub(super) client: &'a Client<'a>,
+    pub(super) indexes: &'a ItemIndexes,
+    pub(super) session: SessionId,
+}
+
+impl Conversation<'_> {
+    async fn row(&self) -> Result<Box<SessionRow>, Problem> {
+        self.client.row(Query::Session(self.session.clone())).await
+    }
+
+    pub(super) async fn read(&self) -> Handled {
+        Ok(shown(&*self.row().await?))
+    }
+
+    /// Adds metadata to that of the session.
+    pub(super) async fn change(&self, request: Request) -> Handled {
+        let input = Input::read(self.client.connection, request).await?;
+        let Some(metadata) = ConversationInput::read(&input)?.metadata else {
+            return self.read().await;
+        };
+        let metadata = session::metadata(metadata)?;
+        let patch = Patch {
+            session: self.session.clone(),
+            title: TitleChange::Keep,
+            metadata: Some(metadata.into()),
+            expected_version: None,
+            at: 0,
+        };
+        Ok(shown(&*self.client.row(Command::Patch(patch)).await?))
+    }
+
+    pub(super) async fn delete(&self) -> Handled {
+        delete_session(self.client, self.session.clone(), None).await?;
+        let deleted =
+            json!({"id": self.session.as_str(), "object": "conversation.deleted", "deleted": true});
+        Ok(reply::json(StatusCode::OK, Bytes::from(deleted.to_string())))
+    }
+
+    /// Builds the events of one request from their payloads.
+    fn events(
+        &self,
+        kind: &str,
+        payloads: &[&str],
+        refs: &str,
+    ) -> Result<event::ParsedBatch, Problem> {
+        let identity = &self.client.caller.identity;
+        event::of_payloads(self.session.clone(), (kind, payloads), refs, identity)
+    }
+
+    pub(super) async fn append(&self, request: Request) -> Handled {
+        let input = Input::read(self.client.connection, request).await?;
+        let input_fields = ConversationInput::read(&input)?;
+        if input_fields.items.is_empty() {
+            return Err(wrong("items", "[]", "a list of items"));
+        }
+        let refs = item::new_refs()?;
+        let events = self.events(ITEM, &input_fields.items, &refs)?;
+        let receipts = append_batch(self.client, events, None).await?;
+        let items = receipts.iter().zip(&input_fields.items);
+        let items = items.map(|(receipt, item)| Item::read(receipt.seq, item, &refs));
+        Ok(listed(&items.collect::<Result<Vec<_>, _>>()?, false))
+    }
+
+    pub(super) async fn list(&self, query: &Params) -> Handled {
+        let ListParams { limit, order, after } = ListParams::read(query)?;
+        let row = self.row().await?;
+        let mut items = Items::open(self.client, self.indexes, &row).await?;
+        let after = match after {
+            None => None,
+            Some(id) => {
+                let item = items.find(id, Among::All).await?;
+                let rule = "the id of an item of this conversation";
+                Some(item.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?.seq)
+            }
+        };
+        let (items, has_more) = items.list(order, after, limit.into()).await?;
+        Ok(listed(&items, has_more))
+    }
+
+    /// The newest item that has the id in a path and is not deleted.
+    async fn existing(&self, row: &SessionRow, id: &str) -> Result<Item, Problem> {
+        let id = percent_decode(id).unwrap_or_default();
+        let mut items = Items::open(self.client, self.indexes, row).await?;
+        if let Some(item) = items.find(&id, Among::Remaining).await? {
+            return Ok(item);
+        }
+        let message = format!("The conversation has no item `{}`", Excerpt(&id));
+        Err(Refusal { message: message.into(), ..Code::NotFound.into() }.into())
+    }
+
+    pub(super) async fn item(&self, id: &str) -> Handled {
+        let row = self.row().await?;
+        let item = self.existing(&row, id).await?;
+        Ok(reply::json(StatusCode::OK, Bytes::from(item.json)))
+    }
+
+    pub(super) async fn delete_item(&self, id: &str) -> Handled {
+        // The response is the conversation.
+        self.client.caller.may(Scope::Read, Some(&self.session))?;
+        let row = self.row().await?;
+        let item = self.existing(&row, id).await?;
+        let deletion = item::deletion(&item);
+        let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
+        let entry = Entry {
+            item: Some(item.id),
+            tenant: Some(row.creator.tenant_id.to_string()),
+            created_at: Some(row.created_at.to_string()),
+            ..Entry::new(Action::ItemDelete, Some(self.session.as_str()))
+        };
+        let change = entry.begin(Actor::of(self.client));
+        // In a later session with this id, the seq would name another item.
+        let appended = append_batch(self.client, events, Some(row.created_at)).await;
+        change.end(audit::outcome(&appended));
+        appended.map(|_| shown(&row))
+    }
+}
+
+/// What the query of a list says.
+struct ListParams<'a> {
+    limit: u16,
+    order: Order,
+    after: Option<&'a str>,
+}
+
+impl ListParams<'_> {
+    fn read(query: &Params) -> Result<ListParams<'_>, Problem> {
+        let text = |name: &str| match query.get(name) {
+            None => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text.as_str())),
+            Some(value) => Err(wrong(name, &value.to_string(), "one text")),
+        };
+        let limit = match text("limit")? {
+            None => LIMIT_DEFAULT,
+            Some(limit) => {
+                let number = limit.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
+                let rule = format!("an integer from 1 to {LIMIT_MAX}");
+                number.ok_or_else(|| wrong("limit", limit, &rule))?
+            }
+        };
+        let order = match text("order")? {
+            None | Some("desc") => Order::Descending,
+            Some("asc") => Order::Ascending,
+            Some(order) => return Err(wrong("order", order, "`asc` or `desc`")),
+        };
+        Ok(ListParams { limit, order, after: text("after")?.filter(|id| !id.is_empty()) })
+    }
+}
+
+fn listed(items: &[Item], has_more: bool) -> Reply {
+    let place = |item: Option<&Item>| Value::from(item.map(|item| item.place.as_str()));
+    let data: Vec<&str> = items.iter().map(|item| item.json.as_str()).collect();
+    let body = format!(
+        "{{\"object\":\"list\",\"data\":[{}],\"first_id\":{},\"last_id\":{},\"has_more\":{has_more}}}",
+        data.join(","),
+        place(items.first()),
+        place(items.last()),
+    );
+    reply::json(StatusCode::OK, Bytes::from(body))
+}

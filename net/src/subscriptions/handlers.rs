@@ -1,0 +1,424 @@
+//! The handlers of subscriptions.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use http::params::percent_decode;
+use http::{Connection, Problem, Reply, Request, body, reply};
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
+use model::api::{List, ListOrder, Reply as ShardReply};
+use model::ask::Query;
+use model::ending::Delete;
+use model::error::Code;
+use model::history::{ImportedSession, OptionalFields};
+use model::ids::SessionId;
+use model::intent::is_private;
+use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX};
+use model::stream::{JSON, StreamSettings};
+use serde_json::{Map, Value, json};
+use sessions::audit::{Action, Actor, Entry};
+use sessions::creation::{SessionBeginning, begin};
+use sessions::system::now;
+use sessions::{Client, Scope, audit};
+
+use super::refusal::Refusal;
+use super::settings::{self, invalid, object};
+use super::signing::{self, Signer};
+use super::state::{
+    self, Delivery, Effect, Event, Link, SETTLED_MICROS, Settings, Subscription, WakeName,
+};
+use super::store::{self, Record, Store, session, tail};
+use super::{Subscriptions, link_type, offset, woken};
+use crate::streams::offset::{Offset, Position, parse};
+use crate::streams::{ROOTS, origin};
+
+/// A request about subscriptions.
+pub(super) struct Control<'a> {
+    connection: &'a Connection,
+    state: &'a Subscriptions,
+    store: Store,
+    /// The URL below which the client reaches streams.
+    root: Box<str>,
+}
+
+impl<'a> Control<'a> {
+    pub(super) fn of(
+        connection: &'a Connection,
+        state: &'a Subscriptions,
+        request: &Request,
+    ) -> Control<'a> {
+        let path = request.uri().path();
+        let root = ROOTS.iter().find(|root| path.starts_with(**root)).unwrap_or(&ROOTS[0]);
+        let root = (origin(request.headers(), &state.shared) + root + "/").into();
+        Control { connection, state, store: Store::of(&state.shared), root }
+    }
+
+    pub(super) async fn read(&self, client: &Client<'_>, id: &str) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Read, None)?;
+        let record = self.seen(client, id).await?;
+        Ok(reply::json(StatusCode::OK, self.shown(&record).await?))
+    }
+
+    /// Adds streams by name.
+    pub(super) async fn link(
+        &self,
+        client: &Client<'_>,
+        id: &str,
+        request: Request,
+    ) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Create, None)?;
+        self.seen(client, id).await?;
+        let paths = settings::streams(&self.body(request).await?)?;
+        let paths = paths.ok_or_else(|| invalid("`streams` must be a list of paths"))?;
+        // Messages that are pending because the pattern matches stay pending.
+        let subscription = self.store.read(id).await?.subscription;
+        let matching = paths.iter().filter(|path| subscription.matches(path));
+        let matching = matching.map(|path| (path.clone(), u64::MAX)).collect();
+        let found = self.store.find(&subscription, &matching).await?;
+        self.store.apply(id, &Event::Link { paths, found }).await?;
+        Ok(reply::nothing())
+    }
+
+    pub(super) async fn unlink(
+        &self,
+        client: &Client<'_>,
+        id: &str,
+        path: &str,
+    ) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Create, None)?;
+        self.seen(client, id).await?;
+        let path = settings::path(&percent_decode(path).unwrap_or_default())?;
+        self.store.apply(id, &Event::Unlink { path }).await?;
+        Ok(reply::nothing())
+    }
+
+    async fn body(&self, request: Request) -> Result<Map<String, Value>, Refusal> {
+        body::is_plain(request.headers())?;
+        let (link, bodies) = (&self.connection.link, &self.connection.server.bodies);
+        // A thousand paths of the usual length fit.
+        let read = body::read(request.into_body(), link, bodies, 16 * BODY_BYTES_SMALL).await?;
+        object(&read)
+    }
+
+    /// The public key, for receivers of webhooks.
+    pub(super) async fn keys(&self) -> Result<Reply, Refusal> {
+        let signer = self.state.signer(&self.store).await?;
+        let keys: Vec<Value> = signer.iter().map(|signer| signer.public()).collect();
+        let mut reply = reply::json(StatusCode::OK, Bytes::from(json!({"keys": keys}).to_string()));
+        let headers = reply.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/jwk-set+json"));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=300"));
+        Ok(reply)
+    }
+
+    /// A subscription that the client may see.
+    async fn seen(&self, client: &Client<'_>, id: &str) -> Result<Record, Refusal> {
+        match client.ask(Query::Session(session(id))).await? {
+            ShardReply::Session(row) if !row.importing => {
+                self.store.record(&row).ok_or_else(|| Problem::from(Code::InternalError).into())
+            }
+            _ => Err(Refusal::not_found()),
+        }
+    }
+
+    pub(super) async fn create(
+        &self,
+        client: &Client<'_>,
+        id: &str,
+        request: Request,
+    ) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Create, None)?;
+        client.caller.may(Scope::Read, None)?;
+        let tenant = client.caller.may_subscribe()?;
+        let settings = Settings::read(&self.body(request).await?)?;
+        match &settings.delivery {
+            Delivery::Webhook(url) => {
+                let guard = &self.state.webhooks.guard;
+                let rejected = |why| {
+                    Refusal::new(400, "WEBHOOK_URL_REJECTED", format!("`webhook.url`: {why}"))
+                };
+                guard.check(url).map_err(rejected)?;
+            }
+            Delivery::Pull(_) => client.caller.may(Scope::Append, None)?,
+        }
+        if let Some(confirmed) = self.confirm(client, id, &settings).await? {
+            return Ok(confirmed);
+        }
+        if SUBSCRIPTIONS_MAX <= self.store.count().await? {
+            let message =
+                format!("The cluster has {SUBSCRIPTIONS_MAX} subscriptions, and takes no more");
+            return Err(Refusal::new(409, "TOO_MANY_SUBSCRIPTIONS", message));
+        }
+        self.make_key(client).await?;
+        let subscription = self.beginning(settings.clone(), tenant).await?;
+        match self.make(client, &session(id), store::encode(&subscription)).await {
+            Ok(()) => {}
+            // Another request was quicker.
+            Err(problem) if problem.code() == Code::SessionExists => {
+                let confirmed = self.confirm(client, id, &settings).await?;
+                return confirmed.ok_or_else(Refusal::not_found);
+            }
+            Err(problem) => return Err(problem.into()),
+        }
+        let record = self.store.read(id).await?;
+        Ok(reply::json(StatusCode::CREATED, self.shown(&record).await?))
+    }
+
+    /// Answers the request for a subscription that is there; `None` if there is none.
+    async fn confirm(
+        &self,
+        client: &Client<'_>,
+        id: &str,
+        settings: &Settings,
+    ) -> Result<Option<Reply>, Refusal> {
+        let exists = || {
+            let message = "There is a subscription with this id and other settings";
+            Refusal::new(409, "SUBSCRIPTION_ALREADY_EXISTS", message)
+        };
+        match client.ask(Query::Session(session(id))).await {
+            Ok(ShardReply::Session(row)) => {
+                let record = self.store.record(&row);
+                let record = record.filter(|record| record.subscription.settings == *settings);
+                let record = record.ok_or_else(exists)?;
+                Ok(Some(reply::json(StatusCode::OK, self.shown(&record).await?)))
+            }
+            Err(problem) if problem.code() == Code::SessionNotFound => Ok(None),
+            Err(problem)
+                if [Code::ForbiddenTenant, Code::ForbiddenSession].contains(&problem.code()) =>
+            {
+                Err(exists().masking(problem.code()))
+            }
+            Ok(_) => Err(Problem::from(Code::InternalError).into()),
+            Err(problem) => Err(problem.into()),
+        }
+    }
+
+    /// Makes the cluster's key, if there is none.
+    async fn make_key(&self, client: &Client<'_>) -> Result<(), Refusal> {
+        if self.state.signer(&self.store).await?.is_some() {
+            return Ok(());
+        }
+        match self.make(client, &signing::session(), signing::new_metadata()?).await {
+            Err(problem) if problem.code() != Code::SessionExists => Err(problem.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes a session that no client sees.
+    async fn make(
+        &self,
+        client: &Client<'_>,
+        session: &SessionId,
+        metadata: Box<str>,
+    ) -> Result<(), Problem> {
+        let now = now().0;
+        let made = ImportedSession {
+            title: None,
+            metadata,
+            creator: client.caller.identity.principal.clone(),
+            created_at: now,
+            updated_at: now,
+            version: 1,
+            hidden: true,
+            context: None,
+        };
+        let stream = Some(StreamSettings { content_type: JSON.into(), fork: None });
+        let extras = OptionalFields { stream, ..OptionalFields::default() };
+        let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
+        begin(client, session, made, beginning).await.map(drop)
+    }
+
+    /// A new subscription. All messages that are there count as acknowledged.
+    async fn beginning(
+        &self,
+        settings: Settings,
+        tenant: Option<Box<str>>,
+    ) -> Result<Subscription, Refusal> {
+        let mut subscription = Subscription {
+            tenant,
+            root: self.root.clone(),
+            since: now().0 - SETTLED_MICROS,
+            links: BTreeMap::new(),
+            generation: 0,
+            wake: None,
+            failures: 0,
+            failure: None,
+            settings,
+        };
+        if subscription.settings.pattern.is_some() {
+            let list = List { order: ListOrder::Recent(None), ..List::default() };
+            let (rows, more) = self.store.page(&subscription, list).await?;
+            if let Some(last) = rows.last().filter(|_| more) {
+                subscription.since = subscription.since.max(last.active_at().0);
+            }
+            // Those of streams without new messages since then need no link.
+            let since = subscription.since;
+            for row in rows.iter().filter(|row| since < row.active_at().0) {
+                if is_private(row.id.as_str()) || !subscription.matches(row.id.as_str()) {
+                    continue;
+                }
+                let tail = tail(row);
+                let link =
+                    Link { acked: tail.last, created_at: tail.created_at, ..Link::default() };
+                subscription.links.insert(row.id.as_str().into(), link);
+            }
+        }
+        let paths = subscription.settings.streams.clone();
+        let tails = self.store.tails(&subscription, &paths).await?;
+        let found = BTreeMap::new();
+        subscription.apply(&Event::Link { paths, found }, &tails, &store::moment()?)?;
+        Ok(subscription)
+    }
+
+    pub(super) async fn delete(&self, client: &Client<'_>, id: &str) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Delete, None)?;
+        let delete = Delete { session: session(id), created_at: None, life: 0, at: 0 };
+        let entry = Entry::new(Action::SubscriptionDelete, None);
+        let change = Entry { subscription: Some(id.to_owned()), ..entry }.begin(Actor::of(client));
+        let deleted = client.ask(delete).await;
+        change.end(audit::outcome(&deleted));
+        match deleted {
+            Err(problem) if problem.code() != Code::SessionNotFound => Err(problem.into()),
+            _ => Ok(reply::nothing()),
+        }
+    }
+
+    /// Gives the wake to a worker.
+    pub(super) async fn claim(
+        &self,
+        client: &Client<'_>,
+        id: &str,
+        request: Request,
+    ) -> Result<Reply, Refusal> {
+        client.caller.may(Scope::Read, None)?;
+        // Who has the work says what is done.
+        client.caller.may(Scope::Append, None)?;
+        self.seen(client, id).await?;
+        let body = self.body(request).await?;
+        let worker = body.get("worker").and_then(Value::as_str);
+        let worker = worker.filter(|name| (1..=SUBSCRIPTION_TEXT_BYTES_MAX).contains(&name.len()));
+        let worker = worker.ok_or_else(|| invalid("`worker` must be a name"))?.into();
+        let (record, effect) = self.store.apply(id, &Event::Claim { worker }).await?;
+        let wake = record.subscription.wake_name().filter(|_| effect == Effect::Claimed);
+        let none = || Refusal::new(409, "NO_PENDING_WORK", "All messages are acknowledged");
+        let wake = wake.ok_or_else(none)?;
+        let signer = self.signer().await?;
+        let response = json!({
+            "wake_id": wake.id,
+            "generation": wake.generation,
+            "token": signer.token(id, &wake),
+            "streams": woken(&self.state.shared.gateway, &record.subscription),
+            "lease_ttl_ms": record.subscription.settings.lease_ms,
+        });
+        Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
+    }
+
+    async fn signer(&self) -> Result<Rc<Signer>, Refusal> {
+        let signer = self.state.signer(&self.store).await?;
+        signer.ok_or_else(Refusal::not_found)
+    }
+
+    /// The wake that a worker's token proves; `None` without a valid token.
+    pub(super) async fn proven(
+        &self,
+        id: &str,
+        request: &Request,
+    ) -> Result<Option<WakeName>, Refusal> {
+        let signer = self.signer().await?;
+        Ok(bearer(request.headers()).and_then(|token| signer.read_token(token, id)))
+    }
+
+    /// Applies a worker's acknowledgement of its `proven` wake, or its release.
+    pub(super) async fn report(
+        &self,
+        id: &str,
+        proven: WakeName,
+        releases: bool,
+        request: Request,
+    ) -> Result<Reply, Refusal> {
+        let body = self.body(request).await?;
+        let named = (body.get("wake_id").and_then(Value::as_str), body.get("generation"));
+        let (Some(wake_id), Some(generation)) = (named.0, named.1.and_then(Value::as_u64)) else {
+            return Err(invalid("it needs `wake_id` and `generation`"));
+        };
+        let wake = WakeName { id: wake_id.into(), generation };
+        if wake != proven {
+            // Of a subscription that is gone, that is the first thing to say.
+            self.store.read(id).await?;
+            return Err(state::Refused::Fenced.into());
+        }
+        if releases {
+            self.store.apply(id, &Event::Release { wake }).await?;
+            return Ok(reply::nothing());
+        }
+        let (acks, done) = (acks(&body)?, body.get("done") == Some(&Value::Bool(true)));
+        let (_, effect) = self.store.apply(id, &Event::Acknowledge { wake, acks, done }).await?;
+        let next_wake = effect == Effect::Acknowledged { has_more: true };
+        let response = json!({"ok": true, "next_wake": next_wake});
+        Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
+    }
+
+    /// A subscription as clients see it.
+    async fn shown(&self, record: &Record) -> Result<Bytes, Refusal> {
+        let Subscription { settings, links, failures, failure, .. } = &record.subscription;
+        let streams: Vec<Value> = links
+            .iter()
+            .map(|(path, link)| {
+                json!({"path": path, "link_type": link_type(link), "acked_offset": offset(&self.state.shared.gateway, link, link.acked)})
+            })
+            .collect();
+        let (kind, webhook, wake_stream) = match &settings.delivery {
+            Delivery::Webhook(url) => {
+                let kid = &self.signer().await?.kid;
+                let jwks_url = format!("{}__ds/jwks.json", self.root);
+                let signing = json!({"alg": "ed25519", "kid": kid, "jwks_url": jwks_url});
+                ("webhook", json!({"url": url, "signing": signing}), Value::Null)
+            }
+            Delivery::Pull(stream) => ("pull-wake", Value::Null, json!(stream)),
+        };
+        let shown = json!({
+            "id": record.id,
+            "subscription_id": record.id,
+            "type": kind,
+            "pattern": settings.pattern,
+            "streams": streams,
+            "webhook": webhook,
+            "wake_stream": wake_stream,
+            "lease_ttl_ms": settings.lease_ms,
+            "created_at": record.created_at.to_string(),
+            "status": if *failures == 0 { "active" } else { "failed" },
+            "failure": failure,
+            "description": settings.description,
+        });
+        Ok(Bytes::from(shown.to_string()))
+    }
+}
+
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// The messages that a worker acknowledges: streams, each with the last one.
+fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, Position)>, Refusal> {
+    let wrong = || invalid("`acks` must be a list of objects with `stream` and `offset`");
+    let list = match body.get("acks") {
+        None | Some(Value::Null) => return Ok(Vec::new()),
+        Some(list) => list.as_array().ok_or_else(wrong)?,
+    };
+    let ack = |ack: &Value| {
+        let path = ack["stream"].as_str().or(ack["path"].as_str()).ok_or_else(wrong)?;
+        let text = ack["offset"].as_str().ok_or_else(wrong)?;
+        match parse(text) {
+            Ok(Offset::After(position)) => Ok((settings::path(path)?, position)),
+            _ => Err(Refusal::new(
+                409,
+                "INVALID_OFFSET",
+                format!("{text:?} is no offset of a message"),
+            )),
+        }
+    };
+    list.iter().map(ack).collect()
+}
