@@ -18,9 +18,9 @@ use std::cmp::min;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use fields::{Fields, elements, whole};
+use fields::{elements, whole};
 use http::ws::{Allowance, Handshake};
-use http::{Handled, Params, Problem, Reply, Request, reply};
+use http::{Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use log::MessageLog;
 use message::{Rules, refuse};
@@ -38,7 +38,7 @@ use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_M
 use notice::ClientView;
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
-use sessions::json::{digits, string};
+use sessions::json::{Fields, digits, string};
 use sessions::{Client, Input, audit, input, unexpected};
 use stream::ContextStream;
 
@@ -85,19 +85,14 @@ impl Api<'_> {
         }
     }
 
-    /// Applies a change, and responds with the record.
-    async fn changed_record(&self, action: Action) -> Handled {
-        match self.change(action).await? {
-            ContextReply::Record(record) => {
-                let change = match self.kind {
-                    Kind::Context => "context.upserted",
-                    Kind::Conversation => "conversation.upserted",
-                };
-                self.log_change(change, record.last_seq.0, record.version);
-                Ok(reply::json(StatusCode::OK, write_record(&record)))
-            }
-            _ => Err(unexpected()),
-        }
+    /// Applies a change, logs it as `verb`, and returns the record.
+    async fn change_record(&self, action: Action, verb: &str) -> Result<Record, Problem> {
+        let ContextReply::Record(record) = self.change(action).await? else {
+            return Err(unexpected());
+        };
+        let kind = if self.kind == Kind::Context { "context" } else { "conversation" };
+        self.log_change(&format!("{kind}.{verb}"), record.last_seq.0, record.version);
+        Ok(record)
     }
 
     /// Logs a change at the level `debug`, without the contents of messages.
@@ -113,31 +108,24 @@ impl Api<'_> {
 
     async fn put(&self, input: &Input) -> Handled {
         self.counter().prepare();
-        let put = settings::put(self.kind, &Fields::of_input(input)?)?;
-        self.changed_record(Action::Put(put)).await
+        let put = settings::put(self.kind, &fields::of_input(input)?)?;
+        let record = self.change_record(Action::Put(put), "upserted").await?;
+        Ok(reply::json(StatusCode::OK, write_record(&record)))
     }
 
     async fn set_metadata(&self, input: &Input) -> Handled {
-        let fields = Fields::of_input(input)?;
+        let fields = fields::of_input(input)?;
         let metadata = settings::metadata(fields.get("metadata").unwrap_or("null"))?.into();
-        self.changed_record(Action::SetMetadata(metadata)).await
+        let record = self.change_record(Action::SetMetadata(metadata), "upserted").await?;
+        Ok(reply::json(StatusCode::OK, write_record(&record)))
     }
 
     async fn delete(&self) -> Handled {
         let entry = Entry::new(audit::Action::ContextDelete, Some(self.id.as_str()));
         let audited = entry.begin(Actor::of(&self.client));
-        let deleted = self.change(Action::Tombstone).await;
+        let deleted = self.change_record(Action::Tombstone, "tombstoned").await;
         audited.end(audit::outcome(&deleted));
-        if let ContextReply::Record(record) = deleted? {
-            let change = match self.kind {
-                Kind::Context => "context.tombstoned",
-                Kind::Conversation => "conversation.tombstoned",
-            };
-            self.log_change(change, record.last_seq.0, record.version);
-        }
-        let mut reply = Reply::default();
-        *reply.status_mut() = StatusCode::NO_CONTENT;
-        Ok(reply)
+        deleted.map(|_| reply::nothing())
     }
 
     fn counter(&self) -> Counter {
@@ -149,7 +137,7 @@ impl Api<'_> {
     }
 
     async fn append(&self, input: &Input) -> Handled {
-        let fields = Fields::of_input(input)?;
+        let fields = fields::of_input(input)?;
         let rules = Rules::of_appends(self.kind);
         let expected_version = if_version(&fields, input.query().as_ref())?;
         let json = fields.get("message").ok_or_else(|| rules.refuse("message is missing"))?;
@@ -177,7 +165,7 @@ impl Api<'_> {
     }
 
     async fn compact(&self, input: &Input) -> Handled {
-        let fields = Fields::of_input(input)?;
+        let fields = fields::of_input(input)?;
         let expected_version = if_version(&fields, input.query().as_ref())?;
         let refused = |why: &str| refuse(Code::InvalidReplacement, why.to_owned());
         let each = fields.get("replacement").and_then(elements);
@@ -305,17 +293,13 @@ impl Api<'_> {
 
     async fn window(&self, query: &Params) -> Handled {
         let expected = version(query)?;
-        let budget = match query.get("budget_tokens").and_then(Value::as_str) {
-            None => None,
-            Some(text) => {
-                let budget = digits(text).and_then(|budget| u64::try_from(budget).ok());
-                let budget = budget.filter(|budget| 0 < *budget);
-                Some(budget.ok_or_else(|| {
-                    let why = "budget_tokens must be a whole number above zero";
-                    refuse(Code::InvalidParameter, why)
-                })?)
-            }
-        };
+        let budget = query.get("budget_tokens").and_then(Value::as_str).map(|text| {
+            let why = "budget_tokens must be a whole number above zero";
+            whole(text)
+                .filter(|budget| 0 < *budget)
+                .ok_or_else(|| refuse(Code::InvalidParameter, why))
+        });
+        let budget = budget.transpose()?;
         let ContextReply::Window(view) = self.ask(ContextQuery::Window(self.id.clone())).await?
         else {
             return Err(unexpected());
@@ -340,8 +324,7 @@ fn or_none(found: Result<Vec<api::Event>, Problem>) -> Result<Vec<api::Event>, P
 }
 
 fn is_missing(problem: &Problem) -> bool {
-    let Problem::Refused(refusal) = problem else { return false };
-    matches!(refusal.code, Code::ContextNotFound | Code::ConversationNotFound)
+    matches!(problem.code(), Code::ContextNotFound | Code::ConversationNotFound)
 }
 
 /// A number in a query string; `None` if it is absent.
@@ -361,7 +344,7 @@ fn limit(query: &Params) -> Result<Option<u64>, Problem> {
 /// The version that a query string requires.
 fn version(query: &Params) -> Result<Option<u64>, Problem> {
     let Some(value) = query.get("if_version") else { return Ok(None) };
-    let version = value.as_str().and_then(digits).and_then(|version| u64::try_from(version).ok());
+    let version = value.as_str().and_then(whole);
     version.map(Some).ok_or_else(|| bad_version(&value.to_string()))
 }
 

@@ -5,7 +5,10 @@
 //! last value counts. Unknown fields are skipped.
 
 pub mod error;
+mod fields;
 pub mod scan;
+
+pub use fields::Fields;
 
 use std::borrow::Cow;
 

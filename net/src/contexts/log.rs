@@ -57,7 +57,7 @@ impl MessageLog<'_> {
         let (events, last_seq) = self.ask(ContextQuery::Newest(self.kind, first)).await?;
         let last = last_seq.0.saturating_sub(offset);
         let floor = last.saturating_sub(limit);
-        let mut newest = Newest { bytes: bytes_of(&events), events: events.into(), is_full: false };
+        let mut newest = Newest::of(events);
         let Some(first) = newest.events.front().map(|event| event.seq.0) else {
             return Ok(Vec::new());
         };
@@ -68,8 +68,7 @@ impl MessageLog<'_> {
             let end = begin;
             begin = floor.max(end.saturating_sub(u64::from(PAGE_LIMIT_MAX)));
             let (events, _) = self.page(begin, end).await?;
-            let mut older =
-                Newest { bytes: bytes_of(&events), events: events.into(), is_full: false };
+            let mut older = Newest::of(events);
             self.add_up_to(end, &mut older).await?;
             older.append(newest);
             newest = older;
@@ -85,11 +84,7 @@ impl MessageLog<'_> {
             if events.is_empty() {
                 break;
             }
-            newest.append(Newest {
-                bytes: bytes_of(&events),
-                events: events.into(),
-                is_full: false,
-            });
+            newest.append(Newest::of(events));
         }
         Ok(())
     }
@@ -140,6 +135,10 @@ struct Newest {
 }
 
 impl Newest {
+    fn of(events: Vec<Event>) -> Newest {
+        Newest { bytes: bytes_of(&events), events: events.into(), is_full: false }
+    }
+
     /// Adds newer messages.
     fn append(&mut self, mut newer: Newest) {
         self.events.append(&mut newer.events);
@@ -172,6 +171,17 @@ pub(super) struct Payload<'a> {
     #[serde(borrow)]
     pub(super) parts: &'a RawValue,
     pub(super) token_count: u64,
+    #[serde(default)]
+    pub(super) version: u64,
+    #[serde(default)]
+    pub(super) window_tokens: u64,
+    #[serde(default)]
+    pub(super) needs_compaction: bool,
+    /// The oldest message that has left the window; only if a policy has compacted it.
+    pub(super) compacted_from: Option<u64>,
+    pub(super) compacted_to: Option<u64>,
+    /// The oldest message that is still in the window; only if a policy has compacted it.
+    pub(super) window_from: Option<u64>,
 }
 
 impl Stored<'_> {
@@ -179,9 +189,9 @@ impl Stored<'_> {
     ///
     /// # Errors
     /// `InternalError` if it is not a message; only this server writes such events.
-    pub(super) fn read(event: &Event) -> Result<Stored<'_>, Problem> {
-        serde_json::from_slice(&event.json).map_err(|error| {
-            tracing::error!(seq = event.seq.0, %error, "a stored message cannot be read");
+    pub(super) fn read(seq: Seq, json: &[u8]) -> Result<Stored<'_>, Problem> {
+        serde_json::from_slice(json).map_err(|error| {
+            tracing::error!(seq = seq.0, %error, "a stored message cannot be read");
             Code::InternalError.into()
         })
     }
@@ -189,7 +199,7 @@ impl Stored<'_> {
     /// Writes it in the format of the REST API.
     pub(super) fn write(&self, out: &mut String) {
         let Stored { seq, payload, metadata, inserted_at } = self;
-        let Payload { role, parts, token_count } = payload;
+        let Payload { role, parts, token_count, .. } = payload;
         out.push_str(&format!("{{\"seq\":{seq},\"role\":{role},\"parts\":"));
         out.push_str(parts.get());
         out.push_str(&format!(",\"token_count\":{token_count},\"metadata\":"));
@@ -206,7 +216,7 @@ pub(super) fn array(events: &[Event]) -> Result<String, Problem> {
         if 1 < out.len() {
             out.push(',');
         }
-        Stored::read(event)?.write(&mut out);
+        Stored::read(event.seq, &event.json)?.write(&mut out);
     }
     out.push(']');
     Ok(out)

@@ -8,9 +8,9 @@ use model::context::{Kind, PartTypes};
 use model::error::{Code, Refusal};
 use model::json::lossy_text;
 use model::limits::{PART_TYPE_BYTES_MAX, PART_TYPES_MAX};
-use sessions::json::{is_object, string};
+use sessions::json::{Fields, is_object, string};
 
-use crate::contexts::fields::{Fields, compact_part, elements, whole};
+use crate::contexts::fields::{compact_part, elements, whole};
 use crate::contexts::token_count::{Counter, Part};
 
 /// The largest token count that a client may give: what a column of the archive can hold.

@@ -3,45 +3,16 @@
 
 use bytes::Bytes;
 use model::context::{Kind, Notice, Progress};
-use serde::Deserialize;
-use serde_json::value::RawValue;
 
-/// A message, as its event stores it, with the change of the window.
-#[derive(Debug, Deserialize)]
-struct Added<'a> {
-    seq: u64,
-    #[serde(borrow)]
-    payload: Payload<'a>,
-    #[serde(borrow)]
-    metadata: &'a RawValue,
-    inserted_at: &'a str,
-}
-
-#[derive(Debug, Deserialize)]
-struct Payload<'a> {
-    #[serde(borrow)]
-    role: &'a RawValue,
-    #[serde(borrow)]
-    parts: &'a RawValue,
-    token_count: u64,
-    #[serde(default)]
-    version: u64,
-    #[serde(default)]
-    window_tokens: u64,
-    #[serde(default)]
-    needs_compaction: bool,
-    /// The oldest message that has left the window; only if a policy has compacted it.
-    compacted_from: Option<u64>,
-    compacted_to: Option<u64>,
-    /// The oldest message that is still in the window; only if a policy has compacted it.
-    window_from: Option<u64>,
-}
+use super::log::{Payload, Stored};
 
 /// The events of the topic of a context or conversation: names and payloads.
 pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> {
     match (kind, notice) {
-        (Kind::Context, Notice::Added(_, json)) => {
-            let Some(Added { seq, payload, metadata, inserted_at }) = read(json) else {
+        (Kind::Context, Notice::Added(seq, json)) => {
+            let Ok(Stored { seq, payload, metadata, inserted_at }) =
+                Stored::read(*seq, json.as_bytes())
+            else {
                 return Vec::new();
             };
             let Payload { role, parts, token_count, version, window_tokens, .. } = payload;
@@ -55,8 +26,11 @@ pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> 
             }
             pushes
         }
-        (Kind::Conversation, Notice::Added(_, json)) => {
-            let Some(Added { seq, payload, metadata, .. }) = read(json) else { return Vec::new() };
+        (Kind::Conversation, Notice::Added(seq, json)) => {
+            let Ok(Stored { seq, payload, metadata, .. }) = Stored::read(*seq, json.as_bytes())
+            else {
+                return Vec::new();
+            };
             let Payload { role, parts, token_count, version, .. } = payload;
             let message = format!(
                 "{{\"type\":\"message\",\"seq\":{seq},\"version\":{version},\"message\":{{\"role\":{role},\
@@ -121,7 +95,9 @@ impl ClientView {
                 vec![format!("{{\"type\":\"reset\",\"version\":{version}}}")]
             }
             Notice::Began(_) => Vec::new(),
-            Notice::Added(_, json) => read(json).map_or_else(Vec::new, |added| self.added(&added)),
+            Notice::Added(seq, json) => Stored::read(*seq, json.as_bytes())
+                .map(|added| self.added(&added))
+                .unwrap_or_default(),
             // The messages after it have reported it already.
             Notice::Compacted(Progress { version, .. }) if *version <= self.version => Vec::new(),
             Notice::Compacted(Progress { last_seq, version, tokens, needs_compaction, .. }) => {
@@ -136,8 +112,8 @@ impl ClientView {
         frames.into_iter().map(Bytes::from).collect()
     }
 
-    fn added(&mut self, added: &Added<'_>) -> Vec<String> {
-        let Added { seq, payload, inserted_at, .. } = added;
+    fn added(&mut self, added: &Stored<'_>) -> Vec<String> {
+        let Stored { seq, payload, inserted_at, .. } = added;
         let Payload { role, parts, version, window_tokens, needs_compaction, .. } = payload;
         let is_missed = self.version + 1 < *version;
         let missed = is_missed.then(|| compacted(version - 1, self.replaced(seq - 1)));
@@ -184,10 +160,4 @@ fn compacted(version: u64, (from, to): (u64, u64)) -> String {
     format!(
         "{{\"type\":\"compaction\",\"version\":{version},\"range\":{{\"from_seq\":{from},\"to_seq\":{to}}}}}"
     )
-}
-
-/// Parses a message's event. Only this server writes such events.
-fn read(json: &str) -> Option<Added<'_>> {
-    let added = serde_json::from_str(json);
-    added.inspect_err(|error| tracing::error!(%error, "a stored message cannot be read")).ok()
 }

@@ -6,9 +6,9 @@ use http::Problem;
 use model::context::{Config, Kind, Policy, Put, SkipParts};
 use model::error::Code;
 use model::limits::{PART_TYPE_BYTES_MAX, PART_TYPES_MAX};
-use sessions::json::{is_object, string};
+use sessions::json::{Fields, is_object, string};
 
-use crate::contexts::fields::{Fields, compact, elements, whole};
+use crate::contexts::fields::{compact, elements, whole};
 use crate::contexts::message::refuse;
 
 const RATIO_DEFAULT: &str = "0.7";
@@ -59,13 +59,9 @@ fn config(fields: &Fields<'_>) -> Result<Config, Problem> {
     };
     let ratio = ratio(trigger_ratio)
         .ok_or_else(|| invalid("trigger_ratio must be a number above 0 and at most 1"))?;
-    let (policy, policy_json) = match fields.get("policy") {
-        None => (Policy::LastN(LIMIT_DEFAULT), POLICY_DEFAULT),
-        Some(json) => match policy(json)? {
-            Some(policy) => (policy, json),
-            None => (Policy::LastN(LIMIT_DEFAULT), POLICY_DEFAULT),
-        },
-    };
+    let json = fields.get("policy");
+    let given = json.map(policy).transpose()?.flatten().zip(json);
+    let (policy, policy_json) = given.unwrap_or((Policy::LastN(LIMIT_DEFAULT), POLICY_DEFAULT));
     Ok(Config {
         token_budget,
         trigger_ratio: trigger_ratio.into(),

@@ -67,7 +67,7 @@ pub(super) async fn write(
             MessagePlace::Replaced(replaced) => out.push_str(&replaced.json),
             MessagePlace::Logged(_) => {
                 let event = logged.next().ok_or(Code::EventGapDetected)?;
-                Stored::read(event)?.write(&mut out);
+                Stored::read(event.seq, &event.json)?.write(&mut out);
             }
         }
         match calls.next(&out[begin..]) {

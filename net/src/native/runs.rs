@@ -6,7 +6,6 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::body::unmarked;
 use http::{Handled, Problem, Request, reply, sse};
 use hyper::StatusCode;
 use model::api;
@@ -24,7 +23,7 @@ use model::run::{
 };
 use runtime::rt;
 use sessions::follow::Until;
-use sessions::json::{JsonFields, all, given, integer, is_object, object, string};
+use sessions::json::{Fields, integer, is_object, object, string};
 use sessions::session::Start;
 use sessions::{Client, Input, Route, View, input, render, session, system, unexpected};
 use span::{Search, Span};
@@ -35,41 +34,20 @@ use crate::native::routes::Operation;
 /// The pause before a run is begun again whose beginning may have been lost.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The fields of a request about a run.
-struct Fields<'a>(Vec<(Cow<'a, str>, &'a str)>);
+/// A short text that is not empty: as JSON, and decoded.
+fn text<'a>(fields: &Fields<'a>, name: &str) -> Result<Option<(&'a str, Cow<'a, str>)>, Problem> {
+    let Some(json) = fields.get(name) else { return Ok(None) };
+    let text = string(json)?.filter(|text| !text.is_empty() && json.len() <= RUN_TEXT_BYTES_MAX);
+    let rule = format!("a text that is not empty, of {RUN_TEXT_BYTES_MAX} bytes at most");
+    Ok(Some((json, text.ok_or_else(|| wrong(name, json, &rule))?)))
+}
 
-impl<'a> Fields<'a> {
-    fn read(body: &'a [u8]) -> Result<Fields<'a>, Problem> {
-        // Parsed once more for its errors: they name the place.
-        JsonFields::parse(body)?;
-        let body = std::str::from_utf8(unmarked(body));
-        match body.map_err(|_| Code::InvalidJson)? {
-            "" => Ok(Fields(Vec::new())),
-            text => Ok(Fields(all(text)?)),
-        }
-    }
-
-    fn get(&self, name: &str) -> Option<&'a str> {
-        let value = self.0.iter().rev().find(|(known, _)| known == name);
-        given(value.map(|(_, value)| *value))
-    }
-
-    /// A short text that is not empty: as JSON, and decoded.
-    fn text(&self, name: &str) -> Result<Option<(&'a str, Cow<'a, str>)>, Problem> {
-        let Some(json) = self.get(name) else { return Ok(None) };
-        let text =
-            string(json)?.filter(|text| !text.is_empty() && json.len() <= RUN_TEXT_BYTES_MAX);
-        let rule = format!("a text that is not empty, of {RUN_TEXT_BYTES_MAX} bytes at most");
-        Ok(Some((json, text.ok_or_else(|| wrong(name, json, &rule))?)))
-    }
-
-    /// The reason as a JSON string. It is often a provider's error, and the run must end whatever
-    /// that says. So a long one is shortened, and an empty one counts as none.
-    fn reason(&self) -> Result<Option<Box<str>>, Problem> {
-        let Some(json) = self.get("reason") else { return Ok(None) };
-        let text = lossy_text(json).ok_or_else(|| wrong("reason", json, "a text"))?;
-        Ok((!text.is_empty()).then(|| shortened(&text).into()))
-    }
+/// The reason as a JSON string. It is often a provider's error, and the run must end whatever
+/// that says. So a long one is shortened, and an empty one counts as none.
+fn reason(fields: &Fields<'_>) -> Result<Option<Box<str>>, Problem> {
+    let Some(json) = fields.get("reason") else { return Ok(None) };
+    let text = lossy_text(json).ok_or_else(|| wrong("reason", json, "a text"))?;
+    Ok((!text.is_empty()).then(|| shortened(&text).into()))
 }
 
 /// A text as a JSON string of at most `RUN_TEXT_BYTES_MAX` bytes. An ellipsis marks a cut.
@@ -100,7 +78,7 @@ pub(super) async fn change(
     let (session, operation) = (route.session()?, route.operation);
     let named = route.parameter().map(run).transpose()?.flatten();
     let input = Input::read(client.connection, request).await?;
-    let fields = Fields::read(input.body())?;
+    let fields = Fields::parse(input.body())?;
     let identity = &client.caller.identity;
     let own = fields.get("metadata").filter(|_| operation == Operation::StartRun).unwrap_or("{}");
     if !is_object(own) {
@@ -113,12 +91,12 @@ pub(super) async fn change(
     };
     let change = match (operation, named) {
         (Operation::StartRun, _) => RunChange::Start(start(&fields)?),
-        (Operation::StopRun, run) => RunChange::Stop(StopRun { run, reason: fields.reason()? }),
+        (Operation::StopRun, run) => RunChange::Stop(StopRun { run, reason: reason(&fields)? }),
         // Only a worker does the others, and it knows its run.
         (_, None) => return Err(Code::NotFound.into()),
         (Operation::RenewRun, Some(run)) => RunChange::Renew(run),
         (_, Some(run)) => {
-            let (status, reason) = (status(&fields)?, fields.reason()?);
+            let (status, reason) = (status(&fields)?, reason(&fields)?);
             RunChange::End(EndRun { run, status, reason })
         }
     };
@@ -202,10 +180,10 @@ fn start(fields: &Fields<'_>) -> Result<StartRun, Problem> {
         Some(json) => return Err(wrong("takeover", json, "`true` or `false`")),
     };
     let run = new_run()?;
-    let key = fields.text("idempotency_key")?.map(|(_, key)| key.into());
+    let key = text(fields, "idempotency_key")?.map(|(_, key)| key.into());
     Ok(StartRun {
         run,
-        worker: fields.text("worker")?.map(|(json, _)| json.into()),
+        worker: text(fields, "worker")?.map(|(json, _)| json.into()),
         ttl_seconds,
         key: key.or_else(|| Some(run.to_string().into())),
         takes_over,

@@ -1,7 +1,6 @@
 //! The handlers of conversations and their items.
 
 use bytes::Bytes;
-use http::body::unmarked;
 use http::params::percent_decode;
 use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
 use hyper::StatusCode;
@@ -16,7 +15,7 @@ use sessions::append::append_batch;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::creation::new_session;
 use sessions::deletion::delete_session;
-use sessions::json::{JsonFields, all, elements, given};
+use sessions::json::{Fields, JsonFields, elements};
 use sessions::{Client, Input, Scope, audit, event, session};
 
 use super::ItemIndexes;
@@ -35,15 +34,8 @@ struct ConversationInput<'a> {
 
 impl<'a> ConversationInput<'a> {
     fn read(input: &'a Input) -> Result<ConversationInput<'a>, Problem> {
-        // Says where a body is no JSON.
-        JsonFields::parse(input.body())?;
-        let text = std::str::from_utf8(unmarked(input.body())).expect("it was parsed");
-        let fields = if text.is_empty() { Vec::new() } else { all(text)? };
-        let field = |name| {
-            let found = fields.iter().rev().find(|(known, _)| known == name);
-            given(found.map(|(_, text)| *text))
-        };
-        let items = match field("items") {
+        let fields = Fields::parse(input.body())?;
+        let items = match fields.get("items") {
             None => Vec::new(),
             Some(list) => {
                 let rule = format!("a list of at most {BATCH_EVENTS_MAX} items");
@@ -55,7 +47,7 @@ impl<'a> ConversationInput<'a> {
                 return Err(wrong(&format!("items[{place}]"), item, "an object"));
             }
         }
-        Ok(ConversationInput { items, metadata: field("metadata") })
+        Ok(ConversationInput { items, metadata: fields.get("metadata") })
     }
 }
 

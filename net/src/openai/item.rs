@@ -12,7 +12,7 @@ use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 use serde_json::{Value, json};
-use sessions::json::{JsonFields, all, integer, is_object, string};
+use sessions::json::{Fields, JsonFields, integer, is_object, string};
 use sessions::system;
 
 /// The type of an item's event.
@@ -118,12 +118,8 @@ impl Item {
 
     /// Reads an item from the payload and the refs of its event.
     pub(super) fn read(seq: Seq, payload: &str, refs: &str) -> Result<Item, Problem> {
-        let members = all(payload)?;
-        let member = |name: &str| {
-            let found = members.iter().rev().find(|(known, _)| known == name);
-            found.map(|(_, text)| *text).filter(|text| *text != "null")
-        };
-        let text = |name: &str| Some(string(member(name)?).ok()??.into_owned());
+        let fields = Fields::of(payload)?.ok_or(Code::InvalidJson)?;
+        let text = |name: &str| Some(fields.text(name).ok()??.into_owned());
         let role = text("role");
         let kind = text("type").or_else(|| role.as_ref().map(|_| "message".to_owned()));
         let kind = kind.unwrap_or_default();
@@ -140,14 +136,14 @@ impl Item {
             added.push(("id", Value::from(place.as_str()).to_string()));
         }
         if kind == "message" {
-            if member("type").is_none() {
+            if fields.get("type").is_none() {
                 added.push(("type", "\"message\"".to_owned()));
             }
-            if member("status").is_none() {
+            if fields.get("status").is_none() {
                 added.push(("status", "\"completed\"".to_owned()));
             }
             // The text is not decoded: it may hold half a surrogate pair.
-            if let Some(text) = member("content").filter(|json| json.starts_with('"')) {
+            if let Some(text) = fields.get("content").filter(|json| json.starts_with('"')) {
                 let parts = match role.as_deref() {
                     Some("assistant") => {
                         format!(r#"[{{"annotations":[],"text":{text},"type":"output_text"}}]"#)
@@ -157,8 +153,8 @@ impl Item {
                 added.push(("content", parts));
             }
         }
-        let kept = members.iter().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
-        let kept = kept.map(|(name, text)| (name.as_ref(), *text));
+        let kept = fields.each().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
+
         let added = added.iter().map(|(name, text)| (*name, text.as_str()));
         let mut json = String::with_capacity(payload.len() + ADDED_BYTES);
         for (name, text) in kept.chain(added) {

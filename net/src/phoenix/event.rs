@@ -37,13 +37,11 @@ pub(super) fn push(event: Event, is_first: bool, frame: &mut Frame) -> u64 {
 /// The fields of an event after its opening brace, without those that are `null` and must not be.
 fn without_nulls(json: &[u8]) -> String {
     let text = std::str::from_utf8(json).expect("an event is JSON");
-    let members = all(text).expect("an event is an object");
-    let is_kept = |(name, value): &&(_, &str)| {
-        let name: &std::borrow::Cow<'_, str> = name;
+    let members = all(text).expect("an event is an object").into_iter();
+    let kept = members.filter(|(name, value)| {
         *value != "null" || !matches!(&**name, "source" | "metadata" | "refs")
-    };
-    let kept = members.iter().filter(is_kept);
+    });
     let texts: Vec<String> =
-        kept.map(|(name, value)| format!("{}:{value}", Value::from(&**name))).collect();
+        kept.map(|(name, value)| format!("{}:{value}", Value::from(name))).collect();
     texts.join(",") + "}"
 }

@@ -9,7 +9,9 @@
 
 use std::collections::HashSet;
 
-use crate::contexts::fields::{Fields, elements};
+use sessions::json::Fields;
+
+use crate::contexts::fields::elements;
 
 /// Every name that relates to tools contains one of these.
 const HINTS: [&str; 10] =

@@ -1,0 +1,70 @@
+//! The fields of any object by name, each as the client's original text.
+
+use std::borrow::Cow;
+
+use http::Problem;
+use http::body::unmarked;
+use model::error::Code;
+use serde_json::Value;
+
+use super::{JsonFields, all, given, is_object, string};
+
+/// The fields of a JSON object, in their order.
+#[derive(Debug, Default)]
+pub struct Fields<'a>(Vec<(Cow<'a, str>, &'a str)>);
+
+impl<'a> Fields<'a> {
+    /// Parses a request's body; an empty body has no fields.
+    ///
+    /// # Errors
+    /// `InvalidJson`, with the cause and its position.
+    pub fn parse(body: &'a [u8]) -> Result<Fields<'a>, Problem> {
+        JsonFields::parse(body)?;
+        let text = std::str::from_utf8(unmarked(body)).expect("it was parsed");
+        Ok(Fields::of(text.trim_ascii_start())?.unwrap_or_default())
+    }
+
+    /// Parses a field that is known to be valid JSON; `None` if it is not an object.
+    ///
+    /// # Errors
+    /// `InvalidJson` if it is not valid.
+    pub fn of(text: &'a str) -> Result<Option<Fields<'a>>, Code> {
+        if is_object(text) { all(text).map(Fields).map(Some) } else { Ok(None) }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All fields, in their order.
+    pub fn each(&self) -> impl Iterator<Item = (&str, &'a str)> {
+        self.0.iter().map(|(name, text)| (&**name, *text))
+    }
+
+    /// The object with another value for one field.
+    pub fn with(&self, name: &str, value: &str) -> String {
+        let field = |(known, text): (&str, &str)| {
+            format!("{}:{}", Value::from(known), if known == name { value } else { text })
+        };
+        format!("{{{}}}", self.each().map(field).collect::<Vec<String>>().join(","))
+    }
+
+    /// A field that is present and not `null`. If a name occurs twice, the last field counts.
+    pub fn get(&self, name: &str) -> Option<&'a str> {
+        let found = self.0.iter().rev().find(|(known, _)| known == name);
+        given(found.map(|(_, text)| *text))
+    }
+
+    /// Whether a field is present, `null` or not.
+    pub fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(known, _)| known == name)
+    }
+
+    /// A field that is a string; `None` if it is missing or of another type.
+    ///
+    /// # Errors
+    /// `InvalidJson` if it contains an unpaired surrogate.
+    pub fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, Code> {
+        self.get(name).map_or(Ok(None), string)
+    }
+}
