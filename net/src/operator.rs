@@ -43,18 +43,14 @@ use serde_json::{Map, Value, json};
 use sessions::Notices;
 
 pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
-pub(crate) use commands::{add, drain, prefer, release, remove, undrain};
 pub(crate) use follow::follow;
 pub(crate) use gauges::{follow_other_archive, measure};
-pub(crate) use import::{ArchivedEnd, Imported, import, parse as parse_import};
-pub(crate) use members::members;
 #[cfg(test)]
 pub(crate) use members::shares;
 pub(crate) use overview::{overview, reason, report, says_ready};
 #[cfg(test)]
 pub(crate) use problems::judge;
 pub(crate) use start::{start, starting_overview};
-pub(crate) use tenants::move_sessions;
 pub(crate) use upgrade::record_upgrade;
 pub(crate) use zone::record_zone;
 
@@ -122,7 +118,7 @@ pub struct Operator {
     config: Arc<OperatorConfig>,
     /// `None` for a node without an archive.
     archive: Option<ArchiveWatch>,
-    pub(crate) archived_end: Option<ArchivedEnd>,
+    archived_end: Option<import::ArchivedEnd>,
     notices: Vec<(Cause, Notices)>,
     bounds: Bounds,
     other_archive: OtherArchive,
@@ -154,7 +150,7 @@ impl Operator {
         self,
         find: Option<impl Fn(&Life) -> Result<Seq, String> + Send + Sync + 'static>,
     ) -> Operator {
-        Operator { archived_end: find.map(ArchivedEnd::new), ..self }
+        Operator { archived_end: find.map(import::ArchivedEnd::new), ..self }
     }
 
     #[must_use]
@@ -167,6 +163,11 @@ impl Operator {
     pub fn with_notices(mut self, cause: Cause, notices: Notices) -> Operator {
         self.notices.push((cause, notices));
         self
+    }
+
+    /// A member's name, as the nodes of the cluster know it.
+    pub(crate) fn member_name(&self, gateway: &Gateway, member: MemberId) -> String {
+        name_of(&self.known(gateway.stopper().status()), member.tag())
     }
 
     /// The state of the archive; `null` for a node without one.
@@ -409,13 +410,6 @@ pub(crate) async fn heard_ready_nodes(operator: &Operator, gateway: &Gateway) ->
             return ready;
         }
         rt::sleep(READY_POLL_INTERVAL).await;
-    }
-}
-
-impl Operator {
-    /// A member's name, as the nodes of the cluster know it.
-    pub(crate) fn member_name(&self, gateway: &Gateway, member: MemberId) -> String {
-        name_of(&self.known(gateway.stopper().status()), member.tag())
     }
 }
 

@@ -147,14 +147,8 @@ pub enum Heard {
 }
 
 impl Changes {
-    /// Changes of the sessions themselves.
-    pub(crate) fn of_sessions() -> Changes {
-        Changes { state: Rc::default(), watch: Watch::Group }
-    }
-
-    /// The same with their activity.
-    pub(crate) fn with_activity() -> Changes {
-        Changes { state: Rc::default(), watch: Watch::Activity }
+    pub(crate) fn new(watch: fn(HashRange) -> Watch) -> Changes {
+        Changes { state: Rc::default(), watch }
     }
 
     /// Subscribes to the changes of some sessions.

@@ -48,6 +48,21 @@ struct Copy<'a> {
     stored: Option<Seq>,
 }
 
+/// The row of a session that is created now, visible and without title and metadata.
+pub fn plain_session(creator: Principal) -> ImportedSession {
+    let now = system::now().0;
+    ImportedSession {
+        title: None,
+        metadata: "{}".into(),
+        creator,
+        created_at: now,
+        updated_at: now,
+        version: 1,
+        hidden: false,
+        context: None,
+    }
+}
+
 /// Creates a session with its first events.
 ///
 /// # Errors

@@ -8,6 +8,7 @@ use std::time::Instant;
 use http::meters::exposition::Exposition;
 use http::server::Server;
 use http::{Problem, Request};
+use model::api::Watch;
 use model::config::Secret;
 use node::Gateway;
 
@@ -44,8 +45,8 @@ impl Shared {
             gate: Gate::new(auth),
             api_key,
             meters: Meters::new(exposition),
-            changes: Changes::of_sessions(),
-            activity: Changes::with_activity(),
+            changes: Changes::new(Watch::Group),
+            activity: Changes::new(Watch::Activity),
             list_turns: ListTurns::new(Instant::now()),
         }
     }

@@ -12,6 +12,11 @@ pub fn now() -> Micros {
     Micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
+/// Seconds since 1970.
+pub fn seconds() -> u64 {
+    now().0 / 1_000_000
+}
+
 /// # Errors
 /// `InternalError` if the system has no random bytes.
 pub fn random<const N: usize>() -> Result<[u8; N], Problem> {

@@ -10,9 +10,9 @@ use model::fork::{Fork, ForkOrigin};
 use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
-use sessions::creation::{SessionBeginning, begin};
+use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::json::{JsonFields, given, integer_from, object, string};
-use sessions::{Client, Scope, system};
+use sessions::{Client, Scope};
 
 /// What a request says about the beginning of a fork.
 pub(super) struct Beginning {
@@ -81,17 +81,8 @@ pub(super) async fn fork(
             outcome => return outcome,
         }
     }
-    let now = system::now().0;
-    let made = ImportedSession {
-        title: create.title,
-        metadata: create.metadata,
-        creator: create.creator,
-        created_at: now,
-        updated_at: now,
-        version: 1,
-        hidden: false,
-        context: None,
-    };
+    let Create { title, metadata, creator, .. } = create;
+    let made = ImportedSession { title, metadata, ..plain_session(creator) };
     let extras = OptionalFields { expiry, forked_from: Some(origin), ..OptionalFields::default() };
     let beginning = SessionBeginning { from: Some((source, seq)), more: Vec::new(), extras };
     begin(client, &create.session, made, beginning).await

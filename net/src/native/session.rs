@@ -18,7 +18,7 @@ use sessions::{Client, audit, render, session, unexpected};
 use crate::native::{Read, last_events};
 
 pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Handled {
-    row(client, Query::Session(session), StatusCode::OK).await
+    row(client, Query::Session(session)).await
 }
 
 pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
@@ -37,7 +37,7 @@ pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) 
             Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
             None => Command::Patch(patch),
         };
-        let reply = row(client, command, StatusCode::OK).await;
+        let reply = row(client, command).await;
         if let Some(change) = change {
             change.end(audit::outcome(&reply));
         }
@@ -56,30 +56,26 @@ fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
     }
 }
 
-/// Hides a session from lists, or shows it again. The body is ignored, but must be valid.
+/// Hides a session from lists, or shows it again.
 pub(super) async fn set_hidden(
     client: &Client<'_>,
     session: SessionId,
     hidden: bool,
     input: Read,
 ) -> Handled {
-    let outcome = async {
-        input?.members()?;
-        let change = SetHidden { session, hidden, at: 0 };
-        row(client, Command::SetHidden(change), StatusCode::OK).await
-    }
-    .await;
-    client.meters().ingested(Operation::UpdateSession, &outcome);
-    outcome
+    update(client, Command::SetHidden(SetHidden { session, hidden, at: 0 }), input).await
 }
 
-/// Closes a session. The body is ignored, but must be valid.
 pub(super) async fn close(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
-    let outcome = async {
-        input?.members()?;
-        row(client, Close { session, at: 0 }, StatusCode::OK).await
-    }
-    .await;
+    update(client, Close { session, at: 0 }, input).await
+}
+
+/// Sends a change that takes no parameters. The body is ignored, but must be valid.
+async fn update(client: &Client<'_>, change: impl Into<Ask>, input: Read) -> Handled {
+    let outcome = match input.and_then(|input| input.members().map(drop)) {
+        Ok(()) => row(client, change).await,
+        Err(problem) => Err(problem),
+    };
     client.meters().ingested(Operation::UpdateSession, &outcome);
     outcome
 }
@@ -100,7 +96,7 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     }
 }
 
-/// Sends a request that is answered with a session's row.
-async fn row(client: &Client<'_>, ask: impl Into<Ask>, status: StatusCode) -> Handled {
-    Ok(reply::json(status, render::session(&*client.row(ask).await?)))
+/// Sends a request whose response is a session's row.
+async fn row(client: &Client<'_>, ask: impl Into<Ask>) -> Handled {
+    Ok(reply::json(StatusCode::OK, render::session(&*client.row(ask).await?)))
 }

@@ -11,7 +11,7 @@ use model::config::{NODES_MAX, NodeEntry};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Seq};
 use model::intent::{self, Intent, OperatorCommand};
-use node::{Gateway, NodeLiveness};
+use node::Gateway;
 use runtime::rt;
 use serde_json::{Value, json};
 
@@ -27,33 +27,21 @@ const TRIES: u32 = 5;
 /// A node, and the command to record for it, if one is needed.
 pub(crate) type Decided = (NodeName, Option<OperatorCommand>);
 
-/// Drains a node, or this one if none is named.
+/// Starts or ends the drain of a node, or of this one if none is named.
 ///
 /// # Errors
 /// If there is no such node that holds data, or why the command was not recorded, or may not have
 /// been. Repeating it does no harm. The same holds for the functions below.
-pub(crate) async fn drain(
+pub(super) async fn drain(
     operator: &Operator,
     gateway: &Gateway,
     node: Option<&str>,
+    command: fn(NodeName) -> OperatorCommand,
 ) -> Result<Value, Refusal> {
     let node = operator.write_node(gateway.stopper().status(), node)?;
-    let seq = say(gateway, OperatorCommand::Drain(node.clone()), None).await?;
-    Ok(json!({"node": node.as_str(), "said": "drain", "seq": seq.0}))
-}
-
-/// Ends the drain of a node, or of this one if none is named.
-///
-/// # Errors
-/// As for [`drain`].
-pub(crate) async fn undrain(
-    operator: &Operator,
-    gateway: &Gateway,
-    node: Option<&str>,
-) -> Result<Value, Refusal> {
-    let node = operator.write_node(gateway.stopper().status(), node)?;
-    let seq = say(gateway, OperatorCommand::Undrain(node.clone()), None).await?;
-    Ok(json!({"node": node.as_str(), "said": "undrain", "seq": seq.0}))
+    let command = command(node.clone());
+    let (said, seq) = (command.name(), say(gateway, command, None).await?);
+    Ok(json!({"node": node.as_str(), "said": said, "seq": seq.0}))
 }
 
 /// Makes a node the preferred leader of a group. It leads the group whenever it can.
@@ -80,8 +68,7 @@ pub(crate) async fn prefer(
     if status.is_draining(node.tag()) {
         return Err(Code::NodeDraining.into());
     }
-    let is_own = node == operator.config.cluster.own;
-    if !is_own && !matches!(status.liveness(node.tag()), NodeLiveness::Alive { .. }) {
+    if !operator.is_alive(status, &node) {
         return Err(Code::NodeUnreachable.into());
     }
     let seq = say(gateway, OperatorCommand::Prefer(group, node.clone()), None).await?;
@@ -89,38 +76,19 @@ pub(crate) async fn prefer(
 }
 
 /// Removes the preferred leader of a group, so that the group's first node leads it again.
-///
-/// # Errors
-/// As for [`drain`].
-pub(crate) async fn release(gateway: &Gateway, group: GroupId) -> Result<Value, Refusal> {
+pub(super) async fn release(gateway: &Gateway, group: GroupId) -> Result<Value, Refusal> {
     let seq = say(gateway, OperatorCommand::Release(group), None).await?;
     Ok(json!({"group": group.0, "said": "release", "seq": seq.0}))
 }
 
-/// Adds a node to those that hold data, and records its host.
-///
-/// # Errors
-/// If the node is invalid, or known under another host.
-pub(crate) async fn add(
-    operator: &Operator,
+/// Adds a node to those that hold data, or removes one.
+pub(super) async fn change_members(
     gateway: &Gateway,
-    text: &str,
+    said: &str,
+    decide: impl Fn(&Intent) -> Result<Decided, Refusal>,
 ) -> Result<Value, Refusal> {
-    let (node, seq) = decided(gateway, |intent| operator.new_member(intent, text)).await?;
-    Ok(json!({"node": node.as_str(), "said": "add", "seq": seq.0}))
-}
-
-/// Removes a node from those that hold data.
-///
-/// # Errors
-/// If it holds no data, or too few nodes would be left.
-pub(crate) async fn remove(
-    operator: &Operator,
-    gateway: &Gateway,
-    name: &str,
-) -> Result<Value, Refusal> {
-    let (node, seq) = decided(gateway, |intent| operator.leaver(intent, name)).await?;
-    Ok(json!({"node": node.as_str(), "said": "remove", "seq": seq.0}))
+    let (node, seq) = decided(gateway, decide).await?;
+    Ok(json!({"node": node.as_str(), "said": said, "seq": seq.0}))
 }
 
 impl Operator {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::cluster::{NodeName, PROTOCOL_4};
+use model::cluster::PROTOCOL_4;
 use model::error::{Code, Refusal};
 use model::ids::Placement;
 use model::intent::{INTENT_SESSION, Intent, OperatorCommand};
@@ -75,8 +75,8 @@ impl Operator {
         if nodes.is_empty() {
             return Ok(());
         }
-        let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
-        let why = format!("not connected, or not upgraded: {}", names.join(", "));
+
+        let why = format!("not connected, or not upgraded: {}", super::names(&nodes).join(", "));
         Err(Refusal::because(Code::ClusterUpgrading, why))
     }
 }

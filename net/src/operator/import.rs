@@ -264,7 +264,7 @@ fn differs(how: impl std::fmt::Display) -> Refusal {
     Refusal::because(Code::SessionExists, format_args!("with another history, {how}"))
 }
 
-async fn ask(gateway: &Gateway, ask: impl Into<Ask>) -> Result<Reply, Refusal> {
+pub(super) async fn ask(gateway: &Gateway, ask: impl Into<Ask>) -> Result<Reply, Refusal> {
     match gateway.call(ask).await {
         Reply::Refused(refusal) => Err(*refusal),
         Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),

@@ -12,6 +12,7 @@ use model::api;
 use model::ask::Query;
 use model::error::Code;
 use model::ids::SessionId;
+use model::intent::OperatorCommand;
 use model::limits::RECORD_BYTES_MAX;
 use node::{Readiness, StartStep};
 use serde_json::{Value, json};
@@ -20,7 +21,8 @@ use sessions::openapi::Details;
 use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpected};
 
 use crate::operator::health::{detail, live, ready};
-use crate::operator::{self, Imported, Operator, pages};
+use crate::operator::import::Imported;
+use crate::operator::{self, Operator, commands, members, pages, tenants};
 
 /// The header with the operators' token.
 pub(crate) const TOKEN: &str = "x-starcite-ops-token";
@@ -154,7 +156,7 @@ async fn handle(
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
         Operation::Overview => operator::overview(operator, &shared.gateway).await,
-        Operation::Members => operator::members(operator, &shared.gateway).await,
+        Operation::Members => members::members(operator, &shared.gateway).await,
         Operation::Import => import(connection, operator, request).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,
     };
@@ -196,12 +198,12 @@ async fn import(
     let Connection { server, link, .. } = connection;
     let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
     let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
-    let part = operator::parse_import(&body).map_err(Box::new)?;
+    let part = operator::import::parse(&body).map_err(Box::new)?;
     drop(body);
     let archive = operator.archived_end.as_ref();
     let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
     let change = entry.begin(Actor::operator(connection));
-    let imported = operator::import(&server.gateway, archive, part, takes_deleted).await;
+    let imported = operator::import::import(&server.gateway, archive, part, takes_deleted).await;
     change.end(match &imported {
         // The import skips a session that was deleted.
         Ok(Imported::Deleted) => Err(Code::SessionNotFound),
@@ -238,23 +240,27 @@ async fn change(
 ) -> Result<Value, Problem> {
     let gateway = &connection.server.gateway;
     let param = |name: &str| params.get(name).and_then(Value::as_str);
-    let node = param("node");
+    let (node, name) = (param("node"), param("node").unwrap_or_default());
     let group = || operator.group(gateway.stopper().status(), param("group").unwrap_or_default());
     let changed = match operation {
-        Operation::Drain => operator::drain(operator, gateway, node).await,
-        Operation::Undrain => operator::undrain(operator, gateway, node).await,
-        Operation::Transfer => {
-            operator::prefer(operator, gateway, group()?, node.unwrap_or_default()).await
+        Operation::Drain => commands::drain(operator, gateway, node, OperatorCommand::Drain).await,
+        Operation::Undrain => {
+            commands::drain(operator, gateway, node, OperatorCommand::Undrain).await
         }
-        Operation::Release => operator::release(gateway, group()?).await,
-        Operation::AddMember => operator::add(operator, gateway, node.unwrap_or_default()).await,
+        Operation::Transfer => commands::prefer(operator, gateway, group()?, name).await,
+        Operation::Release => commands::release(gateway, group()?).await,
+        Operation::AddMember => {
+            commands::change_members(gateway, "add", |intent| operator.new_member(intent, name))
+                .await
+        }
         Operation::RemoveMember => {
-            operator::remove(operator, gateway, node.unwrap_or_default()).await
+            commands::change_members(gateway, "remove", |intent| operator.leaver(intent, name))
+                .await
         }
         Operation::DoubleGroups => {
             operator::doubling::double(operator, gateway, param("from")).await
         }
-        Operation::MoveSessions => operator::move_sessions(gateway, params).await,
+        Operation::MoveSessions => tenants::move_sessions(gateway, params).await,
         // The callers have handled all other routes.
         _ => return Err(Code::NotFound.into()),
     };

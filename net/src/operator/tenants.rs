@@ -14,6 +14,8 @@ use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
 use serde_json::{Map, Value, json};
 
+use super::import::ask;
+
 /// After this time a step starts no further moves, so that the operator gets an answer in time.
 const STEP: Duration = Duration::from_secs(3);
 /// How many sessions are moved concurrently.
@@ -30,13 +32,8 @@ pub(crate) async fn move_sessions(
     gateway: &Gateway,
     params: &Map<String, Value>,
 ) -> Result<Value, Refusal> {
-    let param = |name: &str| {
-        params
-            .get(name)
-            .and_then(Value::as_str)
-            .filter(|text| !text.is_empty())
-            .map(Box::<str>::from)
-    };
+    let text = |name: &str| params.get(name).and_then(Value::as_str);
+    let param = |name| text(name).filter(|text| !text.is_empty()).map(Box::<str>::from);
     let invalid = |cause: &str| Refusal::because(Code::InvalidParameter, cause);
     let to = param("to").ok_or_else(|| invalid("`to` must name a tenant"))?;
     match (param("session").and_then(SessionId::new), param("from")) {
@@ -63,17 +60,10 @@ async fn step(
 ) -> Result<(usize, Option<Box<str>>), Refusal> {
     let (began, mut moved) = (Instant::now(), 0);
     loop {
-        let list = List {
-            cursor: cursor.clone(),
-            limit: LIST_LIMIT_MAX,
-            visibility: Visibility::All,
-            metadata: Vec::new(),
-            ..List::default()
-        };
-        let (rows, more) = match gateway.call(Query::List(list)).await {
-            Reply::Sessions { rows, more, .. } => (rows, more),
-            Reply::Refused(refusal) => return Err(*refusal),
-            _ => return Err(Code::RaftUnavailable.into()),
+        let (limit, visibility) = (LIST_LIMIT_MAX, Visibility::All);
+        let list = List { cursor: cursor.clone(), limit, visibility, ..List::default() };
+        let Reply::Sessions { rows, more, .. } = ask(gateway, Query::List(list)).await? else {
+            return Err(Code::RaftUnavailable.into());
         };
         let last: Option<Box<str>> = rows.last().map(|row| row.id.as_str().into());
         let wanted: Vec<SessionRow> =
@@ -113,13 +103,9 @@ async fn move_one(
     to: &str,
 ) -> Result<(), Refusal> {
     let to = MoveTenant { session, tenant_id: to.into(), at: 0 };
-    let ask = match from {
+    let fenced = match from {
         Some(from) => Ask::from(to).within(Fence::tenant(from)),
         None => to.into(),
     };
-    match gateway.call(ask).await {
-        Reply::Session(_) => Ok(()),
-        Reply::Refused(refusal) => Err(*refusal),
-        _ => Err(Code::RaftUnavailable.into()),
-    }
+    ask(gateway, fenced).await.map(drop)
 }

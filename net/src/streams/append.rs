@@ -8,16 +8,14 @@ use model::limits::{BODY_BYTES_MAX, PRODUCER_NUMBER_MAX};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
 use sessions::meters::Operation;
 
-use super::message::{Kind, common, events};
+use super::message::{Kind, events};
 use super::offset::Offsets;
 use super::{Stream, head, refusal, tell_end};
 
 impl Stream<'_> {
     pub(super) async fn append(&self, request: Box<Request>) -> Handled {
         let outcome = self.try_append(request).await;
-        let client = self.client;
-        let meters = client.meters();
-        meters.ingested(Operation::AppendEvent, &outcome);
+        self.client.meters().ingested(Operation::AppendEvent, &outcome);
         outcome
     }
 
@@ -46,17 +44,13 @@ impl Stream<'_> {
         };
         let (count, payload_bytes) = (messages.len(), body.len());
         let append = StreamAppend {
-            session: self.session.clone(),
             content_type,
             messages,
-            common: common(&self.client.caller.identity),
             producer: producer.clone(),
             stream_seq: head::text(&headers, &head::STREAM_SEQ)?.map(Into::into),
-            number: [0; 16],
-            at: 0,
+            ..self.touch()
         };
-        let outcome = self.send(append, closes).await;
-        let reply = match outcome {
+        let reply = match self.send(append, closes).await {
             Ok(reply) => reply,
             Err(problem) => return Err(Box::pin(self.missing(problem)).await),
         };

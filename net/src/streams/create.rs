@@ -7,19 +7,17 @@ use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use model::api::SessionRow;
 use model::error::Code;
-use model::expiry::Expiry;
-use model::history::{ImportedSession, OptionalFields};
+use model::history::OptionalFields;
 use model::ids::{Seq, SessionId};
 use model::limits::STREAM_ANCESTORS_MAX;
 use model::stream::{StreamFork, StreamSettings};
 use runtime::rt;
 use sessions::audit::{Action, Actor, Entry};
-use sessions::creation::{SessionBeginning, begin};
+use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::events_page::{PageRequest, Place};
-use sessions::system::now;
 use sessions::{Scope, View, audit};
 
-use super::head::{self, Lifetime, describe};
+use super::head::{self, describe};
 use super::message::{self, Kind, common, events};
 use super::offset::{self, Offset, Position};
 use super::{Found, Stream, content_type, origin};
@@ -90,7 +88,7 @@ impl Stream<'_> {
     pub(super) async fn create(&self, request: Request) -> Handled {
         let headers = request.headers().clone();
         let path = request.uri().path().to_owned();
-        let lifetime = Lifetime::read(&headers)?;
+        let expiry = head::expiry(&headers)?;
         let closed = head::closes(&headers);
         let beginning = Beginning::read(&headers)?;
         let given = head::text(&headers, &CONTENT_TYPE)?.filter(|given| !given.is_empty());
@@ -115,10 +113,10 @@ impl Stream<'_> {
         }
         let confirm = |row: &SessionRow| {
             // A fork that names no lifetime has the source's.
-            let is_any_lifetime = source.is_some() && lifetime == Lifetime::Ever;
+            let is_any_lifetime = source.is_some() && expiry.is_none();
             let is_same = is_same_type(content_type(row), kind)
                 && row.closed == closed
-                && (is_any_lifetime || lifetime == Lifetime::of(row))
+                && (is_any_lifetime || expiry == head::expiry_of(row))
                 && is_same_fork(row, source.as_ref(), &beginning);
             if is_same {
                 Ok(self.made(StatusCode::OK, row))
@@ -130,15 +128,7 @@ impl Stream<'_> {
             return confirm(&row);
         }
         self.client.caller.may_create(&self.session)?;
-        let own_lifetime = match (&source, lifetime) {
-            (Some(source), Lifetime::Ever) => Lifetime::of(&source.row),
-            (_, lifetime) => lifetime,
-        };
-        let expiry = match own_lifetime {
-            Lifetime::Ever => None,
-            Lifetime::Idle(seconds) => Some(Expiry::After(seconds)),
-            Lifetime::Until(time) => Some(Expiry::At(time)),
-        };
+        let expiry = expiry.or_else(|| head::expiry_of(&source.as_ref()?.row));
         let mut messages = Vec::new();
         if let Some(source) = source.as_ref().filter(|source| !source.part.is_empty()) {
             messages.push(message::of_bytes(Kind::of(kind), &source.part));
@@ -154,8 +144,8 @@ impl Stream<'_> {
             OptionalFields { closed, expiry, stream: Some(stream), ..OptionalFields::default() };
         let from = source.as_ref().map(|source| (source.row.life(), source.fork.seq));
         let contents = SessionBeginning { from, more: messages, extras };
-        let begun = begin(self.client, &self.session, self.new_session(), contents).await;
-        let row = match begun {
+        let session = plain_session(self.client.caller.identity.principal.clone());
+        let row = match begin(self.client, &self.session, session, contents).await {
             // Another request was quicker.
             Err(problem) if problem.code() == Code::SessionExists => {
                 return match self.find().await? {
@@ -165,10 +155,9 @@ impl Stream<'_> {
             }
             row => row?,
         };
-        let client = self.client;
-        client.meters().created();
+        self.client.meters().created();
         let mut reply = self.made(StatusCode::CREATED, &row);
-        let location = origin(&headers, client.shared) + &path;
+        let location = origin(&headers, self.client.shared) + &path;
         if let Ok(location) = HeaderValue::from_str(&location) {
             reply.headers_mut().insert(LOCATION, location);
         }
@@ -191,20 +180,6 @@ impl Stream<'_> {
         let mut reply = reply::empty(status);
         describe(&mut reply, self.offsets(row.created_at), row);
         reply
-    }
-
-    fn new_session(&self) -> ImportedSession {
-        let now = now().0;
-        ImportedSession {
-            title: None,
-            metadata: "{}".into(),
-            creator: self.client.caller.identity.principal.clone(),
-            created_at: now,
-            updated_at: now,
-            version: 1,
-            hidden: false,
-            context: None,
-        }
     }
 
     /// Looks at the source of a fork.

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use model::api::SessionRow;
 use model::error::Code;
-use model::ids::Micros;
+use model::expiry::Expiry;
 
 use super::offset::Offsets;
 use super::{CLOSED, Stream, content_type, header, no_store, tell_end};
@@ -37,15 +37,10 @@ pub(super) fn describe(reply: &mut Reply, offsets: Offsets, row: &SessionRow) {
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         headers.insert(CONTENT_TYPE, kind);
     }
-    match (row.ttl_seconds, row.expires_at) {
-        (Some(seconds), _) => {
-            headers.insert(TTL, HeaderValue::from(seconds));
-        }
-        (None, Some(at)) => {
-            headers.insert(EXPIRES_AT, header(&at.to_string()));
-        }
-        (None, None) => {}
-    }
+    headers.extend(expiry_of(row).map(|expiry| match expiry {
+        Expiry::After(seconds) => (TTL, HeaderValue::from(seconds)),
+        Expiry::At(time) => (EXPIRES_AT, header(&time.to_string())),
+    }));
 }
 
 /// The text of a header; `None` if it is absent.
@@ -74,44 +69,30 @@ pub(super) fn digits(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| is_number && is_plain)
 }
 
-/// How long a stream lives.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lifetime {
-    Ever,
-    Idle(u32),
-    Until(Micros),
+/// The expiry that a request sets.
+///
+/// # Errors
+/// `InvalidParameter`.
+pub(super) fn expiry(headers: &HeaderMap) -> Result<Option<Expiry>, Problem> {
+    let wrong = |name, value, rule| Problem::field(Code::InvalidParameter, name, Some(value), rule);
+    Ok(match (text(headers, &TTL)?, text(headers, &EXPIRES_AT)?) {
+        (None, None) => None,
+        (Some(ttl), None) => {
+            let seconds = digits(ttl).and_then(|seconds| u32::try_from(seconds).ok());
+            let rule = "a number of seconds without sign, point and leading zeros";
+            Some(Expiry::After(seconds.ok_or_else(|| wrong("Stream-TTL", ttl, rule))?))
+        }
+        (None, Some(at)) => {
+            let rule = "a time such as 2030-01-31T12:00:00Z";
+            Some(Expiry::At(at.parse().map_err(|_| wrong("Stream-Expires-At", at, rule))?))
+        }
+        (Some(_), Some(_)) => {
+            let cause = "`Stream-TTL` and `Stream-Expires-At` exclude each other";
+            return Err(Problem::because(Code::InvalidParameter, cause));
+        }
+    })
 }
 
-impl Lifetime {
-    /// # Errors
-    /// `InvalidParameter`.
-    pub(super) fn read(headers: &HeaderMap) -> Result<Lifetime, Problem> {
-        let wrong =
-            |name, value, rule| Problem::field(Code::InvalidParameter, name, Some(value), rule);
-        match (text(headers, &TTL)?, text(headers, &EXPIRES_AT)?) {
-            (None, None) => Ok(Lifetime::Ever),
-            (Some(ttl), None) => {
-                let seconds = digits(ttl).and_then(|seconds| u32::try_from(seconds).ok());
-                let rule = "a number of seconds without sign, point and leading zeros";
-                seconds.map(Lifetime::Idle).ok_or_else(|| wrong("Stream-TTL", ttl, rule))
-            }
-            (None, Some(at)) => {
-                let rule = "a time such as 2030-01-31T12:00:00Z";
-                let time = at.parse().ok().map(Lifetime::Until);
-                time.ok_or_else(|| wrong("Stream-Expires-At", at, rule))
-            }
-            (Some(_), Some(_)) => {
-                let cause = "`Stream-TTL` and `Stream-Expires-At` exclude each other";
-                Err(Problem::because(Code::InvalidParameter, cause))
-            }
-        }
-    }
-
-    pub(super) fn of(row: &SessionRow) -> Lifetime {
-        match (row.ttl_seconds, row.expires_at) {
-            (Some(seconds), _) => Lifetime::Idle(seconds),
-            (None, Some(at)) => Lifetime::Until(at),
-            (None, None) => Lifetime::Ever,
-        }
-    }
+pub(super) fn expiry_of(row: &SessionRow) -> Option<Expiry> {
+    row.ttl_seconds.map(Expiry::After).or(row.expires_at.map(Expiry::At))
 }

@@ -156,10 +156,7 @@ pub(crate) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
 pub(crate) fn joined(kind: Kind, events: &[Event]) -> Vec<u8> {
     let messages = events.iter().filter_map(of_event);
     if kind != Kind::Json {
-        return messages.fold(Vec::new(), |mut all, message| {
-            all.extend_from_slice(&message);
-            all
-        });
+        return messages.collect::<Vec<_>>().concat();
     }
     let mut list = vec![b'['];
     for message in messages {

@@ -1,14 +1,13 @@
 //! Offsets and cursors as texts. An offset is the life of the stream and the seq of the last
 //! message that a client has. Texts sort as numbers do.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use http::Problem;
 use model::api::SessionRow;
 use model::cluster::PROTOCOL_5;
 use model::error::Code;
 use model::ids::{Micros, Seq};
 use node::Gateway;
+use sessions::system;
 
 const DIGITS: usize = 16;
 /// The first number with more digits.
@@ -110,8 +109,7 @@ pub(crate) fn parse(text: &str) -> Result<Offset, Problem> {
 /// The cursor that lets caches answer clients together which wait for the same. It is later than
 /// the client's own.
 pub(crate) fn next_cursor(given: Option<&str>) -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = now.saturating_sub(EPOCH_SECONDS) / PERIOD_SECONDS;
+    let now = system::seconds().saturating_sub(EPOCH_SECONDS) / PERIOD_SECONDS;
     match given.and_then(|given| given.parse::<u64>().ok()) {
         Some(given) if now <= given => {
             let mut random = [0; 1];

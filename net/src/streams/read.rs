@@ -3,13 +3,14 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::params::percent_decode;
 use http::{Handled, Problem, Reply, Request, reply};
 use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
-use model::api::{SessionRow, TailMessage};
+use model::api::{Event, SessionRow};
 use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
@@ -92,7 +93,7 @@ impl Stream<'_> {
             Live::Events => self.events(row, from, query.cursor.as_deref()).await,
             Live::LongPoll => self.poll(row, from, query.cursor.as_deref()).await,
             Live::No if query.offset == Some(Offset::Now) => {
-                let mut reply = whole(&row, Vec::new());
+                let mut reply = whole(&row, &[]);
                 no_store(&mut reply);
                 self.tell_up_to_date(&mut reply, &row);
                 Ok(reply)
@@ -133,38 +134,28 @@ impl Stream<'_> {
         let is_end = last == page.last_seq;
         // It may have got more since the row was read, but not if it was closed.
         let closed = is_end && row.closed;
-        let kind = Kind::of(content_type(row));
-        let mut reply = whole(row, joined(kind, &page.events));
+        let mut reply = whole(row, &page.events);
         tell_end(&mut reply, self.offsets(row.created_at), last, closed);
         let headers = reply.headers_mut();
         if is_end {
             headers.insert(UP_TO_DATE, TRUE);
         }
-        let tag = format!(
-            "\"{}-{from}-{last}-{closed}\"",
-            row.created_at.0,
-            from = from.0,
-            last = last.0
-        );
+        let tag = format!("\"{}-{from}-{last}-{closed}\"", row.created_at.0);
         headers.insert(ETAG, header(&tag));
-        let is_private = self.client.shared.needs_credentials();
-        if is_private {
+        let audience = if self.client.shared.needs_credentials() {
             // A browser's own cache must not give one user's response to the next user.
             headers.insert(VARY, HeaderValue::from_static("authorization"));
-        }
-        headers.insert(
-            CACHE_CONTROL,
-            HeaderValue::from_static(match is_private {
-                true => "private, max-age=60, stale-while-revalidate=300",
-                false => "public, max-age=60, stale-while-revalidate=300",
-            }),
-        );
+            "private"
+        } else {
+            "public"
+        };
+        let caching = format!("{audience}, max-age=60, stale-while-revalidate=300");
+        headers.insert(CACHE_CONTROL, header(&caching));
         Ok(reply)
     }
 
     /// Answers as soon as something follows the offset.
-    async fn poll(&self, row: Box<SessionRow>, from: Seq, cursor: Option<&str>) -> Handled {
-        let mut row = row;
+    async fn poll(&self, mut row: Box<SessionRow>, from: Seq, cursor: Option<&str>) -> Handled {
         let life = row.life();
         if from == row.last_seq && !row.closed && self.wait(&life, from).await? {
             row = self.row().await?;
@@ -192,12 +183,7 @@ impl Stream<'_> {
         let link = &self.client.connection.link;
         let Some(mut tail) = self.follow(life, from).await? else { return Ok(true) };
         let deadline = link.now() + Duration::from_secs(STREAM_POLL_SECONDS);
-        let came = link.until(deadline, pin!(tail.next())).await;
-        match came {
-            None => Ok(false),
-            Some(Some(TailMessage::Events { .. } | TailMessage::Gap(_))) => Ok(true),
-            Some(Some(_) | None) => Ok(true),
-        }
+        Ok(link.until(deadline, pin!(tail.next())).await.is_some())
     }
 
     /// Follows the stream; `None` if it is closed, and has nothing after the offset.
@@ -222,11 +208,8 @@ impl Stream<'_> {
     }
 }
 
-fn whole(row: &SessionRow, body: Vec<u8>) -> Reply {
-    let kind = Kind::of(content_type(row));
-    let body = if body.is_empty() && kind == Kind::Json { b"[]".to_vec() } else { body };
-    let mut reply = reply::empty(StatusCode::OK);
-    *reply.body_mut() = bytes::Bytes::from(body).into();
+fn whole(row: &SessionRow, events: &[Event]) -> Reply {
+    let mut reply = Reply::new(Bytes::from(joined(Kind::of(content_type(row)), events)).into());
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         reply.headers_mut().insert(CONTENT_TYPE, kind);
     }

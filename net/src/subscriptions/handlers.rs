@@ -19,7 +19,7 @@ use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS
 use model::stream::{JSON, StreamSettings};
 use serde_json::{Map, Value, json};
 use sessions::audit::{Action, Actor, Entry};
-use sessions::creation::{SessionBeginning, begin};
+use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::system::now;
 use sessions::{Client, Scope, audit};
 
@@ -213,17 +213,8 @@ impl<'a> Control<'a> {
         session: &SessionId,
         metadata: Box<str>,
     ) -> Result<(), Problem> {
-        let now = now().0;
-        let made = ImportedSession {
-            title: None,
-            metadata,
-            creator: client.caller.identity.principal.clone(),
-            created_at: now,
-            updated_at: now,
-            version: 1,
-            hidden: true,
-            context: None,
-        };
+        let creator = client.caller.identity.principal.clone();
+        let made = ImportedSession { metadata, hidden: true, ..plain_session(creator) };
         let stream = Some(StreamSettings { content_type: JSON.into(), fork: None });
         let extras = OptionalFields { stream, ..OptionalFields::default() };
         let beginning = SessionBeginning { from: None, more: Vec::new(), extras };

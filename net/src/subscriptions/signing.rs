@@ -2,8 +2,6 @@
 //! made with the first subscription, and lies in a session that no client sees. So all nodes have
 //! the same one, also after a restart.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Problem;
@@ -88,7 +86,7 @@ impl Signer {
 
     /// The header `Webhook-Signature` for a body that is sent now.
     pub(super) fn sign(&self, body: &str) -> String {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = system::seconds();
         let signature = self.pair.sign(format!("{now}.{body}").as_bytes());
         let signature = URL_SAFE_NO_PAD.encode(signature);
         format!("t={now},kid={},ed25519={signature}", self.kid)

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use http::{Challenge, Excerpt, Problem};
@@ -27,6 +26,7 @@ use super::recent::Recent;
 use super::refusals::{Digest, Refusals};
 use super::token::Jwt;
 use crate::notices::Notices;
+use crate::system::seconds;
 
 /// The authentication settings and keys of a node. Made once per process, cheap to clone.
 #[derive(Clone)]
@@ -238,9 +238,4 @@ impl Gate {
             signer.ok_or_else(|| Refusal { message: CAUSE.into(), ..Code::NotFound.into() })?;
         signer.issue(caller, body, seconds())
     }
-}
-
-/// Seconds since 1970.
-fn seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use model::config::JwtSettings;
 use model::limits::JWKS_WAIT_SECONDS;
@@ -18,6 +18,7 @@ use super::fetch::{agents, fetch};
 use super::kept_keys::{Kept, KeptKeys};
 use super::key::{Algorithm, Key, parse};
 use crate::notices::Notices;
+use crate::system::seconds;
 
 /// The least time between two fetches, so that tokens with invented key ids cannot put load on the
 /// issuer.
@@ -318,9 +319,4 @@ impl KeySet {
     fn is_usable(&self) -> bool {
         self.age().is_some_and(|age| age < self.hard_expiry) && !self.state().keys.is_empty()
     }
-}
-
-/// Seconds since 1970.
-fn seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }

@@ -16,8 +16,7 @@ use model::life::Life;
 
 use super::keeping_forks;
 use crate::client::Client;
-use crate::creation::{SessionBeginning, begin, holder};
-use crate::system::now;
+use crate::creation::{SessionBeginning, begin, holder, plain_session};
 
 /// The deleted life that a session is the bridge of.
 pub(super) fn bridged(bridge: &SessionId) -> Option<Life> {
@@ -41,16 +40,7 @@ pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), 
     if !keeping_forks::may_exist(gateway, fork.life()).await {
         return Ok(());
     }
-    let made = ImportedSession {
-        title: None,
-        metadata: "{}".into(),
-        creator: fork.creator.clone(),
-        created_at: now().0,
-        updated_at: now().0,
-        version: 1,
-        hidden: true,
-        context: None,
-    };
+    let made = ImportedSession { hidden: true, ..plain_session(fork.creator.clone()) };
     let forked_from = Some(ForkOrigin { seq: Seq(0), ..origin.clone() });
     let extras = OptionalFields { forked_from, ..OptionalFields::default() };
     let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
