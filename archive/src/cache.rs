@@ -90,28 +90,21 @@ impl ReadCache {
     /// Evicts entries that were not used for the configured time.
     pub(crate) fn clean(&mut self) {
         let ttl = Duration::from_millis(self.settings.ttl_ms);
-        let stale = |entry: &Entry| ttl <= entry.used.elapsed();
-        let stale: Vec<Key> =
-            self.entries.iter().filter(|(_, e)| stale(e)).map(|(key, _)| key.clone()).collect();
-        for key in &stale {
-            self.remove(key);
-        }
-        self.record_size();
+        self.retain(|_, entry| entry.used.elapsed() < ttl);
     }
 
     /// Removes the events of a session.
     pub(crate) fn forget(&mut self, life: &NumberedLife) {
-        let of_it: Vec<Key> =
-            self.entries.keys().filter(|(owner, _)| owner == life).cloned().collect();
-        for key in &of_it {
-            self.remove(key);
-        }
-        self.record_size();
+        self.retain(|(owner, _), _| owner != life);
     }
 
     pub(crate) fn clear(&mut self) {
-        self.entries.clear();
-        self.bytes = 0;
+        self.retain(|_, _| false);
+    }
+
+    fn retain(&mut self, keeps: impl FnMut(&Key, &mut Entry) -> bool) {
+        self.entries.retain(keeps);
+        self.bytes = self.entries.values().map(|entry| entry.bytes).sum();
         self.record_size();
     }
 

@@ -4,7 +4,6 @@
 //!
 //! All statements are unnamed, because a pooler may run each of them on another connection.
 
-mod certificate;
 pub(crate) mod columns;
 mod pool;
 mod schema;

@@ -4,8 +4,8 @@
 //! opens no connections, since `wire` does that with current crates, and it looks for no keys,
 //! since `credentials` does that.
 
-mod answer;
 mod credentials;
+mod response;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -14,12 +14,12 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use answer::S3Response;
 use bytes::Bytes;
 pub(crate) use credentials::Credentials;
 use model::config::S3Settings;
 use model::metric::Metric;
 use objects::store::Trouble;
+use response::S3Response;
 use rusoto_core::signature::SignedRequest;
 use rusoto_core::{Client, Region, RusotoError};
 use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
@@ -165,14 +165,14 @@ impl S3Bucket {
     /// that with the same status as a general overload. If other requests succeed, only this object
     /// is throttled.
     async fn send_put(&self, request: impl Fn() -> SignedRequest) -> Result<S3Response, Trouble> {
-        let mut answer = self.send("put", &request).await?;
-        if answer.is_busy() && self.get(keys::ARCHIVE).await.is_ok() {
-            answer = self.send("put", &request).await?;
-            if answer.is_busy() {
-                return Err(Trouble::Throttled(answer.text()));
+        let mut response = self.send("put", &request).await?;
+        if response.is_busy() && self.get(keys::ARCHIVE).await.is_ok() {
+            response = self.send("put", &request).await?;
+            if response.is_busy() {
+                return Err(Trouble::Throttled(response.text()));
             }
         }
-        if answer.status == 429 { Err(Trouble::Throttled(answer.text())) } else { Ok(answer) }
+        if response.status == 429 { Err(Trouble::Throttled(response.text())) } else { Ok(response) }
     }
 }
 
@@ -188,14 +188,14 @@ fn count(operation: &'static str, status: Option<u16>) {
 
 impl Bucket for S3Bucket {
     async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
-        let answer = self.send("get", || self.request("GET", key)).await?;
-        match answer.status {
+        let response = self.send("get", || self.request("GET", key)).await?;
+        match response.status {
             200 => {
-                let tag = answer.tag()?;
-                Ok(Some(Object { body: answer.body, tag }))
+                let tag = response.tag()?;
+                Ok(Some(Object { body: response.body, tag }))
             }
-            404 if answer.lacks_object() => Ok(None),
-            _ => Err(answer.trouble()),
+            404 if response.lacks_object() => Ok(None),
+            _ => Err(response.trouble()),
         }
     }
 
@@ -213,23 +213,23 @@ impl Bucket for S3Bucket {
             }
             request
         };
-        let answer = self.send_put(request).await?;
-        match (answer.status, only) {
-            (200..300, _) => answer.tag().map(Put::Done),
+        let response = self.send_put(request).await?;
+        match (response.status, only) {
+            (200..300, _) => response.tag().map(Put::Done),
             // Another write of the same object is in progress, or the object is gone.
             (409 | 412, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Refused),
-            (404, Only::IfUnchanged(_)) if answer.lacks_object() => Ok(Put::Refused),
+            (404, Only::IfUnchanged(_)) if response.lacks_object() => Ok(Put::Refused),
             (501, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Unsupported),
-            _ => Err(answer.trouble()),
+            _ => Err(response.trouble()),
         }
     }
 
     async fn delete(&self, key: &str) -> Result<(), Trouble> {
-        let answer = self.send("delete", || self.request("DELETE", key)).await?;
-        match answer.status {
+        let response = self.send("delete", || self.request("DELETE", key)).await?;
+        match response.status {
             200..300 => Ok(()),
-            404 if answer.lacks_object() => Ok(()),
-            _ => Err(answer.trouble()),
+            404 if response.lacks_object() => Ok(()),
+            _ => Err(response.trouble()),
         }
     }
 

@@ -262,10 +262,7 @@ impl Worker {
     /// such reads already.
     pub(crate) async fn read_ahead(&self, life: &NumberedLife, after: Seq, last: Seq) {
         let Ok(_place) = self.reads_ahead.try_acquire() else { return };
-        let next = |start: &Seq| Some(keys::object_end(*start).next());
-        let starts = std::iter::successors(Some(keys::object_end(after).next()), next);
-        let reads = starts
-            .take_while(|start| *start <= last)
+        let reads = later_objects(after, last)
             .take(OBJECTS_AHEAD)
             .map(|start| self.read_chunk(life, start, last.min(keys::object_end(start))));
         // A later read reports the error.
@@ -299,12 +296,8 @@ impl Worker {
         let lines = self.read_chunk(life, first, chunk_last(first)).await?;
         let small = lines.iter().map(|line| line.json.len()).sum::<usize>() <= SMALL_OBJECT_BYTES;
         let mut more = page.take(lines);
-        let starts = std::iter::successors(Some(keys::object_end(first).next()), |start| {
-            Some(keys::object_end(*start).next())
-        });
-        let others = starts
-            .take_while(|start| *start <= last)
-            .map(|start| self.read_chunk(life, start, chunk_last(start)));
+        let others =
+            later_objects(first, last).map(|start| self.read_chunk(life, start, chunk_last(start)));
         let mut others =
             std::pin::pin!(stream::iter(others).buffered(if small { OBJECTS_AHEAD } else { 1 }));
         while more && page.next().is_some_and(|next| next <= last) {
@@ -456,6 +449,12 @@ impl Worker {
     fn turn(&self, session: &SessionId) -> &Mutex<()> {
         &self.turns[place_of(&session.as_str())]
     }
+}
+
+/// The first seq of each object after the one that holds `seq`, up to `last`.
+fn later_objects(seq: Seq, last: Seq) -> impl Iterator<Item = Seq> {
+    let next = |seq: &Seq| Some(keys::object_end(*seq).next());
+    std::iter::successors(next(&seq), next).take_while(move |start| *start <= last)
 }
 
 /// The index of a lock, by hash.

@@ -16,13 +16,11 @@ use crate::timestamp;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SessionDocument {
     id: String,
-    #[serde(default)]
     title: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenant_id: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     creator_principal: Option<Creator>,
-    #[serde(default)]
     metadata: Option<Box<RawValue>>,
     created_at: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,9 +51,7 @@ struct Origin {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Creator {
-    #[serde(default)]
     tenant_id: Option<String>,
-    #[serde(default)]
     id: Option<String>,
     #[serde(default, rename = "type")]
     kind: Option<String>,

@@ -45,21 +45,15 @@ struct Event<'a> {
     kind: String,
     #[serde(borrow)]
     payload: &'a RawValue,
-    #[serde(default)]
     actor: Option<String>,
-    #[serde(default)]
     producer_id: Option<String>,
-    #[serde(default)]
     producer_seq: Option<u64>,
-    #[serde(default)]
     tenant_id: Option<String>,
-    #[serde(default)]
     source: Option<String>,
     #[serde(borrow, default)]
     metadata: Option<&'a RawValue>,
     #[serde(borrow, default)]
     refs: Option<&'a RawValue>,
-    #[serde(default)]
     idempotency_key: Option<String>,
     inserted_at: String,
 }

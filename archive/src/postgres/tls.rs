@@ -24,13 +24,13 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     SupportedProtocolVersion,
 };
+use tls::certificate::{Certificate, verifies};
 use tls::pem;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
-use super::certificate::{Certificate, verifies};
 use crate::tls::system_authorities;
 
 /// The most intermediate certificates between the server's certificate and a trusted one.

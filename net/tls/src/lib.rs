@@ -1,11 +1,13 @@
 //! TLS for servers and clients.
 //!
-//! [`pem`] reads and reloads certificates and keys, and `expiry` finds when they expire.
+//! [`pem`] reads and reloads certificates and keys, [`certificate`] parses a certificate, and
+//! `expiry` finds when it expires.
 //! [`ServerTls`] is the server side. [`ClientTls`] and [`ClientStream`] are the client side of this
 //! repository's programs, and [`https`] is that of the server's own requests. A [`Trust`] decides
 //! which certificates a client accepts.
 #![forbid(unsafe_code)]
 
+pub mod certificate;
 mod client;
 mod client_stream;
 mod expiry;

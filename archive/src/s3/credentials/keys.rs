@@ -7,7 +7,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::s3::answer::{element, redact};
+use crate::s3::response::{element, redact};
 
 /// Has no `Debug`, so that it cannot be logged.
 #[derive(Clone, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use model::config::ServiceUrl;
 use serde_json::Value;
 
 use crate::retry;
-use crate::s3::answer::{WORDS_MAX, element, redact};
+use crate::s3::response::{WORDS_MAX, element, redact};
 use crate::s3::wire::Wire;
 
 /// Attempts of a request that fails in a way that may pass. Commands do not retry otherwise.

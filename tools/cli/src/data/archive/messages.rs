@@ -55,10 +55,8 @@ struct Payload<'a> {
     token_count: u32,
     version: u64,
     /// Only contexts have a window.
-    #[serde(default)]
     window_tokens: Option<u64>,
     /// The oldest message that stayed in the window after this message was compacted into it.
-    #[serde(default)]
     window_from: Option<u64>,
 }
 

@@ -1,6 +1,6 @@
 //! Responses of an S3 store, and how errors are classified.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use objects::store::Trouble;
 use rusoto_core::request::HttpResponse;
@@ -37,16 +37,7 @@ impl S3Response {
                 |error| Trouble::Passing(format!("the response of S3 is incomplete: {error}"));
             parts.push(part.map_err(error)?);
         }
-        let body = match parts.len() {
-            1 => parts.remove(0),
-            _ => parts
-                .iter()
-                .fold(BytesMut::new(), |mut all, part| {
-                    all.extend_from_slice(part);
-                    all
-                })
-                .freeze(),
-        };
+        let body = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
         let tag = response.headers.get("etag").cloned();
         Ok(S3Response::new(response.status.as_u16(), tag, body))
     }

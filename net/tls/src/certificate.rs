@@ -1,6 +1,6 @@
-//! A minimal parser for X.509 certificates, which accepts what PostgreSQL's own clients accept:
-//! certificates of version 1 too, and the server's name in the subject if there is no subject
-//! alternative name. All other certificates are checked by `webpki`.
+//! A minimal parser for X.509 certificates. It reads when a certificate expires, and accepts what
+//! PostgreSQL's own clients accept: certificates of version 1 too, and the server's name in the
+//! subject if there is no subject alternative name. `webpki` checks all other certificates.
 
 use model::ids::Micros;
 use rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
@@ -26,7 +26,7 @@ const HARMLESS: [&[u8]; 5] =
 
 /// A certificate that has not been verified yet.
 #[derive(Debug)]
-pub(super) struct Certificate<'a> {
+pub struct Certificate<'a> {
     /// The signed part.
     signed: &'a [u8],
     /// The algorithm of the signature.
@@ -83,7 +83,7 @@ impl<'a> Iterator for Parts<'a> {
 
 impl<'a> Certificate<'a> {
     /// Returns `None` if the data is malformed.
-    pub(super) fn read(der: &'a [u8]) -> Option<Certificate<'a>> {
+    pub fn read(der: &'a [u8]) -> Option<Certificate<'a>> {
         let mut parts = Parts(Parts(der).next()?.content);
         let (signed, algorithm, signature) = (parts.next()?, parts.next()?, parts.next()?);
         let mut fields = Parts(signed.content).peekable();
@@ -114,28 +114,36 @@ impl<'a> Certificate<'a> {
     }
 
     /// The server's public key, as the certificate encodes it.
-    pub(super) fn key(&self) -> &'a [u8] {
+    pub fn key(&self) -> &'a [u8] {
         self.key.whole
     }
 
     /// The algorithm of the signature, without its parameters.
-    pub(super) fn algorithm(&self) -> Option<&'a [u8]> {
+    pub fn algorithm(&self) -> Option<&'a [u8]> {
         Some(Parts(self.algorithm).next()?.content)
     }
 
-    pub(super) fn is_valid(&self, now: UnixTime) -> bool {
+    pub fn is_valid(&self, now: UnixTime) -> bool {
         let now = Micros(now.as_secs().saturating_mul(1_000_000)).to_string();
         let now: String = now.chars().filter(char::is_ascii_digit).collect();
         digits(self.begin) <= now && now <= digits(self.end)
     }
 
+    /// When it expires; `None` if that time is malformed or before 1970.
+    pub(crate) fn expires_at(&self) -> Option<Micros> {
+        let digits = digits(self.end);
+        let [century, year, month, day, hours, minutes, seconds] =
+            std::array::from_fn(|at| digits.get(2 * at..2 * at + 2).unwrap_or_default());
+        format!("{century}{year}-{month}-{day}T{hours}:{minutes}:{seconds}Z").parse().ok()
+    }
+
     /// Whether no extension restricts its use.
-    pub(super) fn is_unrestricted(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         self.extensions.iter().all(|extension| HARMLESS.contains(&extension.id))
     }
 
     /// Whether it may sign other certificates, with `between` intermediate authorities below it.
-    pub(super) fn is_authority(&self, between: u8) -> bool {
+    pub fn is_authority(&self, between: u8) -> bool {
         let constraints = self.extension(BASIC_CONSTRAINTS);
         let Some(constraints) = constraints.and_then(|value| Parts(value).next()) else {
             return false;
@@ -152,7 +160,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Whether it is signed with the key of `issuer`.
-    pub(super) fn is_signed_by(
+    pub fn is_signed_by(
         &self,
         issuer: &Certificate<'_>,
         algorithms: &[&dyn SignatureVerificationAlgorithm],
@@ -168,7 +176,7 @@ impl<'a> Certificate<'a> {
 
     /// Whether it is valid for a name or an address. The subject counts only if there is no
     /// alternative name of that kind.
-    pub(super) fn is_for(&self, host: &str, is_address: bool) -> bool {
+    pub fn is_for(&self, host: &str, is_address: bool) -> bool {
         let kind = if is_address { IP_ADDRESS } else { DNS_NAME };
         let names = self.extension(SUBJECT_NAMES).and_then(|value| Parts(value).next());
         let is_named = names.is_some_and(|names| Parts(names.content).any(|name| name.tag == kind));
@@ -192,7 +200,7 @@ impl<'a> Certificate<'a> {
 }
 
 /// Whether a signature of a message is valid.
-pub(super) fn verifies(
+pub fn verifies(
     algorithm: &dyn SignatureVerificationAlgorithm,
     key: &[u8],
     message: &[u8],
