@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::base::failure::Failure;
 use crate::base::{output, text};
-use crate::client::remote::{Client, Server, ServerReply, escape, unreachable};
+use crate::client::remote::{Client, Server, escape};
 use search::Search;
 
 #[derive(Debug, Args)]
@@ -79,7 +79,7 @@ impl Delete {
     /// The sessions that the arguments name.
     fn named(&self, client: &Client) -> Result<Vec<Target>, Failure> {
         let target = |id: &String| {
-            let reply = self.ask(client.get(&self.server.v1(&["sessions", id])?))?;
+            let reply = client.get(&self.server.v1(&["sessions", id])?)?;
             if reply.is(Code::SessionNotFound) {
                 // It may have been deleted before, and then that is no error.
                 return Ok(Target { id: id.clone(), created_at: None });
@@ -105,8 +105,7 @@ impl Delete {
     /// Names the sessions that still have text of a deleted one. No list leads to a fork whose
     /// parent was deleted earlier, and it may belong to another person.
     fn name_keepers(&self, client: &Client, target: &Target) -> Result<(), Failure> {
-        let reply = self.ask(client.get(&self.server.v1(&["deletions", &target.id])?))?;
-        let receipt: Value = serde_json::from_str(&reply.text).unwrap_or_default();
+        let receipt = client.get(&self.server.v1(&["deletions", &target.id])?)?.json();
         let keepers = receipt["kept_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let keepers = keepers.collect::<Vec<&str>>().join(", ");
         if !keepers.is_empty() {
@@ -120,16 +119,12 @@ impl Delete {
         if let Some(created_at) = &target.created_at {
             url = format!("{url}?created_at={}", escape(created_at));
         }
-        let reply = self.ask(client.delete(&url))?.success()?;
+        let reply = client.delete(&url)?.success()?;
         let mut deleted: Value = serde_json::from_str(&reply).unwrap_or_default();
         if let (Value::Object(members), Some(created_at)) = (&mut deleted, &target.created_at) {
             members.insert("created_at".to_owned(), created_at.as_str().into());
         }
         Ok(deleted.to_string())
-    }
-
-    fn ask(&self, reply: Result<ServerReply, ureq::Error>) -> Result<ServerReply, Failure> {
-        reply.map_err(|error| unreachable(&self.server, &error))
     }
 }
 

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use crate::base::failure::Failure;
 use crate::client::remote::{Server, ServerReply, authorization};
-use crate::client::tail::{other, reach_server, read_answer};
+use crate::client::tail::{other, reach_server, read_response};
 
 pub(crate) use content::{Content, Format};
 
@@ -132,9 +132,9 @@ impl Upload<'_> {
                 if matches!(stream.has_answer(), Ok(false)) {
                     continue;
                 }
-                let answer = self.stream.take().map(read_answer);
+                let answer = self.stream.take().map(read_response);
                 match answer {
-                    Some(Ok(answer)) if !is_passing(&answer) => return Ok(Some(answer)),
+                    Some(Ok(answer)) if !answer.is_transient() => return Ok(Some(answer)),
                     // The connection broke, or the server stops: another one takes all of it.
                     _ => self.send_again()?,
                 }
@@ -249,8 +249,8 @@ impl Upload<'_> {
             let mut stream = self.stream.take().expect("it was just opened");
             // If this fails, the answer may be there already.
             let _ = stream.write_all(b"0\r\n\r\n").and_then(|()| stream.flush());
-            match read_answer(stream) {
-                Ok(answer) if !is_passing(&answer) || attempt == TRIES => return Ok(answer),
+            match read_response(stream) {
+                Ok(answer) if !answer.is_transient() || attempt == TRIES => return Ok(answer),
                 Err(error) if attempt == TRIES => {
                     return Err(Failure::failed(format!("no response from the server: {error}")));
                 }
@@ -260,11 +260,6 @@ impl Upload<'_> {
         }
         unreachable!("the loop ends by returning")
     }
-}
-
-/// Whether the same stream may be taken a little later, or elsewhere.
-fn is_passing(answer: &ServerReply) -> bool {
-    matches!(answer.status, 429 | 500..)
 }
 
 fn write_chunk(stream: &mut ClientStream, bytes: &[u8]) -> io::Result<()> {

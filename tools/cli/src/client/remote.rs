@@ -20,10 +20,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use ureq::http::HeaderValue;
 use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ureq::http::uri::Authority;
-use ureq::{Agent, BodyReader, Proxy, RequestBuilder};
+use ureq::http::{HeaderValue, Response};
+use ureq::{Agent, Body, BodyReader, Proxy, RequestBuilder};
 
 use crate::base::failure::Failure;
 use crate::base::{output, tls};
@@ -161,18 +161,26 @@ impl ServerReply {
 
     /// Whether the server asks the worker of a run to stop.
     pub(crate) fn says_stop(&self) -> bool {
-        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
-        body.get("stop") == Some(&Value::Bool(true))
+        self.json()["stop"] == true
     }
 
     /// Whether the server refused the request with this error code.
     pub(crate) fn is(&self, code: Code) -> bool {
-        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
-        body.get("error").and_then(Value::as_str) == Some(code.name())
+        self.json()["error"] == code.name()
+    }
+
+    /// Whether a retry may succeed a little later, or at another server.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self.status, 429 | 500..)
+    }
+
+    /// The body; `null` if it is not JSON.
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_str(&self.text).unwrap_or_default()
     }
 
     pub(crate) fn refusal(&self) -> String {
-        let body: Value = serde_json::from_str(&self.text).unwrap_or(Value::Null);
+        let body = self.json();
         let text = |name| body.get(name).and_then(Value::as_str);
         let code = text("error").unwrap_or("no reason given");
         let message = text("message").map(|message| format!(": {message}")).unwrap_or_default();
@@ -180,8 +188,10 @@ impl ServerReply {
     }
 }
 
+/// A request fails only if there is no response. The server may then have executed it.
 #[derive(Debug)]
 pub(crate) struct Client {
+    url: String,
     agent: Agent,
     authorization: Option<HeaderValue>,
 }
@@ -197,42 +207,40 @@ impl Client {
             .timeout_global(Some(TIMEOUT))
             .proxy(server.proxy()?)
             .build();
-        Ok(Client { agent: tls::agent(config, server.tls()?), authorization: authorization()? })
+        let agent = tls::agent(config, server.tls()?);
+        Ok(Client { url: server.url.clone(), agent, authorization: authorization()? })
     }
 
-    /// Sends a GET request.
-    ///
-    /// # Errors
-    /// If there is no response.
-    pub(crate) fn get(&self, url: &str) -> Result<ServerReply, ureq::Error> {
-        answer(self.signed(self.agent.get(url)).call()?)
+    pub(crate) fn get(&self, url: &str) -> Result<ServerReply, Failure> {
+        self.reply(self.signed(self.agent.get(url)).call())
+    }
+
+    /// Sends a JSON body.
+    pub(crate) fn post(&self, url: &str, body: &str) -> Result<ServerReply, Failure> {
+        let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
+        self.reply(self.signed(request).send(body))
+    }
+
+    pub(crate) fn delete(&self, url: &str) -> Result<ServerReply, Failure> {
+        self.reply(self.signed(self.agent.delete(url)).call())
     }
 
     /// Begins a stream of server-sent events, which may last.
-    ///
-    /// # Errors
-    /// If there is no response.
-    pub(crate) fn follow(&self, url: &str) -> Result<BodyReader<'static>, ureq::Error> {
+    pub(crate) fn follow(&self, url: &str) -> Result<BodyReader<'static>, Failure> {
         let request = self.agent.get(url).config().timeout_global(None).build();
-        let response = self.signed(request.header(ACCEPT, "text/event-stream")).call()?;
-        Ok(response.into_body().into_reader())
+        let response = self.signed(request.header(ACCEPT, "text/event-stream")).call();
+        Ok(response.map_err(|error| self.unreachable(&error))?.into_body().into_reader())
     }
 
-    /// Sends a POST request with a JSON body.
-    ///
-    /// # Errors
-    /// If there is no response: the request may have been carried out.
-    pub(crate) fn post(&self, url: &str, body: &str) -> Result<ServerReply, ureq::Error> {
-        let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
-        answer(self.signed(request).send(body)?)
+    fn reply(&self, sent: Result<Response<Body>, ureq::Error>) -> Result<ServerReply, Failure> {
+        let failure = |error| self.unreachable(&error);
+        let mut response = sent.map_err(failure)?;
+        let text = response.body_mut().read_to_string().map_err(failure)?;
+        Ok(ServerReply { status: response.status().as_u16(), text })
     }
 
-    /// Sends a DELETE request.
-    ///
-    /// # Errors
-    /// If there is no response: the request may have been carried out.
-    pub(crate) fn delete(&self, url: &str) -> Result<ServerReply, ureq::Error> {
-        answer(self.signed(self.agent.delete(url)).call()?)
+    fn unreachable(&self, error: &ureq::Error) -> Failure {
+        Failure::failed(format!("no response from {}: {error}", self.url))
     }
 
     fn signed<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
@@ -241,17 +249,6 @@ impl Client {
             None => request,
         }
     }
-}
-
-fn answer(mut response: ureq::http::Response<ureq::Body>) -> Result<ServerReply, ureq::Error> {
-    let status = response.status().as_u16();
-    let text = response.body_mut().read_to_string()?;
-    Ok(ServerReply { status, text })
-}
-
-/// The failure for a server that did not respond.
-pub(crate) fn unreachable(server: &Server, error: &ureq::Error) -> Failure {
-    Failure::failed(format!("no response from {}: {error}", server.url))
 }
 
 #[derive(Debug, Args, Serialize)]
@@ -277,9 +274,7 @@ impl Create {
         let body = serde_json::to_string(&self);
         let body = body.map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
         let url = self.server.v1(&["sessions"])?;
-        let answer = Client::new(&self.server)?.post(&url, &body);
-        let session = answer.map_err(|error| unreachable(&self.server, &error))?.success()?;
-        output::line(&session)
+        output::line(&Client::new(&self.server)?.post(&url, &body)?.success()?)
     }
 }
 

@@ -16,7 +16,7 @@ use signal_hook::iterator::Signals;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::pipe::{Format, Pipe};
-use crate::client::remote::{Client, Server, escape, unreachable};
+use crate::client::remote::{Client, Server, ServerReply, escape};
 
 #[derive(Debug, Args)]
 pub(crate) struct Run {
@@ -71,9 +71,9 @@ impl Run {
             alive_every: Some(Duration::from_millis(ttl * 1000 / 3)),
         };
         let mut output = child.stdout.take().expect("it is piped");
-        let answer = pipe.send(&mut output);
-        let stops = answer.as_ref().is_ok_and(|answer| answer.says_stop());
-        let refused = answer.and_then(|answer| answer.success()).err();
+        let reply = pipe.send(&mut output);
+        let stops = reply.as_ref().is_ok_and(ServerReply::says_stop);
+        let refused = reply.and_then(ServerReply::success).err();
         if stops || refused.is_some() {
             terminate(&child);
         }
@@ -103,24 +103,21 @@ impl Run {
             body["worker"] = worker.as_str().into();
         }
         let url = self.server.v1(&["sessions", &self.session, "runs"])?;
-        let post = |url: &str, body: &Value| {
-            let answer = client.post(url, &body.to_string());
-            answer.map_err(|error| unreachable(&self.server, &error))
-        };
-        let mut answer = post(&url, &body)?;
-        if answer.is(Code::SessionNotFound) {
+        let post = |url: &str, body: &Value| client.post(url, &body.to_string());
+        let mut reply = post(&url, &body)?;
+        if reply.is(Code::SessionNotFound) {
             let made = post(&self.server.v1(&["sessions"])?, &json!({"id": self.session}))?;
             // Another client may have created it meanwhile.
             if !made.is(Code::SessionExists) {
                 made.success()?;
             }
-            answer = post(&url, &body)?;
+            reply = post(&url, &body)?;
         }
-        if answer.is(Code::RunActive) {
+        if reply.is(Code::RunActive) {
             let text = "another run is active in the session; --takeover ends it";
             return Err(Failure::failed(text));
         }
-        let begun: Value = serde_json::from_str(&answer.success()?).unwrap_or_default();
+        let begun: Value = serde_json::from_str(&reply.success()?).unwrap_or_default();
         let run = begun["run"].as_u64();
         run.ok_or_else(|| Failure::failed("the server did not name the run"))
     }
@@ -139,9 +136,7 @@ impl Run {
             body["reason"] = reason.chars().take(200).collect::<String>().into();
         }
         let url = self.server.v1(&["sessions", &self.session, "runs", &run.to_string(), "end"])?;
-        let answer = client.post(&url, &body.to_string());
-        let answer = answer.map_err(|error| unreachable(&self.server, &error))?.success()?;
-        output::line(&answer)
+        output::line(&client.post(&url, &body.to_string())?.success()?)
     }
 }
 

@@ -15,20 +15,20 @@ use clap::Args;
 use model::api::GapReason;
 use model::error::Code;
 use model::ids::Micros;
-use net::{ClientStream, ClientTls};
+use net::ClientStream;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tungstenite::client::IntoClientRequest;
+use tungstenite::http::HeaderValue;
 use tungstenite::http::header::AUTHORIZATION;
-use tungstenite::http::{HeaderValue, Uri};
 use tungstenite::{HandshakeError, Message, WebSocket};
-use ureq::Proxy;
+use ureq::http::uri::Authority;
 
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::client::remote::{Client, Server, TIMEOUT, authorization, escape, pass_on, unreachable};
+use crate::client::remote::{Client, Server, TIMEOUT, authorization, escape, pass_on};
 
-pub(crate) use stream::{Block, EventStream, Unopened, read_answer};
+pub(crate) use stream::{Block, EventStream, Unopened, read_response};
 
 /// The server sends a ping every half minute; after twice that and a bit it is gone.
 const SILENCE: Duration = Duration::from_secs(70);
@@ -128,12 +128,11 @@ impl Tail {
         };
         let last = if self.no_follow { Some(self.newest(1)?.1) } else { None };
         let mut printer = Printer { cursor, last, left: self.limit };
-        let tls = self.server.tls()?;
         let mut wait = BACKOFF_MIN;
         let mut connected_once = false;
         while !printer.done() {
             let before = printer.cursor;
-            match self.connect(tls.as_ref(), printer.cursor, connected_once)? {
+            match self.connect(printer.cursor, connected_once)? {
                 Ok(connection) => {
                     connected_once = true;
                     let ended = match connection {
@@ -152,8 +151,7 @@ impl Tail {
             if before < printer.cursor {
                 wait = BACKOFF_MIN;
             }
-            thread::sleep(wait);
-            wait = BACKOFF_MAX.min(wait * 2);
+            back_off(&mut wait);
         }
         Ok(())
     }
@@ -167,26 +165,19 @@ impl Tail {
         let target = format!("/v1/sessions/{session}/runs/current/stream{view}");
         let (authorization, mut last, mut wait) = (authorization()?, None, BACKOFF_MIN);
         loop {
-            let stream = reach_server(&self.server).map_err(Unopened::Lost).and_then(|stream| {
-                let place = last.map(|last: u64| last.to_string());
-                EventStream::open(stream, host, &target, authorization.as_ref(), place.as_deref())
-            });
-            let why = match stream {
-                Ok(mut stream) => {
-                    stream.socket().set_read_timeout(Some(SILENCE)).map_err(Failure::failed)?;
-                    loop {
-                        match stream.next() {
-                            Ok(Some(block)) => {
-                                block.data.map_or(Ok(()), |data| output::line(&data))?;
-                                if block.id.is_some() {
-                                    (last, wait) = (block.id, BACKOFF_MIN);
-                                }
+            let why = match open_stream(&self.server, &target, authorization.as_ref(), last) {
+                Ok(mut stream) => loop {
+                    match stream.next() {
+                        Ok(Some(block)) => {
+                            block.data.map_or(Ok(()), |data| output::line(&data))?;
+                            if block.id.is_some() {
+                                (last, wait) = (block.id, BACKOFF_MIN);
                             }
-                            Ok(None) => break None,
-                            Err(error) => break Some(error.to_string()),
                         }
+                        Ok(None) => break None,
+                        Err(error) => break Some(error.to_string()),
                     }
-                }
+                },
                 Err(Unopened::Refused(204, _)) => {
                     if last.is_none() {
                         output::note("no run is active in the session");
@@ -205,8 +196,7 @@ impl Tail {
             if let Some(why) = why {
                 self.report(&why);
             }
-            thread::sleep(wait);
-            wait = BACKOFF_MAX.min(wait * 2);
+            back_off(&mut wait);
         }
     }
 
@@ -217,17 +207,16 @@ impl Tail {
             (Client::new(&self.server)?, self.server.v1(&["sessions", &self.session])?);
         let mut wait = BACKOFF_MIN;
         loop {
-            let reply = client.get(&url).map_err(|error| unreachable(&self.server, &error))?;
+            let reply = client.get(&url)?;
             if reply.is(Code::SessionNotFound) {
                 return Ok(None);
             }
-            if !matches!(reply.status, 429 | 500..) {
+            if !reply.is_transient() {
                 let created_at = reply.created_at();
                 return reply.success().map(|_| created_at);
             }
             self.report(&reply.refusal());
-            thread::sleep(wait);
-            wait = BACKOFF_MAX.min(wait * 2);
+            back_off(&mut wait);
         }
     }
 
@@ -253,10 +242,7 @@ impl Tail {
     /// Reads a part of the session.
     fn get(&self, parts: &[&str], query: &str) -> Result<String, Failure> {
         let url = self.server.v1(&[&["sessions", &*self.session][..], parts].concat())?;
-        Client::new(&self.server)?
-            .get(&format!("{url}{query}"))
-            .map_err(|error| unreachable(&self.server, &error))?
-            .success()
+        Client::new(&self.server)?.get(&format!("{url}{query}"))?.success()
     }
 
     /// The session's head.
@@ -293,23 +279,18 @@ impl Tail {
 
     /// Opens a tail. The inner error is one that may pass; before the first connection only those
     /// of a server that is there may, so that a mistake is seen at once.
-    fn connect(
-        &self,
-        tls: Option<&ClientTls>,
-        cursor: u64,
-        retry: bool,
-    ) -> Result<Result<Connection, String>, Failure> {
+    fn connect(&self, cursor: u64, retry: bool) -> Result<Result<Connection, String>, Failure> {
         let (host, session) = (self.server.authority()?, escape(&self.session));
-        let (authorization, proxy) = (authorization()?, self.server.proxy()?);
+
         let target = format!("/v1/sessions/{session}/tail?cursor={cursor}{}", self.life());
-        let view = self.view();
+        let (view, authorization) = (self.view(), authorization()?);
         let opened = if view.is_empty() && !self.payload {
             let url = format!("ws://{host}{target}&batch_size={BATCH}");
-            open(&url, tls, authorization, proxy.as_ref())
+            open(&self.server, &url, authorization)
         } else {
             let payload = if self.payload { "&view=payload" } else { "" };
             let target = format!("{target}{view}{payload}");
-            open_stream(host, &target, tls, authorization.as_ref(), proxy.as_ref())
+            open_stream(&self.server, &target, authorization.as_ref(), None).map(Connection::Stream)
         };
         match opened {
             Ok(connection) => Ok(Ok(connection)),
@@ -337,14 +318,13 @@ struct Page<'a> {
 /// Connects and shakes hands, both within a time limit. In TLS that is still `ws` to the
 /// WebSocket's library.
 fn open(
+    server: &Server,
     url: &str,
-    tls: Option<&ClientTls>,
     authorization: Option<HeaderValue>,
-    proxy: Option<&Proxy>,
 ) -> Result<Connection, Unopened> {
     let mut request = url.into_client_request().map_err(unopened)?;
     request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
-    let stream = reach(request.uri(), tls, proxy)?;
+    let stream = reach_server(server)?;
     let (socket, _) = tungstenite::client(request, stream).map_err(|error| match error {
         HandshakeError::Failure(error) => unopened(error),
         HandshakeError::Interrupted(_) => io::Error::from(io::ErrorKind::TimedOut).into(),
@@ -367,17 +347,20 @@ fn unopened(error: tungstenite::Error) -> Unopened {
 
 /// The same for server-sent events.
 fn open_stream(
-    host: &str,
+    server: &Server,
     target: &str,
-    tls: Option<&ClientTls>,
     authorization: Option<&HeaderValue>,
-    proxy: Option<&Proxy>,
-) -> Result<Connection, Unopened> {
-    let uri: Uri = format!("http://{host}/").parse().map_err(io::Error::other)?;
-    let stream = reach(&uri, tls, proxy)?;
-    let stream = EventStream::open(stream, host, target, authorization, None)?;
+    last: Option<u64>,
+) -> Result<EventStream<ClientStream>, Unopened> {
+    let (host, stream) = (server.authority().map_err(other)?, reach_server(server)?);
+    let stream = EventStream::open(stream, host, target, authorization, last)?;
     stream.socket().set_read_timeout(Some(SILENCE))?;
-    Ok(Connection::Stream(stream))
+    Ok(stream)
+}
+
+fn back_off(wait: &mut Duration) {
+    thread::sleep(*wait);
+    *wait = BACKOFF_MAX.min(*wait * 2);
 }
 
 /// A failure within a connection.
@@ -385,25 +368,20 @@ pub(crate) fn other(failure: Failure) -> io::Error {
     io::Error::other(failure.to_string())
 }
 
-/// Connects to the server that a command names.
+/// Connects to the server that a command names, through the proxy if there is one.
 pub(crate) fn reach_server(server: &Server) -> io::Result<ClientStream> {
-    let uri: Uri = format!("http://{}/", server.authority().map_err(other)?)
-        .parse()
-        .map_err(io::Error::other)?;
-    let (tls, proxy) = (server.tls(), server.proxy().map_err(other)?);
-    reach(&uri, tls.map_err(other)?.as_ref(), proxy.as_ref())
-}
-
-/// Connects to a server, through the proxy if there is one.
-fn reach(uri: &Uri, tls: Option<&ClientTls>, proxy: Option<&Proxy>) -> io::Result<ClientStream> {
-    let host = uri.host().unwrap_or_default();
-    let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let (next_host, next_port) = proxy.map_or((host, port), |proxy| (proxy.host(), proxy.port()));
+    let address: Authority =
+        server.authority().map_err(other)?.parse().map_err(io::Error::other)?;
+    let (proxy, tls) = (server.proxy().map_err(other)?, server.tls().map_err(other)?);
+    let host = address.host();
+    let port = address.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let (next_host, next_port) =
+        proxy.as_ref().map_or((host, port), |proxy| (proxy.host(), proxy.port()));
     let stream = connect(next_host, next_port)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
     let stream = match proxy {
-        Some(proxy) => pass_on(stream, proxy, host, port)?,
+        Some(proxy) => pass_on(stream, &proxy, host, port)?,
         None => stream,
     };
     Ok(match tls {

@@ -35,7 +35,7 @@ pub(crate) use archived::{ArchivedSession, archived_end, archived_end_of, config
 pub(crate) use digests::{PIECE_BYTES, PIECE_EVENTS, Pieces, Proof};
 pub(crate) use event::reordered;
 pub(crate) use replay::Replay;
-pub(crate) use state::SessionState;
+pub(crate) use state::{SessionState, empty_part};
 pub(crate) use tokens::{opened, tokens};
 
 use digests::{Digest, changed, digest, hex};

@@ -241,10 +241,12 @@ fn members(console: &Console, action: MembersAction) -> Result<String, Failure> 
     Ok(match action {
         MembersAction::List => listing::members(&console.members()?),
         MembersAction::Add { node } => {
-            format!("node {} added to the data nodes", console.member("add", &node)?)
+            let node = console.command("members/add", Some(&node))?;
+            format!("node {node} added to the data nodes")
         }
         MembersAction::Remove { node } => {
-            format!("node {} removed from the data nodes", console.member("remove", &node)?)
+            let node = console.command("members/remove", Some(&node))?;
+            format!("node {node} removed from the data nodes")
         }
         MembersAction::Wait { milliseconds } => wait(console, Wait::Settled, milliseconds)?,
     })

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::pipe::Pipe;
-use crate::client::remote::{Client, Server, escape, unreachable};
+use crate::client::remote::{Client, Server, escape};
 use crate::server::serve::Dev;
 
 /// The pause between two words.
@@ -68,8 +68,7 @@ impl Agent {
     /// Follows the activity of all sessions, and answers where a person has written.
     fn listen(self: &Arc<Agent>) -> Result<(), Failure> {
         let url = self.server.v1(&["changes"])?;
-        let changes = self.client.follow(&url);
-        let changes = changes.map_err(|error| unreachable(&self.server, &error))?;
+        let changes = self.client.follow(&url)?;
         // What was written before is answered too.
         let waiting = self.get(&["sessions"], "?metadata.app=chat&limit=100")?;
         for session in waiting["sessions"].as_array().into_iter().flatten() {
@@ -173,14 +172,12 @@ impl Agent {
 
     fn get(&self, path: &[&str], query: &str) -> Result<Value, Failure> {
         let url = format!("{}{query}", self.server.v1(path)?);
-        let answer = self.client.get(&url).map_err(|error| unreachable(&self.server, &error))?;
-        Ok(serde_json::from_str(&answer.success()?).unwrap_or_default())
+        Ok(serde_json::from_str(&self.client.get(&url)?.success()?).unwrap_or_default())
     }
 
     fn post(&self, path: &[&str], body: &Value) -> Result<Value, Failure> {
-        let answer = self.client.post(&self.server.v1(path)?, &body.to_string());
-        let answer = answer.map_err(|error| unreachable(&self.server, &error))?;
-        Ok(serde_json::from_str(&answer.success()?).unwrap_or_default())
+        let reply = self.client.post(&self.server.v1(path)?, &body.to_string())?;
+        Ok(serde_json::from_str(&reply.success()?).unwrap_or_default())
     }
 }
 

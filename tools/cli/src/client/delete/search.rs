@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::Target;
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::client::remote::{Client, Server, escape, unreachable};
+use crate::client::remote::{Client, Server, escape};
 
 /// Sessions in one page of a list.
 const PAGE: u32 = 1_000;
@@ -81,9 +81,8 @@ impl Search<'_> {
         let list = self.server.v1(&["sessions"])?;
         let (mut rows, mut cursor) = (Vec::new(), String::new());
         loop {
-            let reply =
-                self.client.get(&format!("{list}?archived=all&limit={PAGE}{filters}{cursor}"));
-            let page = reply.map_err(|error| unreachable(self.server, &error))?.success()?;
+            let url = format!("{list}?archived=all&limit={PAGE}{filters}{cursor}");
+            let page = self.client.get(&url)?.success()?;
             let page: Page = serde_json::from_str(&page)
                 .map_err(|error| Failure::failed(format!("cannot read the list: {error}")))?;
             rows.extend(page.sessions.into_iter().filter(&keeps));

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use signal_hook::low_level::{emulate_default_handler, signal_name};
 
 use super::payloads::{Next, Payloads};
-use super::{Client, Server, escape, object, unreachable};
+use super::{Client, Server, escape, object};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::pipe::{Format, Pipe};
@@ -269,13 +269,13 @@ impl Writer<'_> {
             1 => format!("{}{expected}}}", &events[..events.len() - 1]),
             _ => format!("{{\"events\":[{events}]{expected}}}"),
         };
-        let answer = self.until_known(&body)?;
+        let reply = self.until_known(&body)?;
         self.appended += count;
         self.next_line = last_line + 1;
         let printed = if count == 1 {
-            output::line(&answer)
+            output::line(&reply)
         } else {
-            receipts(&answer)?.iter().try_for_each(|receipt| output::line(receipt.get()))
+            receipts(&reply)?.iter().try_for_each(|receipt| output::line(receipt.get()))
         };
         printed.map_err(|failure| {
             let why = failure.to_string();
@@ -293,20 +293,20 @@ impl Writer<'_> {
             let failure = match self.client.post(&self.url, body) {
                 // The server checks `expected_seq` first, so an earlier attempt that succeeded may
                 // have caused the conflict.
-                Ok(answer) if may_be_written && answer.is(Code::ExpectedSeqConflict) => {
-                    let why = format!("{}; {MAY_BE_WRITTEN}", answer.refusal());
+                Ok(reply) if may_be_written && reply.is(Code::ExpectedSeqConflict) => {
+                    let why = format!("{}; {MAY_BE_WRITTEN}", reply.refusal());
                     return Err(Stopped { why, may_be_written });
                 }
-                Ok(answer) if !matches!(answer.status, 429 | 500..) => {
-                    return answer.success().map_err(Stopped::from);
+                Ok(reply) if !reply.is_transient() => {
+                    return reply.success().map_err(Stopped::from);
                 }
-                Ok(answer) => {
-                    may_be_written |= answer.status != 429;
-                    Failure::failed(answer.refusal())
+                Ok(reply) => {
+                    may_be_written |= reply.status != 429;
+                    Failure::failed(reply.refusal())
                 }
-                Err(error) => {
+                Err(failure) => {
                     may_be_written = true;
-                    unreachable(&self.arguments.server, &error)
+                    failure
                 }
             };
             if attempt == TRIES {
@@ -354,10 +354,10 @@ fn end_by(signal: i32) -> Result<(), Stopped> {
 }
 
 /// The receipts of a batch's events, each as the server wrote it.
-fn receipts(answer: &str) -> Result<Vec<&RawValue>, Failure> {
-    let answer: Result<BTreeMap<&str, Vec<&RawValue>>, _> = serde_json::from_str(answer);
+fn receipts(reply: &str) -> Result<Vec<&RawValue>, Failure> {
+    let reply: Result<BTreeMap<&str, Vec<&RawValue>>, _> = serde_json::from_str(reply);
     let unexpected = || Failure::failed("the server's response lists no events");
-    answer.ok().and_then(|mut answer| answer.remove("events")).ok_or_else(unexpected)
+    reply.ok().and_then(|mut reply| reply.remove("events")).ok_or_else(unexpected)
 }
 
 fn random() -> Result<u64, Failure> {

@@ -47,18 +47,18 @@ impl EventStream<ClientStream> {
         host: &str,
         target: &str,
         authorization: Option<&HeaderValue>,
-        last_id: Option<&str>,
+        last_id: Option<u64>,
     ) -> Result<EventStream<ClientStream>, Unopened> {
-        let mut ask = format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n").into_bytes();
-        ask.extend_from_slice(b"accept: text/event-stream\r\nconnection: close\r\n");
+        let mut request = format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n").into_bytes();
+        request.extend_from_slice(b"accept: text/event-stream\r\nconnection: close\r\n");
         if let Some(value) = authorization {
-            ask.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
+            request.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
         }
         if let Some(id) = last_id {
-            ask.extend_from_slice(format!("last-event-id: {id}\r\n").as_bytes());
+            request.extend_from_slice(format!("last-event-id: {id}\r\n").as_bytes());
         }
-        ask.extend_from_slice(b"\r\n");
-        stream.write_all(&ask)?;
+        request.extend_from_slice(b"\r\n");
+        stream.write_all(&request)?;
         stream.flush()?;
         EventStream::read_head(stream)
     }
@@ -88,7 +88,7 @@ fn head<S: Read>(stream: S) -> io::Result<(u16, Body<S>)> {
 ///
 /// # Errors
 /// If there is none.
-pub(crate) fn read_answer(stream: ClientStream) -> io::Result<ServerReply> {
+pub(crate) fn read_response(stream: ClientStream) -> io::Result<ServerReply> {
     let (status, mut body) = head(stream)?;
     let mut text = Vec::new();
     body.read_to_end(&mut text)?;

@@ -106,19 +106,8 @@ impl<'a> ArchivedSession<'a> {
             hidden: row.hidden,
             context: None,
         };
-        let rest = Import {
-            session: row.id.clone(),
-            kind: None,
-            made: Some(Box::new(made)),
-            first: 1,
-            events: Vec::new(),
-            last_at: last_at.unwrap_or(row.created_at).0,
-            producers: Vec::new(),
-            keys: Vec::new(),
-            batches: Vec::new(),
-            window: None,
-            is_last: true,
-        };
+        let empty = super::empty_part(&row.id, 1, last_at.unwrap_or(row.created_at).0);
+        let rest = Import { made: Some(Box::new(made)), is_last: true, ..empty };
         let extras = OptionalFields {
             closed: row.closed,
             expiry: row.ttl_seconds.map(Expiry::After).or(row.expires_at.map(Expiry::At)),

@@ -2,7 +2,7 @@
 
 use model::expiry::Expiry;
 use model::history::{Import, ImportedSession, OptionalFields};
-use model::ids::{Micros, Seq};
+use model::ids::{Micros, Seq, SessionId};
 use model::run::RunId;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
@@ -72,5 +72,22 @@ impl SessionState {
             Expiry::After(seconds) => Some(u64::from(seconds) * MICROS_PER_SECOND),
             Expiry::At(_) => None,
         }
+    }
+}
+
+/// An empty part that continues a session with event `first`.
+pub(crate) fn empty_part(session: &SessionId, first: u64, last_at: u64) -> Import {
+    Import {
+        session: session.clone(),
+        kind: None,
+        made: None,
+        first,
+        events: Vec::new(),
+        last_at,
+        producers: Vec::new(),
+        keys: Vec::new(),
+        batches: Vec::new(),
+        window: None,
+        is_last: false,
     }
 }

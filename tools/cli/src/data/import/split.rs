@@ -6,7 +6,7 @@ use model::history::{
 };
 use model::ids::{Micros, Seq};
 
-use crate::data::export_format::{PIECE_BYTES, PIECE_EVENTS, SessionState};
+use crate::data::export_format::{PIECE_BYTES, PIECE_EVENTS, SessionState, empty_part};
 
 /// Bytes of a part, unless a single event is longer. The digests of an export cover parts of the
 /// same size, so each part is verified before it is sent.
@@ -157,21 +157,8 @@ impl Splitter {
     }
 }
 
-/// An empty part that continues a session with event `first`.
 fn empty(rest: &Import, first: u64) -> Import {
-    Import {
-        session: rest.session.clone(),
-        kind: rest.kind,
-        made: None,
-        first,
-        events: Vec::new(),
-        last_at: rest.last_at,
-        producers: Vec::new(),
-        keys: Vec::new(),
-        batches: Vec::new(),
-        window: None,
-        is_last: false,
-    }
+    Import { kind: rest.kind, ..empty_part(&rest.session, first, rest.last_at) }
 }
 
 /// Splits a window into parts that can be sent.

@@ -87,13 +87,12 @@ impl ShardFiles {
     /// # Errors
     /// If a file cannot be read.
     pub(super) fn checkpoints(&self) -> Result<BTreeMap<u64, Vec<u8>>, Failure> {
-        let names = list(self.dir.path(), parse_file)?;
-        let numbers = names.into_iter().filter_map(|name| match name {
+        let numbers = list(self.dir.path(), |name| match parse_file(name)? {
             FileName::Checkpoint(number) => Some(number),
             FileName::Chunk(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
-        });
+        })?;
         let read = |number| Ok((number, read(&self.dir.file(FileName::Checkpoint(number)))?));
-        numbers.map(read).collect()
+        numbers.into_iter().map(read).collect()
     }
 
     /// The numbers of the existing chunks, ascending.
@@ -101,14 +100,10 @@ impl ShardFiles {
     /// # Errors
     /// If the directory cannot be read.
     pub(super) fn chunks(&self) -> Result<Vec<u64>, Failure> {
-        let names = list(self.dir.path(), parse_file)?;
-        let mut numbers: Vec<u64> = names
-            .into_iter()
-            .filter_map(|name| match name {
-                FileName::Chunk(number) => Some(number),
-                FileName::Checkpoint(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
-            })
-            .collect();
+        let mut numbers = list(self.dir.path(), |name| match parse_file(name)? {
+            FileName::Chunk(number) => Some(number),
+            FileName::Checkpoint(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
+        })?;
         numbers.sort_unstable();
         Ok(numbers)
     }

@@ -104,7 +104,7 @@ pub(crate) enum Trouble {
         /// Whether a retry may succeed soon.
         passes: bool,
     },
-    /// The server did not answer: it may be starting.
+    /// The server did not respond: it may be starting.
     Silent(Failure),
     /// The request could not be sent.
     Failed(Failure),
@@ -178,36 +178,24 @@ impl Console {
     /// Returns a node to service, by default this one, which may still be starting. Returns its
     /// name.
     pub(crate) fn undrain(&self, node: Option<&str>) -> Result<String, Trouble> {
-        let began = Instant::now();
-        loop {
-            match self.say("undrain", node) {
-                Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
-                    if began.elapsed() < STARTS =>
-                {
-                    thread::sleep(POLL);
-                }
-                said => return said,
-            }
-        }
-    }
-
-    /// Sends `drain` or `undrain` for a node, by default this one. Returns its name.
-    fn say(&self, word: &str, node: Option<&str>) -> Result<String, Trouble> {
-        let query = node.map(|node| format!("?node={}", escape(node))).unwrap_or_default();
-        let said = self.ask("POST", &format!("/ops/{word}{query}"))?;
-        Ok(said["node"].as_str().unwrap_or_default().to_owned())
+        patiently(|| self.command("undrain", node))
     }
 
     /// Drains a node, by default this one. Returns its name.
     pub(crate) fn drain(&self, node: Option<&str>) -> Result<String, Trouble> {
-        self.say("drain", node)
+        self.command("drain", node)
     }
 
     /// Requests that a node lead a group whenever it can. Returns the node's name.
     pub(crate) fn transfer(&self, group: &str, node: &str) -> Result<String, Trouble> {
-        let query = format!("?group={}&node={}", escape(group), escape(node));
-        let said = self.ask("POST", &format!("/ops/transfer{query}"))?;
-        Ok(said["node"].as_str().unwrap_or_default().to_owned())
+        self.command(&format!("transfer?group={}&node={}", escape(group), escape(node)), None)
+    }
+
+    /// Sends a command about a node, and returns the node's name.
+    pub(crate) fn command(&self, path: &str, node: Option<&str>) -> Result<String, Trouble> {
+        let query = node.map(|node| format!("?node={}", escape(node))).unwrap_or_default();
+        let response = self.ask("POST", &format!("/ops/{path}{query}"))?;
+        Ok(response["node"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Removes the preferred leader of a group.
@@ -215,32 +203,16 @@ impl Console {
         self.ask("POST", &format!("/ops/release?group={}", escape(group))).map(drop)
     }
 
-    /// Sends `add` or `remove` for a data node. Returns its name.
-    pub(crate) fn member(&self, word: &str, node: &str) -> Result<String, Trouble> {
-        let said = self.ask("POST", &format!("/ops/members/{word}?node={}", escape(node)))?;
-        Ok(said["node"].as_str().unwrap_or_default().to_owned())
-    }
-
     /// Moves a session, or those of a tenant, to another tenant. `what` is a query parameter.
     /// Returns how many were moved. Steps that fail temporarily are repeated.
     pub(crate) fn move_sessions(&self, what: (&str, &str), to: &str) -> Result<u64, Trouble> {
-        let (mut moved, mut cursor, mut since) = (0, String::new(), Instant::now());
+        let ((name, value), mut moved, mut cursor) = (what, 0, String::new());
         loop {
-            let (name, value) = what;
             let query = format!("?to={}&{name}={}{cursor}", escape(to), escape(value));
-            match self.ask("POST", &format!("/ops/sessions/move{query}")) {
-                Ok(step) => {
-                    moved += step["moved"].as_u64().unwrap_or_default();
-                    let Some(next) = step["cursor"].as_str() else { return Ok(moved) };
-                    (cursor, since) = (format!("&cursor={}", escape(next)), Instant::now());
-                }
-                Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
-                    if since.elapsed() < STARTS =>
-                {
-                    thread::sleep(POLL);
-                }
-                Err(trouble) => return Err(trouble),
-            }
+            let step = patiently(|| self.ask("POST", &format!("/ops/sessions/move{query}")))?;
+            moved += step["moved"].as_u64().unwrap_or_default();
+            let Some(next) = step["cursor"].as_str() else { return Ok(moved) };
+            cursor = format!("&cursor={}", escape(next));
         }
     }
 
@@ -270,16 +242,11 @@ impl Console {
         Ok(words(&group["replicas"]))
     }
 
-    /// Waits for a condition; returns false after the timeout. A server that does not answer may be
+    /// Waits for a condition; returns false after the timeout. A server that does not respond may be
     /// starting.
     pub(crate) fn wait(&self, wait: Wait, milliseconds: u64) -> bool {
-        let so = |answer: Result<Value, Trouble>| {
-            answer.is_ok_and(|answer| answer[wait.key()] == Value::Bool(true))
-        };
-        self.wait_until(milliseconds, || match wait {
-            Wait::Ready | Wait::Drained => so(self.status()),
-            Wait::Settled => so(self.members()),
-        })
+        let state = || if wait == Wait::Settled { self.members() } else { self.status() };
+        self.wait_until(milliseconds, || state().is_ok_and(|state| state[wait.key()] == true))
     }
 
     /// Polls a condition; returns false after the timeout.
@@ -300,8 +267,8 @@ impl Console {
     /// Sends a part of an imported session.
     pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported, Trouble> {
         let target = if takes_deleted { "/ops/import?deleted=true" } else { "/ops/import" };
-        let answer = self.request("POST", target, Some(&part.to_bytes()))?;
-        let is = |name: &str| answer[name] == Value::Bool(true);
+        let response = self.request("POST", target, Some(&part.to_bytes()))?;
+        let is = |name: &str| response[name] == Value::Bool(true);
         Ok(match (is("imported"), is("deleted")) {
             (true, _) => Imported::New,
             (_, true) => Imported::Deleted,
@@ -317,7 +284,7 @@ impl Console {
         let (token, address) = (self.left(TOKEN_FILE)?, self.left(ADDRESS_FILE)?);
         let url = format!("{address}{target}");
         let post = || self.agent.post(&url).header(TOKEN_HEADER, &token);
-        let answer = match (method, body) {
+        let response = match (method, body) {
             (_, Some(body)) => post().send(body),
             ("POST", None) => post().send_empty(),
             _ => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
@@ -325,9 +292,9 @@ impl Console {
         let unreachable = |error| {
             Trouble::Silent(Failure::failed(format!("no response from {address}: {error}")))
         };
-        let mut answer = answer.map_err(unreachable)?;
-        let status = answer.status().as_u16();
-        let text = answer.body_mut().read_to_string().map_err(unreachable)?;
+        let mut response = response.map_err(unreachable)?;
+        let status = response.status().as_u16();
+        let text = response.body_mut().read_to_string().map_err(unreachable)?;
         let body: Value = serde_json::from_str(&text).unwrap_or_default();
         if (200..300).contains(&status) {
             return Ok(body);
@@ -348,6 +315,21 @@ impl Console {
                 "{why}; is a server running on this directory? Use `--data-dir` to select another one"
             )))
         })
+    }
+}
+
+/// Retries a request while the server may be starting.
+fn patiently<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> {
+    let began = Instant::now();
+    loop {
+        match request() {
+            Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
+                if began.elapsed() < STARTS =>
+            {
+                thread::sleep(POLL)
+            }
+            outcome => return outcome,
+        }
     }
 }
 
