@@ -17,6 +17,7 @@ use crate::fork::ForkOrigin;
 use crate::history::ContextState;
 use crate::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
 use crate::limits::LIST_LIMIT_DEFAULT;
+use crate::packed::Block;
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
 
@@ -216,6 +217,26 @@ impl EventsBefore {
     }
 }
 
+/// Where a page lies.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// It begins after this seq.
+    After(Seq),
+    /// Its end is before this seq.
+    Before(Seq),
+    /// Its end is the session's.
+    Newest,
+}
+
+/// Some of a session's events as the shard stores them, for a reader that unpacks only a part.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct BlocksPage {
+    pub session: SessionId,
+    pub place: Place,
+    /// Blocks to return, in `[1, BLOCKS_PER_REPLY]`.
+    pub limit: u32,
+}
+
 /// A range of groups, by their numbers.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupsPage {
@@ -271,6 +292,12 @@ pub enum Reply {
         /// The `seq` of the session's newest event.
         last_seq: Seq,
     },
+    /// Consecutive blocks at the requested place, ascending. Their packs are not checked.
+    Blocks {
+        /// Empty if there is no event, or if memory and disk cannot supply the nearest one.
+        blocks: Vec<Block>,
+        last_seq: Seq,
+    },
     /// Those of the requested groups that this shard leads, in the order of their numbers.
     Groups(Vec<GroupRow>),
     /// The reply about a context or a conversation.
@@ -308,6 +335,7 @@ impl Reply {
                 Reply::Events { events, .. } => {
                     events.iter().map(|event| event.json.len() + size_of::<Event>()).sum()
                 }
+                Reply::Blocks { blocks, .. } => blocks.iter().map(Block::held_bytes).sum(),
                 Reply::Groups(rows) => rows.iter().map(GroupRow::bytes).sum(),
                 Reply::Refused(refusal) => refusal.message.len(),
                 Reply::AppendedBatch(events) | Reply::AppendedButStop(events) => {

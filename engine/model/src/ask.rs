@@ -6,7 +6,9 @@
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::api::{EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived, Visibility};
+use crate::api::{
+    BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived, Visibility,
+};
 use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
@@ -89,6 +91,8 @@ pub enum Query {
     /// The sessions that show events of this one, also through forks that were deleted or have
     /// expired; answered by [`Reply::Sessions`](crate::api::Reply::Sessions).
     Sharers(Life),
+    /// Events as they are stored; answered by [`Reply::Blocks`](crate::api::Reply::Blocks).
+    Blocks(BlocksPage),
 }
 
 /// A query about a context or a conversation.
@@ -202,6 +206,7 @@ impl Query {
             Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_4),
             Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
+            Query::Blocks(page) => (Some(&page.session), PROTOCOL_5),
             Query::List(list) if list.visibility == Visibility::WithExpired => (None, PROTOCOL_5),
             Query::List(list) if list.is_later() => (None, PROTOCOL_4),
             Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
@@ -219,7 +224,7 @@ impl Query {
                 }
                 Query::List(list) => list.bytes(),
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
-                Query::Context(_) | Query::Sharers(_) => 0,
+                Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) => 0,
                 Query::Groups(_) | Query::Unarchived(_) | Query::Deletion(..) => 0,
             }
     }

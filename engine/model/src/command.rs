@@ -2,6 +2,7 @@
 //! applies it in the same order. `table` has one row for each command, with all its properties.
 
 mod encoding;
+mod packed;
 mod table;
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -10,7 +11,7 @@ use crate::ids::SessionId;
 use crate::json::may_be_object;
 use crate::limits::BATCH_EVENTS_MAX;
 
-pub use encoding::{decode, owned};
+pub use encoding::{Decoder, Encoder, decode, owned, unpack};
 pub use table::{ArchivedCommand, Command};
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.

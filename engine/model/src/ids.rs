@@ -120,7 +120,7 @@ impl fmt::Display for ArchiveId {
 pub struct Micros(pub u64);
 
 /// The last microsecond that prints with a four-digit year: 9999-12-31T23:59:59.999999Z.
-const MICROS_MAX: u64 = 253_402_300_799_999_999;
+pub(crate) const MICROS_MAX: u64 = 253_402_300_799_999_999;
 
 impl fmt::Display for Micros {
     /// ISO 8601 in UTC with six decimals and `Z`.

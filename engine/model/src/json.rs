@@ -51,7 +51,7 @@ const fn steps() -> [i32; 256] {
 
 /// The position after a string whose first character is at `at`. Most of a text is in strings, so
 /// they are searched many bytes at once.
-fn string_end(text: &[u8], mut at: usize) -> usize {
+pub(crate) fn string_end(text: &[u8], mut at: usize) -> usize {
     while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
         at += found + 1;
         if text[at - 1] == b'"' {

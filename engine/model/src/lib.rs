@@ -10,7 +10,7 @@
 //! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups divide,
 //! [`config`] turns environment variables into validated settings, [`metric`] lists every metric,
 //! and [`claims`] describes the claims in tokens. [`health`] lists what can be wrong with a
-//! cluster, and [`audit`] the classes of audit lines.
+//! cluster, and [`audit`] the classes of audit lines. [`packed`] is the stored form of events.
 #![forbid(unsafe_code)]
 
 pub mod api;
@@ -33,6 +33,7 @@ pub mod intent;
 pub mod json;
 pub mod limits;
 pub mod metric;
+pub mod packed;
 mod session;
 
 #[cfg(test)]

@@ -549,9 +549,30 @@ pub const SESSION_STORE_BYTES_DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
 /// the largest head they would hold 4 GiB; in practice it is a hundredth of that.
 pub const CONNECTIONS_DEFAULT: u32 = 64 * 1024;
 
-/// Bytes of events in one block of a sealed chunk. A single event that is larger fills a block
-/// alone.
+/// Bytes after which a block ends: of packed events before compression, or of JSON in a chunk of
+/// format 1.
 pub const CHUNK_BLOCK_BYTES: usize = 64 * 1024;
+/// Events in one pack. A read decodes the rows before its first event.
+pub const PACK_EVENTS_MAX: usize = 4_096;
+/// Bytes of one pack's events once they are unpacked, without their seqs and times.
+pub const PACK_TEXT_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Bytes of an event that is packed. A larger one is a block by itself and is not compressed, which
+/// would take a core more than a millisecond.
+pub const PACKED_EVENT_BYTES_MAX: usize = 256 * 1024;
+/// Bytes of one pack after decompression.
+pub const PACK_BYTES_MAX: usize = 2 * PACKED_EVENT_BYTES_MAX;
+const _: () = assert!(2 * CHUNK_BLOCK_BYTES + PACKED_EVENT_BYTES_MAX < PACK_BYTES_MAX);
+/// Blocks that a shard keeps because a reader has stopped within them.
+pub const BLOCKS_KEPT_PER_SHARD: usize = 64;
+/// Blocks in one reply to a reader that filters or joins events. The shard reads them at once.
+pub const BLOCKS_PER_REPLY: u32 = 16;
+/// Bytes of those blocks, unless there is only one.
+pub const BLOCK_REPLY_BYTES: usize = 1024 * 1024;
+/// Bytes of JSON in the events of a shard's memory that set off a flush. A start applies the log's
+/// events again, which takes time by their unpacked size.
+pub const UNFLUSHED_JSON_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+/// Bytes of JSON in the events of one message to another replica, unless there is only one block.
+pub const SNAPSHOT_JSON_BYTES: usize = 2 * PACK_TEXT_BYTES_MAX;
 /// Bytes that a checkpoint writes to its buffer in one turn.
 pub const CHECKPOINT_BYTES_PER_TURN: usize = 64 * 1024;
 /// Bytes of one write to a chunk or checkpoint file. Each open file has two buffers that are a

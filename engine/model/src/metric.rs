@@ -167,7 +167,7 @@ metrics! {
     EventStoreBackpressure "starcite_event_store_backpressure_total" Counter, Count, ["shard", "reason"],
         "Requests refused for lack of space: in memory, in the log, or on disk.";
     EventStoreBytes "starcite_memory_layout_event_store_bytes" Gauge, Bytes, ["shard"],
-        "Bytes of events in memory.";
+        "Bytes of memory that packed events take.";
     EventStoreLimitBytes "starcite_memory_layout_event_store_limit_bytes" Gauge, Bytes, [],
         "Limit on the bytes of events in memory, for the whole node.";
     SessionStoreBackpressure "starcite_session_store_backpressure_total" Counter, Count, ["shard"],
@@ -244,6 +244,10 @@ metrics! {
         "Blocks of sealed chunks that could not be read or failed their checksum.";
     ChunkBlocksRepaired "starcite_chunk_blocks_repaired_total" Counter, Count, ["shard"],
         "Damaged blocks that were repaired from another node.";
+    ChunksToRepack "starcite_chunks_to_repack" Gauge, Count, ["shard"],
+        "Chunks of the format before 0.3.0. The node rewrites them once all nodes are upgraded.";
+    ChunksRepacked "starcite_chunks_repacked_total" Counter, Count, ["shard"],
+        "Chunks of the format before 0.3.0 that were rewritten.";
     RequestsWaiting "starcite_requests_waiting" Gauge, Count, ["shard"],
         "Requests in flight at the shard.";
     RequestBytesWaiting "starcite_request_bytes_waiting" Gauge, Bytes, ["shard"],
@@ -293,7 +297,7 @@ metrics! {
     ArchiveRequests "starcite_archive_requests_total" Counter, Count, ["operation", "outcome"],
         "Requests to a bucket, which stores charge for: get, put, list, delete; ok, refused by a condition, or error.";
     ArchiveEvictedBytes "starcite_archive_evicted_bytes_total" Counter, Bytes, ["shard"],
-        "Bytes of archived events that were evicted from the node's disk.";
+        "Bytes of JSON in the archived events that were evicted from the node's disk.";
     ArchiveEvictionsRefused "starcite_archive_evictions_refused_total" Counter, Count, ["shard"],
         "Blocks that were not evicted because their events differ from the archive's or are missing there.";
     ArchiveReads "starcite_archive_reads_total" Counter, Count, ["shard"],

@@ -377,7 +377,9 @@ pub struct Facts {
     pub chunk_read_failures: u64,
     /// Of those, blocks that were rewritten with events from another replica.
     pub chunk_blocks_repaired: u64,
-    /// Bytes of blocks whose events have left the disk for the archive.
+    /// Plain chunks whose blocks were rewritten as packs.
+    pub chunks_repacked: u64,
+    /// Bytes of JSON in the events that have left the disk for the archive.
     pub evicted_bytes: u64,
     /// Blocks that were not evicted since the archive has other events, or lacks some.
     pub evictions_refused: u64,
@@ -428,10 +430,13 @@ pub struct Gauges {
     /// Groups that have left this node, and whose events are yet to be erased from its files.
     pub leftovers: u64,
     pub tails: u64,
-    /// Bytes of events in memory.
+    /// Bytes of memory that packed events take.
     pub hot_bytes: u64,
     /// Bytes that sessions hold beside their events.
     pub session_bytes: u64,
+    /// Chunks in the format of earlier releases, and those rewritten since the shard was opened.
+    pub chunks_to_repack: u64,
+    pub chunks_repacked: u64,
     pub log_segments: u64,
     /// Groups that this node should hold but is not yet a full member of, that cannot commit, or
     /// that are not caught up here. If there is no room for the log, all groups held here.

@@ -6,3 +6,4 @@ pub mod chunk;
 pub(crate) mod chunk_writer;
 pub(crate) mod file_writer;
 pub(crate) mod flush;
+pub(crate) mod kept_blocks;

@@ -13,6 +13,8 @@ mod warm_up;
 
 use std::collections::BTreeMap;
 
+use model::cluster::PROTOCOL_5;
+use model::command::Decoder;
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Now, Placement, ShardId};
 use model::limits::{
@@ -28,6 +30,7 @@ use crate::cluster::stall_detector::StallDetector;
 use crate::cluster::{Cluster, tag};
 use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
 use crate::files::block_reads::{Purpose, Reads};
+use crate::files::chunk::Format;
 use crate::files::flush::Flush;
 use crate::readers::tails::Tails;
 use crate::shard::clients::held::Held;
@@ -166,6 +169,7 @@ pub struct Shard {
     dividing: Dividing,
     cleanup: Cleanup,
     pub(crate) machine: Machine,
+    decoder: Decoder,
 
     // What clients ask for.
     proposals: Proposals,
@@ -231,6 +235,7 @@ impl Shard {
             dividing,
             cleanup: Cleanup::default(),
             machine,
+            decoder: Decoder::default(),
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
             held: Held::default(),
@@ -279,7 +284,7 @@ impl Shard {
             Input::Peer { from, message } => self.peer(from, message, now),
             Input::Link { node, protocol } => self.link(node, protocol, now),
             Input::Targets(targets) => self.intent(targets),
-            Input::Evict(order) => self.eviction.order(order),
+            Input::Evict(order) => self.eviction.order(order, now),
             Input::Tick => self.tick(now),
         }
     }
@@ -322,6 +327,7 @@ impl Shard {
     pub fn busy(&self) -> bool {
         self.has_work()
             || self.flush.is_running()
+            || self.eviction.is_repacking()
             || self.wal.in_flight().is_some()
             || self.wal.wants_mark()
             || self.tails.has_stalled()
@@ -373,8 +379,10 @@ impl Shard {
             deletions_pending: self.deletions_pending() as u64,
             leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
-            hot_bytes: self.machine.hot_bytes,
+            hot_bytes: self.machine.hot_bytes.held,
             session_bytes: self.machine.session_bytes,
+            chunks_to_repack: self.flush.plain_chunks() as u64,
+            chunks_repacked: self.facts.chunks_repacked,
             log_segments: self.wal.segments_in_use() as u64,
             groups_not_ready: (self.active_groups.failing().count() as u64).max(unwritable),
             groups_hosted: hosted,
@@ -477,7 +485,7 @@ impl Shard {
     /// Whether free disk space is so low that appends, reads of the log or the installation of a
     /// snapshot may soon have to wait.
     pub fn is_room_short(&self) -> bool {
-        self.options.hot_bytes_max / 4 * 3 <= self.machine.hot_bytes
+        self.options.hot_bytes_max / 4 * 3 <= self.machine.hot_bytes.held
             || SEGMENTS_PER_CHECKPOINT * 3 / 2 <= self.wal.segments_in_use()
             || !self.log_reads.is_over()
             || self.imports.running.is_some()
@@ -491,6 +499,12 @@ impl Shard {
     /// Whether the shard gets too little CPU to lead groups that another node can lead.
     pub fn is_slow(&self) -> bool {
         self.stalls.is_starved() && !self.neighbours.are_slow()
+    }
+
+    /// The format of new chunks. A node keeps to the plain one while it may still be replaced by an
+    /// earlier release.
+    pub(crate) fn chunk_format(&self) -> Format {
+        if PROTOCOL_5 <= self.targets.protocol { Format::Packed } else { Format::Plain }
     }
 
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {

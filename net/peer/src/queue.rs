@@ -30,8 +30,8 @@ pub(crate) trait Batched: Message + Sized {
 }
 
 impl Batched for PeerMessage {
-    fn encode(_: u16, batch: &[PeerMessage], out: &mut Vec<u8>) {
-        wire::encode(batch, out);
+    fn encode(protocol: u16, batch: &[PeerMessage], out: &mut Vec<u8>) {
+        wire::encode(protocol, batch, out);
     }
 }
 

@@ -4,6 +4,7 @@
 //! The order of variants and fields is the layout; golden bytes in the tests detect accidental
 //! changes. Another layout needs another version of the peer protocol.
 
+mod blocks;
 pub(crate) mod replies;
 pub(crate) mod requests;
 pub(crate) mod validation;
@@ -11,13 +12,16 @@ pub(crate) mod validation;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::cluster::MemberId;
+use model::cluster::{MemberId, PROTOCOL_5};
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::packed::Block;
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use rkyv::rancor::Error;
-use rkyv::with::{InlineAsBox, Map};
+use rkyv::with::InlineAsBox;
 use rkyv::{Archive, Serialize};
 use shard::peer::{PeerMessage, Pulse, Run, SnapshotStep, Want};
+
+use crate::wire::blocks::WireBlock;
 
 /// The messages of one frame.
 #[derive(Debug, Archive, Serialize)]
@@ -150,6 +154,11 @@ enum WireStep<'a> {
     },
     /// Only in the newest peer protocol.
     Request,
+    /// `Events` in protocol 5.
+    Blocks {
+        number: u64,
+        runs: Vec<WireBlockRun<'a>>,
+    },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -172,13 +181,21 @@ struct WireRun<'a> {
     #[rkyv(with = InlineAsBox)]
     session: &'a str,
     first: u64,
-    #[rkyv(with = Map<InlineAsBox>)]
-    events: Vec<&'a [u8]>,
+    events: Vec<Box<[u8]>>,
 }
 
-/// Appends messages to a vector, as one archive.
-pub(crate) fn encode(messages: &[PeerMessage], out: &mut Vec<u8>) {
-    let batch = WireBatch { messages: messages.iter().map(WireMessage::from).collect() };
+#[derive(Debug, Archive, Serialize)]
+struct WireBlockRun<'a> {
+    #[rkyv(with = InlineAsBox)]
+    session: &'a str,
+    first: u64,
+    block: Option<WireBlock<'a>>,
+}
+
+/// Appends messages to a vector, as one archive in the format of a peer protocol.
+pub(crate) fn encode(protocol: u16, messages: &[PeerMessage], out: &mut Vec<u8>) {
+    let wire = |message| WireMessage::new(protocol, message);
+    let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
         .expect("messages hold nothing that cannot be archived in memory");
@@ -203,8 +220,8 @@ pub(crate) fn decode(
     Ok(())
 }
 
-impl<'a> From<&'a PeerMessage> for WireMessage<'a> {
-    fn from(message: &'a PeerMessage) -> WireMessage<'a> {
+impl<'a> WireMessage<'a> {
+    fn new(protocol: u16, message: &'a PeerMessage) -> WireMessage<'a> {
         match message {
             PeerMessage::Raft { group, message } => WireMessage::Raft {
                 group: group.0,
@@ -218,7 +235,7 @@ impl<'a> From<&'a PeerMessage> for WireMessage<'a> {
                 WireMessage::SlowPulse { shard: shard.0, shards, intent, ready, draining, rounds }
             }
             PeerMessage::Snapshot { group, step } => {
-                WireMessage::Snapshot { group: group.0, step: WireStep::from(step) }
+                WireMessage::Snapshot { group: group.0, step: WireStep::new(protocol, step) }
             }
             PeerMessage::Erased { group, index } => {
                 WireMessage::Erased { group: group.0, index: index.0 }
@@ -300,8 +317,8 @@ impl<'a> From<&'a Body> for WireBody<'a> {
     }
 }
 
-impl<'a> From<&'a SnapshotStep> for WireStep<'a> {
-    fn from(step: &'a SnapshotStep) -> WireStep<'a> {
+impl<'a> WireStep<'a> {
+    fn new(protocol: u16, step: &'a SnapshotStep) -> WireStep<'a> {
         match step {
             SnapshotStep::Offer { number, last } => {
                 WireStep::Offer { number: *number, last: (*last).into() }
@@ -330,6 +347,14 @@ impl<'a> From<&'a SnapshotStep> for WireStep<'a> {
                 number: *number,
                 wants: wants.iter().map(WireWant::from).collect(),
             },
+            SnapshotStep::Events { number, runs } if PROTOCOL_5 <= protocol => {
+                let run = |Run { session, first, block }: &'a Run| WireBlockRun {
+                    session: session.as_str(),
+                    first: first.0,
+                    block: block.as_ref().map(WireBlock::from),
+                };
+                WireStep::Blocks { number: *number, runs: runs.iter().map(run).collect() }
+            }
             SnapshotStep::Events { number, runs } => {
                 WireStep::Events { number: *number, runs: runs.iter().map(WireRun::from).collect() }
             }
@@ -351,7 +376,8 @@ impl<'a> From<&'a Want> for WireWant<'a> {
 
 impl<'a> From<&'a Run> for WireRun<'a> {
     fn from(run: &'a Run) -> WireRun<'a> {
-        let events = run.events.iter().map(|event| &event[..]).collect();
+        let events = run.block.iter().flat_map(Block::to_events);
+        let events = events.map(|event| event.json[..].into()).collect();
         WireRun { session: run.session.as_str(), first: run.first.0, events }
     }
 }
@@ -511,6 +537,10 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
             number: number.to_native(),
             runs: runs.iter().map(run).collect::<Option<_>>()?,
         },
+        W::Blocks { number, runs } => SnapshotStep::Events {
+            number: number.to_native(),
+            runs: runs.iter().map(block_run).collect::<Option<_>>()?,
+        },
         W::End { number, installed } => {
             SnapshotStep::End { number: number.to_native(), installed: *installed }
         }
@@ -529,9 +559,16 @@ fn want(wire: &ArchivedWireWant<'_>) -> Option<Want> {
 }
 
 fn run(wire: &ArchivedWireRun<'_>) -> Option<Run> {
+    let (first, events) = (wire.first.to_native(), wire.events.iter().map(|json| &**json));
+    let block = if wire.events.is_empty() { None } else { Some(blocks::plain(first, events)?) };
+    Some(Run { session: SessionId::new(&*wire.session)?, first: Seq(first), block })
+}
+
+fn block_run(wire: &ArchivedWireBlockRun<'_>) -> Option<Run> {
+    let block = wire.block.as_ref().map_or(Some(None), |block| blocks::block(block).map(Some))?;
     Some(Run {
         session: SessionId::new(&*wire.session)?,
         first: Seq(wire.first.to_native()),
-        events: wire.events.iter().map(|event| Bytes::copy_from_slice(event)).collect(),
+        block,
     })
 }

@@ -2,31 +2,24 @@
 //! end.
 
 use http::Problem;
-use model::api::{Event, EventsBefore, EventsPage, Reply};
+pub use model::api::Place;
+use model::api::{BlocksPage, Event, EventsBefore, EventsPage, Reply};
 use model::ask::{Ask, Query};
+use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
-use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
+use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX};
+use model::packed::Block;
+use runtime::rt::yield_now;
 
 use crate::client::{self, AsksShards, unexpected};
 use crate::life;
-use crate::view::{Selection, View};
+use crate::view::{End, Scan, View};
 
-/// Events that one request looks at, to find those that the client wants.
-const LOOKED_AT_MAX: usize = 10_000;
+/// Blocks in the first reply to a scan. Most pages need no more.
+const FIRST_BLOCKS: u32 = 2;
 /// Pages that are read at most, to find where a tail begins.
 const PAGES_BEFORE_TAIL: usize = 10;
-
-/// Where a page lies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
-    /// Behind this seq.
-    After(Seq),
-    /// Its end is before this seq.
-    Before(Seq),
-    /// Its end is the session's.
-    Newest,
-}
 
 /// What a client asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,104 +137,103 @@ impl PageRequest {
     /// # Errors
     /// The shard's refusal.
     pub async fn read(self, client: &impl AsksShards) -> Result<Page, Problem> {
-        match self.place {
-            Place::After(cursor) => self.after(client, cursor).await,
-            Place::Before(before) => self.before(client, Some(before)).await,
-            Place::Newest => self.before(client, None).await,
+        let PageRequest { life, place, limit, view } = self;
+        let end = if matches!(place, Place::After(_)) { End::Back } else { End::Front };
+        let mut scan = Scan::new(&view, end, limit as usize);
+        let mut source = Source { client, life: &life, events: limit, blocks: None };
+        if !view.is_of_all() {
+            (source.events, source.blocks) = (PAGE_LIMIT_MAX, Some(FIRST_BLOCKS));
         }
-    }
-
-    async fn after(self, client: &impl AsksShards, from: Seq) -> Result<Page, Problem> {
-        let PageRequest { life, limit, view, .. } = self;
-        let wanted = limit as usize;
-        let at_once = if view.is_of_all() { limit } else { PAGE_LIMIT_MAX };
-        let (mut selection, mut effort) = (Selection::new(&view), Effort::default());
-        let mut cursor = from;
+        let (mut next, mut newest) = (place, None);
         let last_seq = loop {
-            let page = EventsPage { session: life.session.clone(), cursor, limit: at_once };
-            let (events, last_seq) = ask(client, life.ask(Query::Events(page))).await?;
-            let mut is_over = events.is_empty() || view.is_of_all();
-            for event in events {
-                if !effort.takes(&event) {
-                    is_over = true;
+            let (blocks, last_seq) = source.read(next).await?;
+            newest.get_or_insert(blocks.last().map_or(Seq(0), Block::last));
+            let is_last = blocks.is_empty() || view.is_of_all();
+            for (count, block) in end.in_order(blocks).into_iter().enumerate() {
+                if scan.is_over() {
                     break;
+                } else if 0 < count {
+                    yield_now().await;
                 }
-                cursor = event.seq;
-                selection.push_back(event);
+                scan.add(block).map_err(|damage| {
+                    tracing::error!(session = %life.session, damage, "a block cannot be unpacked");
+                    Code::ArchiveReadUnavailable
+                })?;
             }
-            if wanted < selection.len() {
-                // The first event beyond the page shows that the last one of the page is whole.
-                while wanted + 1 < selection.len() {
-                    selection.pop_back();
-                }
-                cursor = Seq(selection.first_at(wanted).0 - 1);
-                selection.pop_back();
-                break last_seq;
-            }
-            if is_over || last_seq <= cursor || effort.is_spent() {
-                break last_seq;
-            }
+            next = match (end, scan.reached.filter(|_| !is_last && !scan.is_over())) {
+                (End::Back, Some(reached)) if reached < last_seq => Place::After(reached),
+                (End::Front, Some(reached)) if Seq(1) < reached => Place::Before(reached),
+                _ => break last_seq,
+            };
         };
-        // A cursor beyond the end is one of the end.
-        let first = from.min(last_seq).next();
-        let looked = Looked { first, last: cursor };
-        Ok(Page::new(selection.into_events(), last_seq, looked))
-    }
-
-    async fn before(self, client: &impl AsksShards, before: Option<Seq>) -> Result<Page, Problem> {
-        let PageRequest { life, limit, view, .. } = self;
-        let wanted = limit as usize;
-        let at_once = if view.is_of_all() { limit } else { PAGE_LIMIT_MAX };
-        let (mut selection, mut effort) = (Selection::new(&view), Effort::default());
-        let (mut first, mut end) = (None, None);
-        let (last, last_seq) = loop {
-            let part = newest(client, &life, first.or(before), at_once).await?;
-            let last = *end.get_or_insert(part.end);
-            let mut is_over = part.events.is_empty() || view.is_of_all();
-            for event in part.events.into_iter().rev() {
-                if !effort.takes(&event) {
-                    is_over = true;
-                    break;
-                }
-                first = Some(event.seq);
-                selection.push_front(event);
-            }
-            if wanted < selection.len() {
-                while wanted < selection.len() {
-                    selection.pop_front();
-                }
-                first = Some(selection.first_at(0));
-                break (last, part.last_seq);
-            }
-            if is_over || first == Some(Seq(1)) || effort.is_spent() {
-                break (last, part.last_seq);
-            }
+        let Scan { mut selection, reached, .. } = scan;
+        // The first event beyond the page shows that the page's own outermost event is whole.
+        let (wanted, newest) = (limit as usize, newest.unwrap_or_default());
+        let is_full = wanted < selection.len();
+        let looked = match place {
+            Place::After(from) => Looked {
+                // A cursor beyond the end is one of the end.
+                first: from.min(last_seq).next(),
+                last: match is_full {
+                    true => Seq(selection.first_at(wanted).0 - 1),
+                    false => reached.unwrap_or(from),
+                },
+            },
+            Place::Before(_) | Place::Newest => Looked {
+                first: match is_full {
+                    true => selection.first_at(selection.len() - wanted),
+                    false => reached.unwrap_or(newest.next()),
+                },
+                last: newest,
+            },
         };
-        let looked = Looked { first: first.unwrap_or(last.next()), last };
+        selection.truncate(wanted, end);
         Ok(Page::new(selection.into_events(), last_seq, looked))
     }
 }
 
-/// How much of a session a request has looked at.
-#[derive(Debug, Default)]
-struct Effort {
-    events: usize,
-    bytes: usize,
+/// Where a page gets a session's events.
+struct Source<'a, C> {
+    client: &'a C,
+    life: &'a Life,
+    /// Events in one reply.
+    events: u32,
+    /// Blocks in the next reply; `None` to read events only.
+    blocks: Option<u32>,
 }
 
-impl Effort {
-    /// Counts an event, unless it is too much for this request. The first one never is.
-    fn takes(&mut self, event: &Event) -> bool {
-        let bytes = self.bytes + event.json.len();
-        if self.is_spent() || (0 < self.events && PAGE_BYTES_MAX < bytes) {
-            return false;
+impl<C: AsksShards> Source<'_, C> {
+    /// The blocks at a place, ascending, and the session's last seq.
+    async fn read(&mut self, place: Place) -> Result<(Vec<Block>, Seq), Problem> {
+        let Source { client, life, events: limit, .. } = *self;
+        if let Some(limit) = self.blocks.take() {
+            let page = BlocksPage { session: life.session.clone(), place, limit };
+            match client.ask(life.ask(Query::Blocks(page))).await {
+                Ok(Reply::Blocks { blocks, last_seq }) => {
+                    self.blocks = Some(BLOCKS_PER_REPLY);
+                    if !blocks.is_empty() {
+                        return Ok((blocks, last_seq));
+                    }
+                }
+                Ok(_) => return Err(unexpected()),
+                // An older node serves the session.
+                Err(problem) if problem.code() == Code::ClusterUpgrading => {}
+                Err(problem) => return Err(problem),
+            }
         }
-        (self.events, self.bytes) = (self.events + 1, bytes);
-        true
-    }
-
-    fn is_spent(&self) -> bool {
-        self.events == LOOKED_AT_MAX
+        let (events, last_seq) = match place {
+            Place::After(cursor) => {
+                let page = EventsPage { session: life.session.clone(), cursor, limit };
+                ask(client, life.ask(Query::Events(page))).await?
+            }
+            Place::Before(_) | Place::Newest => {
+                let before = if let Place::Before(seq) = place { Some(seq) } else { None };
+                let Newest { events, last_seq } = newest(client, life, before, limit).await?;
+                (events, last_seq)
+            }
+        };
+        let block = (!events.is_empty()).then_some(Block::Plain(events));
+        Ok((block.into_iter().collect(), last_seq))
     }
 }
 
@@ -249,8 +241,6 @@ impl Effort {
 #[derive(Debug)]
 pub struct Newest {
     pub events: Vec<Event>,
-    /// The last one's seq; zero if there is none.
-    end: Seq,
     last_seq: Seq,
 }
 
@@ -269,7 +259,7 @@ pub async fn newest(
             before.map_or(last_seq, |before| Seq(before.0.saturating_sub(1)).min(last_seq));
         let end = events.last().map_or(Seq(0), |last| last.seq);
         if wanted <= end || events.len() == limit as usize {
-            return Ok(Newest { events, end, last_seq });
+            return Ok(Newest { events, last_seq });
         }
         // The session may have grown while the shard read the page. Once the end is named, that
         // makes no difference.

@@ -3,8 +3,10 @@
 
 mod join;
 mod run_event;
+mod scan;
 
 pub use run_event::{Role, RunEvent};
+pub(crate) use scan::Scan;
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -177,10 +179,33 @@ impl View {
         let all = bytes(&events);
         let join = self.join.as_ref().filter(|_| is_replay);
         let mut selection = Selection { join, ..Selection::new(self) };
-        events.into_iter().for_each(|event| selection.push_back(event));
+        events.into_iter().for_each(|event| selection.push(event, End::Back));
         let shown = selection.into_events();
         let hidden = all - bytes(&shown);
         (shown, hidden)
+    }
+}
+
+/// The end at which a selection grows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    /// Older events are added.
+    Front,
+    Back,
+}
+
+impl End {
+    /// The one of two things that is at this end.
+    fn of<T>(self, front: T, back: T) -> T {
+        if self == End::Front { front } else { back }
+    }
+
+    /// Ascending items in the order in which they are added.
+    pub(crate) fn in_order<T>(self, mut items: Vec<T>) -> Vec<T> {
+        if self == End::Front {
+            items.reverse();
+        }
+        items
     }
 }
 
@@ -235,32 +260,28 @@ impl<'a> Selection<'a> {
         self.shown[place].first
     }
 
-    /// Leaves out the first one.
-    pub(crate) fn pop_front(&mut self) {
-        self.shown.pop_front();
+    /// Leaves out events at one end, until at most `count` are left.
+    pub(crate) fn truncate(&mut self, count: usize, end: End) {
+        let excess = self.shown.len().saturating_sub(count);
+        self.shown.drain(end.of(0..excess, self.shown.len() - excess..self.shown.len()));
     }
 
-    /// Leaves out the last one.
-    pub(crate) fn pop_back(&mut self) {
-        self.shown.pop_back();
-    }
-
-    /// Adds an event behind the others.
-    pub(crate) fn push_back(&mut self, event: Event) {
-        let Some(new) = self.seen(event) else { return };
-        match self.shown.back_mut() {
-            Some(before) if before.joins(&new, self.join) => before.append(new),
-            Some(_) | None => self.shown.push_back(new),
+    /// Adds an event beside the others.
+    pub(crate) fn push(&mut self, event: Event, end: End) {
+        if let Some(new) = self.seen(event) {
+            self.add(new, end);
         }
     }
 
-    /// Adds an event before the others.
-    pub(crate) fn push_front(&mut self, event: Event) {
-        let Some(mut new) = self.seen(event) else { return };
-        match self.shown.pop_front() {
-            Some(behind) if new.joins(&behind, self.join) => new.append(behind),
-            Some(behind) => self.shown.push_front(behind),
-            None => {}
+    fn add(&mut self, mut new: Shown, end: End) {
+        if end == End::Back {
+            return match self.shown.back_mut() {
+                Some(before) if before.joins(&new, self.join) => before.append(new),
+                Some(_) | None => self.shown.push_back(new),
+            };
+        }
+        if let Some(behind) = self.shown.pop_front_if(|behind| new.joins(behind, self.join)) {
+            new.append(behind);
         }
         self.shown.push_front(new);
     }

@@ -4,13 +4,14 @@
 //!
 //! In reading order: [`history`] is the data, [`checker`] and [`tail_checker`] check it,
 //! [`linearize`] is a second implementation that tests the first checker, [`verdict`] lists the
-//! violations; [`time`] and [`dice`] are helpers.
+//! violations; [`stored_text`] searches files for erased text; [`time`] and [`dice`] are helpers.
 #![forbid(unsafe_code)]
 
 pub mod checker;
 pub mod dice;
 pub mod history;
 pub mod linearize;
+pub mod stored_text;
 pub mod tail_checker;
 pub mod time;
 pub mod verdict;

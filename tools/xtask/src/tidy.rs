@@ -40,7 +40,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("hyper-rustls", &[]),
     ("raft", &[]),
     ("model", &[]),
-    ("shard", &["raft", "model"]),
+    ("shard", &["raft", "model", "histories"]),
     ("runtime", &["shard", "model"]),
     ("node", &["runtime", "shard", "model"]),
     ("peer", &["tls", "node", "runtime", "shard", "raft", "model"]),

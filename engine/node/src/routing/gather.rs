@@ -188,6 +188,7 @@ impl Gateway {
                 | Reply::AppendedBatch(_)
                 | Reply::Unarchived(_)
                 | Reply::Events { .. }
+                | Reply::Blocks { .. }
                 | Reply::Groups(_)
                 | Reply::Deletion(_)
                 | Reply::AppendedButStop(_)

@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 28] = [
+const COUNTERS: [(Metric, Count); 29] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -38,6 +38,7 @@ const COUNTERS: [(Metric, Count); 28] = [
     (Metric::ChunkReads, |f| f.chunk_reads),
     (Metric::ChunkReadFailures, |f| f.chunk_read_failures),
     (Metric::ChunkBlocksRepaired, |f| f.chunk_blocks_repaired),
+    (Metric::ChunksRepacked, |f| f.chunks_repacked),
     (Metric::ErasedBytes, |f| f.erased_bytes),
     (Metric::ErasuresFailed, |f| f.erasures_failed),
     (Metric::ArchiveEvictedBytes, |f| f.evicted_bytes),
@@ -53,7 +54,7 @@ const COUNTERS: [(Metric, Count); 28] = [
     (Metric::LearnerWaits, |f| f.learner_waits),
 ];
 
-const GAUGES: [(Metric, Level); 17] = [
+const GAUGES: [(Metric, Level); 18] = [
     (Metric::Sessions, |l| l.shard.sessions),
     (Metric::GroupsToErase, |l| l.shard.leftovers),
     (Metric::DeletionsPending, |l| l.shard.deletions_pending),
@@ -61,6 +62,7 @@ const GAUGES: [(Metric, Level); 17] = [
     (Metric::EventStoreBytes, |l| l.shard.hot_bytes),
     (Metric::SessionStoreBytes, |l| l.shard.session_bytes),
     (Metric::LogSegments, |l| l.shard.log_segments),
+    (Metric::ChunksToRepack, |l| l.shard.chunks_to_repack),
     (Metric::GroupsNotReady, |l| l.shard.groups_not_ready),
     (Metric::GroupsHosted, |l| l.shard.groups_hosted),
     (Metric::GroupsLed, |l| l.shard.groups_led),

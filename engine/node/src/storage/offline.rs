@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use model::api::Event;
 use model::error::Fatal;
 use model::ids::{ArchiveId, GroupId, ShardId};
+use model::packed::Decompressor;
 use shard::cluster::Cluster;
 use shard::effect::FileName;
 use shard::offline::StoredSessions;
@@ -60,7 +61,12 @@ impl OfflineDir {
         let options = Options::new(placement, shard, log_id, 1, u64::MAX, cluster);
         let files =
             DiskFiles { dir: ShardDir::new(&self.path, shard), progress: StartProgress::default() };
-        OfflineShard { files, options, chunks: BTreeMap::new() }
+        OfflineShard {
+            files,
+            options,
+            chunks: BTreeMap::new(),
+            decompressor: Decompressor::default(),
+        }
     }
 }
 
@@ -69,6 +75,7 @@ pub struct OfflineShard {
     files: DiskFiles,
     options: Options,
     chunks: BTreeMap<u64, File>,
+    decompressor: Decompressor,
 }
 
 /// Chunks kept open at once.
@@ -132,8 +139,9 @@ impl OfflineShard {
         let mut bytes = vec![0; extent.bytes as usize];
         let read = self.chunks[&extent.chunk].read_exact_at(&mut bytes, extent.offset);
         read.map_err(|error| failed(&path, &error))?;
-        let events = chunk::read_block(&bytes, self.options.shard.0, session, extent);
-        events.map_err(|what| {
+        let block = chunk::read_block(&bytes, self.options.shard.0, session, extent);
+        let block = block.and_then(|block| block.checked(&mut self.decompressor));
+        block.map(|block| block.to_events()).map_err(|what| {
             let place = format!("session {session}, byte {}: {what}", extent.offset);
             OpenError { fatal: Fatal::Corruption, ..corrupt(&path, &place) }
         })

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::packed::Block;
 use raft::{Index, Snapshot, Term};
 
 /// A message from one node's shard to another node.
@@ -120,14 +121,15 @@ pub struct Want {
     pub last: Seq,
 }
 
-/// Consecutive events of one session. None if it was deleted.
+/// Consecutive events of one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     pub session: SessionId,
     /// The first event's seq.
     pub first: Seq,
-    /// The events' JSON.
-    pub events: Vec<Bytes>,
+    /// The events from `first` on, not yet [checked](Block::checked) by the receiver. `None` if the
+    /// session was deleted.
+    pub block: Option<Block>,
 }
 
 impl PeerMessage {
@@ -144,8 +146,9 @@ impl PeerMessage {
                         wants.iter().map(|want| want.session.as_str().len() + FIXED).sum()
                     }
                     SnapshotStep::Events { runs, .. } => {
-                        let event = |event: &Bytes| event.len() + size_of::<Bytes>();
-                        let run = |run: &Run| FIXED + run.events.iter().map(event).sum::<usize>();
+                        // An older node gets the events as JSON.
+                        let block = |block: &Block| block.json_bytes() + block.held_bytes();
+                        let run = |run: &Run| FIXED + run.block.as_ref().map_or(0, block);
                         runs.iter().map(run).sum()
                     }
                     SnapshotStep::Request

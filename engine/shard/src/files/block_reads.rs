@@ -7,10 +7,12 @@ use model::api::Event;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
+use model::packed::{Block, Decompressor};
 
 use crate::base::aligned::AlignedBuffer;
 use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
 use crate::files::chunk::{Damage, read_block};
+use crate::files::kept_blocks::KeptBlocks;
 use crate::state::forks::Source;
 use crate::state::session::{Extent, Session};
 
@@ -18,6 +20,8 @@ use crate::state::session::{Extent, Session};
 pub(crate) enum Purpose {
     Tail(TailId),
     Page(Ticket),
+    /// A part of a page of blocks. Its reader unpacks the block itself.
+    Blocks(Ticket, usize),
     /// A part of a request for events from another replica.
     EventRequest(u64, usize),
     /// Eviction of a block, by its number.
@@ -55,6 +59,8 @@ pub(crate) struct Reads {
     archive_waiting: VecDeque<PendingRead>,
     /// Operations for the disk, submitted at the end of the turn.
     pub(crate) ops: Vec<DiskOp>,
+    pub(crate) kept: KeptBlocks,
+    pub(crate) decompressor: Decompressor,
 }
 
 impl Reads {
@@ -117,7 +123,7 @@ impl Reads {
         shard: u32,
         read: ReadId,
         result: Result<AlignedBuffer, String>,
-    ) -> (PendingRead, Result<Vec<Event>, Damage>) {
+    ) -> (PendingRead, Result<Block, Damage>) {
         let pending = self.in_flight.remove(&read).expect("the read was asked for, once");
         self.start();
         let events = result.map_err(|_| "block cannot be read").and_then(|buffer| {
@@ -125,14 +131,12 @@ impl Reads {
                 usize::try_from(pending.extent.offset % BLOCK_BYTES as u64).expect("a block");
             let end = skip + pending.extent.bytes as usize;
             let bytes = buffer.as_slice().get(skip..end).ok_or("block is cut short")?;
-            let mut events = read_block(bytes, shard, pending.session.as_str(), pending.extent)?;
-            let known = events.partition_point(|event| event.seq <= pending.cursor);
-            events.drain(..known);
-            if events.first().is_some_and(|event| event.seq == pending.cursor.next()) {
-                Ok(events)
-            } else {
-                Err("block ends before the event it should hold")
+            let mut block = read_block(bytes, shard, pending.session.as_str(), pending.extent)?;
+            if !matches!(pending.purpose, Purpose::Blocks(..)) {
+                block = block.checked(&mut self.decompressor)?;
             }
+            let seqs = pending.cursor.next()..=block.last();
+            block.within(seqs).ok_or("block ends before the event it should hold")
         });
         (pending, events)
     }
@@ -143,14 +147,14 @@ impl Reads {
         &mut self,
         read: ReadId,
         result: Result<Vec<Event>, String>,
-    ) -> (PendingRead, Result<Vec<Event>, Damage>) {
+    ) -> (PendingRead, Result<Block, Damage>) {
         let pending = self.archive_in_flight.remove(&read).expect("the read was asked for, once");
         self.start();
         let events = result.map_err(|_| "the archive cannot be read").and_then(|events| {
             let mut follows = events.iter().zip(pending.cursor.next().0..);
             let is_wanted = events.last().is_some_and(|event| event.seq <= pending.last);
             if is_wanted && follows.all(|(event, seq)| event.seq.0 == seq) {
-                Ok(events)
+                Ok(Block::Plain(events))
             } else {
                 Err("the archive gave other events")
             }

@@ -4,21 +4,25 @@
 //!  header frame | block frame | block frame | ... | directory frame | ... | zeros | trailer, in the last 40 bytes
 //!
 //!  block:      shard u32 | chunk u64 | session id | first seq u64 | count u32 | (length u32, JSON) x count
+//!         or:  shard u32 | chunk u64 | session id | first seq u64 | 0 u32 | pack
 //!  directory:  (session id, first seq u64, count u32, offset u64, bytes u32) x many
 //!  trailer:    magic | directory offset u64 | directory bytes u64 | directory entries u64 | crc32 u32 | zero u32
 //! ```
 //!
-//! A block holds consecutive events of one session. It has at most [`CHUNK_BLOCK_BYTES`], unless a
-//! single event is larger. It names its shard, chunk, session and first seq, so a read notices a
+//! A block holds consecutive events of one session: a [pack](model::packed), or up to
+//! 64 KiB of JSON, or a single larger event. It names its shard, chunk, session and first seq, so a read notices a
 //! block that was written to the wrong place.
 
+mod encoder;
 mod erase;
 
 use bytes::Bytes;
 use model::api::Event;
 use model::ids::Seq;
-use model::limits::{BLOCK_BYTES, CHUNK_BLOCK_BYTES};
+use model::limits::BLOCK_BYTES;
+use model::packed::{Block, Pack};
 
+pub(crate) use crate::files::chunk::encoder::BlockEncoder;
 pub use crate::files::chunk::erase::{Erasable, blocks_of, erase_blocks};
 
 use crate::base::codec::{Put, Take, put_frame};
@@ -27,11 +31,18 @@ use crate::wal::LogIdentity;
 
 const HEADER_MAGIC: &[u8; 8] = b"STARCHNK";
 const TRAILER_MAGIC: &[u8; 8] = b"STARCEND";
-const FORMAT: u16 = 1;
 /// Length of the trailer, at the very end of the file.
 pub const TRAILER_BYTES: usize = 40;
 /// Directory entries in one frame.
 pub(crate) const ENTRIES_PER_FRAME: usize = 1024;
+
+/// The format of a chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// All blocks are JSON. Releases before 0.3.0 read no other format.
+    Plain = 1,
+    Packed = 2,
+}
 
 /// Where the events of one block are.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,49 +55,10 @@ pub struct Entry {
     pub extent: Extent,
 }
 
-pub(crate) fn put_header(out: &mut Vec<u8>, identity: LogIdentity, chunk: u64) {
-    put_frame(out, |out| {
-        out.put(HEADER_MAGIC);
-        out.put_u16(FORMAT);
-        out.put_u64(identity.log_id);
-        out.put_u32(identity.shard.0);
-        out.put_u64(chunk);
-    });
-}
-
-/// Appends a block with the first of `events`, as many as fit. Returns their number.
-pub(crate) fn put_block<'a>(
-    out: &mut Vec<u8>,
-    (identity, chunk): (LogIdentity, u64),
-    (session, first): (&str, Seq),
-    events: impl Iterator<Item = &'a Bytes>,
-) -> u32 {
-    let mut count = 0_u32;
-    put_frame(out, |out| {
-        out.put_u32(identity.shard.0);
-        out.put_u64(chunk);
-        out.put_bytes(session.as_bytes());
-        out.put_u64(first.0);
-        let count_at = out.len();
-        out.put_u32(0);
-        let start = out.len();
-        for json in events {
-            if 0 < count && CHUNK_BLOCK_BYTES < out.len() - start + json.len() {
-                break;
-            }
-            out.put_bytes(json);
-            count += 1;
-        }
-        out[count_at..count_at + 4].copy_from_slice(&count.to_le_bytes());
-    });
-    assert!(1 <= count, "a block holds an event");
-    count
-}
-
 /// Why a block cannot be used. The text names the error, not the expected content.
 pub type Damage = &'static str;
 
-/// Reads the events of a block.
+/// Reads a block. Its pack stays compressed, and is not [checked](Block::checked) yet.
 ///
 /// # Errors
 /// The checksum does not match, or the block belongs elsewhere.
@@ -95,7 +67,7 @@ pub fn read_block(
     shard: u32,
     session: &str,
     extent: Extent,
-) -> Result<Vec<Event>, Damage> {
+) -> Result<Block, Damage> {
     let content = Take(bytes).frame().ok_or("block checksum mismatch")?;
     let mut take = Take(content);
     let head = (take.u32(), take.u64(), take.str(), take.u64());
@@ -105,6 +77,9 @@ pub fn read_block(
     let count = take.u32().ok_or("block is cut short")?;
     // One copy for the whole block: all its events share it.
     let shared = Bytes::copy_from_slice(take.0);
+    if count == 0 {
+        return Ok(Block::packed(extent.first, Pack::read(shared)?));
+    }
     let mut events = Vec::new();
     for place in 0..count {
         let json = take.bytes().ok_or("block is cut short")?;
@@ -112,11 +87,11 @@ pub fn read_block(
         let json = shared.slice(end - json.len()..end);
         events.push(Event { seq: Seq(extent.first.0 + u64::from(place)), json });
     }
-    Ok(events)
+    Ok(Block::Plain(events))
 }
 
 /// Appends the directory and the trailer. `offset` is where `out` will begin in the file.
-pub(crate) fn put_directory(out: &mut Vec<u8>, offset: u64, entries: &[Entry]) {
+fn put_directory(out: &mut Vec<u8>, offset: u64, entries: &[Entry]) {
     let directory_offset = offset + out.len() as u64;
     entries.chunks(ENTRIES_PER_FRAME).for_each(|some| put_entries(out, some));
     put_trailer(out, offset, (directory_offset, entries.len()));
@@ -186,23 +161,25 @@ pub fn read_trailer(bytes: &[u8]) -> Result<Trailer, Damage> {
     Ok(Trailer { offset, bytes: directory, entries })
 }
 
-/// Checks the first frame of a chunk: its shard, log and number.
+/// Checks the first frame of a chunk: its shard, log and number. Returns its format.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn read_header(bytes: &[u8], identity: LogIdentity, chunk: u64) -> Result<(), Damage> {
+pub fn read_header(bytes: &[u8], identity: LogIdentity, chunk: u64) -> Result<Format, Damage> {
     let mut take = Take(Take(bytes).frame().ok_or("chunk header is damaged")?);
     if take.take(8) != Some(HEADER_MAGIC) {
         return Err("not a chunk");
     }
-    if take.u16() != Some(FORMAT) {
-        return Err("chunk format is unknown to this program");
-    }
+    let format = match take.u16() {
+        Some(1) => Format::Plain,
+        Some(2) => Format::Packed,
+        Some(_) | None => return Err("chunk format is unknown to this program"),
+    };
     let whose = (take.u64(), take.u32(), take.u64());
     if whose != (Some(identity.log_id), Some(identity.shard.0), Some(chunk)) {
         return Err("chunk belongs to another shard or number");
     }
-    Ok(())
+    Ok(format)
 }
 
 /// Reads the directory of a chunk.

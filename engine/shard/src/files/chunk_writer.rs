@@ -1,21 +1,17 @@
 //! Writes a chunk outside a flush: its blocks replace other blocks.
 
-use model::api::Event;
+use model::packed::Block;
 
 use crate::effect::{DiskOp, FileName};
-use crate::files::chunk::{Entry, put_block, put_directory, put_header};
+use crate::files::chunk::{BlockEncoder, Format};
 use crate::files::file_writer::FileWriter;
 use crate::state::session::Extent;
 use crate::wal::LogIdentity;
 
 #[derive(Debug)]
 pub(crate) struct ChunkWriter {
-    identity: LogIdentity,
-    number: u64,
-    stream: FileWriter,
-    entries: Vec<Entry>,
+    chunk: BlockEncoder,
     stage: Stage,
-    scratch: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,21 +25,21 @@ enum Stage {
 }
 
 impl ChunkWriter {
-    pub(crate) fn new(identity: LogIdentity, number: u64) -> ChunkWriter {
-        let mut scratch = Vec::new();
-        put_header(&mut scratch, identity, number);
-        let mut stream = FileWriter::new(FileName::Chunk(number));
-        stream.put(&scratch);
-        ChunkWriter { identity, number, stream, entries: Vec::new(), stage: Stage::Open, scratch }
+    pub(crate) fn new(identity: LogIdentity, number: u64, format: Format) -> ChunkWriter {
+        ChunkWriter { chunk: BlockEncoder::new(identity, number, format), stage: Stage::Open }
     }
 
     pub(crate) fn number(&self) -> u64 {
-        self.number
+        self.chunk.stream.file().number()
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        self.chunk.format
     }
 
     /// The stream of the chunk, if this is its file.
     pub(crate) fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
-        Some(&mut self.stream).filter(|stream| stream.file() == file)
+        Some(&mut self.chunk.stream).filter(|stream| stream.file() == file)
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -56,52 +52,35 @@ impl ChunkWriter {
 
     /// Whether the writer should wait for the disk before it adds more.
     pub(crate) fn is_full(&self) -> bool {
-        self.stream.is_full()
+        self.chunk.stream.is_full()
     }
 
     pub(crate) fn blocks(&self) -> usize {
-        self.entries.len()
+        self.chunk.entries.len()
     }
 
-    /// Writes consecutive events of a session. Returns their extents.
-    pub(crate) fn put(&mut self, session: &str, events: &[Event]) -> Vec<Extent> {
+    /// Writes consecutive blocks of a session. Returns their extents.
+    pub(crate) fn put(&mut self, session: &str, blocks: &[Block]) -> Vec<Extent> {
         assert!(self.is_open(), "a chunk is written before it ends");
-        let mut extents = Vec::new();
-        let mut left = events;
-        while let Some(first) = left.first().map(|event| event.seq) {
-            self.scratch.clear();
-            let place = (self.identity, self.number);
-            let events = left.iter().map(|event| &event.json);
-            let count = put_block(&mut self.scratch, place, (session, first), events);
-            let bytes = u32::try_from(self.scratch.len()).expect("a block is bounded by a record");
-            let offset = self.stream.position();
-            let extent = Extent { first, chunk: self.number, offset, bytes };
-            self.stream.put(&self.scratch);
-            self.entries.push(Entry { session: session.into(), count, extent });
-            extents.push(extent);
-            left = &left[count as usize..];
-        }
-        extents
+        self.chunk.put(session, blocks).iter().map(|entry| entry.extent).collect()
     }
 
     /// Writes the directory. No more blocks can be added.
     pub(crate) fn end(&mut self) {
         assert!(self.is_open(), "a chunk ends once");
-        self.scratch.clear();
-        put_directory(&mut self.scratch, self.stream.position(), &self.entries);
-        self.stream.put(&self.scratch);
+        self.chunk.end();
         self.stage = Stage::Ending;
     }
 
     /// Gives the next piece to the disk. Once all is written, asks to publish the file.
     pub(crate) fn work(&mut self, ops: &mut Vec<DiskOp>) {
         match self.stage {
-            Stage::Open => ops.extend(self.stream.write()),
+            Stage::Open => ops.extend(self.chunk.stream.write()),
             Stage::Ending => {
-                ops.extend(self.stream.finish());
-                if self.stream.is_written() {
+                ops.extend(self.chunk.stream.finish());
+                if self.chunk.stream.is_written() {
                     self.stage = Stage::Publishing;
-                    ops.push(DiskOp::FilePublish { file: self.stream.file() });
+                    ops.push(DiskOp::FilePublish { file: self.chunk.stream.file() });
                 }
             }
             Stage::Publishing | Stage::Durable => {}
@@ -110,7 +89,7 @@ impl ChunkWriter {
 
     /// Notes that a file is durable under its name. Returns whether it is this chunk.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
-        if self.stream.file() != file {
+        if self.chunk.stream.file() != file {
             return false;
         }
         assert_eq!(self.stage, Stage::Publishing, "published when asked for");

@@ -12,7 +12,7 @@
 //! 4. The sessions get the new extents and their events leave memory, some each turn. Log segments
 //!    that the checkpoint covers are released, and the previous checkpoint is removed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use model::ids::{GroupId, Seq, SessionId};
@@ -20,16 +20,14 @@ use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
-use crate::files::chunk::{
-    ENTRIES_PER_FRAME, Entry, put_block, put_entries, put_header, put_trailer,
-};
+use crate::files::chunk::{BlockEncoder, ENTRIES_PER_FRAME, Format, put_entries, put_trailer};
 use crate::files::file_writer::FileWriter;
 use crate::state::capture::{Capture, Run};
 use crate::state::encoding::{put_deletion, put_unerased};
 use crate::state::ending::deletions::Key;
 use crate::state::ending::leftovers::Leftover;
 use crate::state::machine::Machine;
-use crate::state::session::{Extent, Session};
+use crate::state::session::Session;
 use crate::state::sessions::Slot;
 use crate::wal::{LogFloor, LogIdentity};
 
@@ -46,7 +44,9 @@ pub(crate) struct Flush {
     /// Its state of each group.
     marks: Vec<GroupMark>,
     /// Chunks that hold events.
-    chunks: BTreeSet<u64>,
+    chunks: BTreeMap<u64, Format>,
+    /// How many of them are plain.
+    plain_chunks: usize,
     job: Option<Job>,
     /// Whether a flush would write anything new.
     pub(crate) has_changes: bool,
@@ -67,9 +67,8 @@ struct Job {
     /// The frames that were written behind those of the sessions.
     later_frames: u64,
     checkpoint: FileWriter,
-    chunk: Option<FileWriter>,
-    entries: Vec<Entry>,
-    /// The session of each entry.
+    chunk: Option<BlockEncoder>,
+    /// The session of each of the chunk's entries.
     slots: Vec<Slot>,
     scratch: Vec<u8>,
 }
@@ -102,15 +101,16 @@ impl Flush {
     pub(crate) fn new(
         identity: LogIdentity,
         published: Option<u64>,
-        chunks: BTreeSet<u64>,
+        chunks: BTreeMap<u64, Format>,
         newest: u64,
     ) -> Flush {
-        let newest = published.max(chunks.last().copied()).unwrap_or(0).max(newest);
+        let newest = published.max(chunks.keys().next_back().copied()).unwrap_or(0).max(newest);
         Flush {
             identity,
             next_number: newest + 1,
             published,
             marks: Vec::new(),
+            plain_chunks: chunks.values().filter(|format| **format == Format::Plain).count(),
             chunks,
             job: None,
             has_changes: false,
@@ -126,20 +126,36 @@ impl Flush {
     }
 
     /// Adds a chunk that was not written by a flush.
-    pub(crate) fn adopt_chunk(&mut self, number: u64) {
+    pub(crate) fn adopt_chunk(&mut self, number: u64, format: Format) {
         assert!(self.job.is_none(), "a running flush has named its chunks");
-        self.chunks.insert(number);
+        self.add_chunk(number, format);
+    }
+
+    fn add_chunk(&mut self, number: u64, format: Format) {
+        let is_new = self.chunks.insert(number, format).is_none();
+        self.plain_chunks += usize::from(is_new && format == Format::Plain);
+    }
+
+    /// The number of chunks in the format of earlier releases.
+    pub(crate) fn plain_chunks(&self) -> usize {
+        self.plain_chunks
+    }
+
+    pub(crate) fn is_plain(&self, chunk: u64) -> bool {
+        self.chunks.get(&chunk) == Some(&Format::Plain)
     }
 
     /// Chunks that hold events, the oldest first.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = u64> {
-        self.chunks.iter().copied()
+        self.chunks.keys().copied()
     }
 
     /// Removes chunks that nothing refers to any more: the next checkpoint does not name them.
     pub(crate) fn forget_chunks(&mut self, emptied: &BTreeSet<u64>) {
         assert!(self.job.is_none(), "a running flush has named its chunks");
-        self.chunks.retain(|chunk| !emptied.contains(chunk));
+        for chunk in emptied {
+            self.plain_chunks -= usize::from(self.chunks.remove(chunk) == Some(Format::Plain));
+        }
     }
 
     /// The number of the running flush. Its events are not yet in the extents of their sessions.
@@ -168,14 +184,16 @@ impl Flush {
         floor: LogFloor,
         marks: Vec<GroupMark>,
         leftovers: Vec<Leftover>,
+        format: Format,
     ) {
         assert!(self.job.is_none(), "one flush at a time");
         assert_eq!(machine.capture.number, 0, "no flush captures");
         assert!(marks.is_sorted_by_key(|mark| mark.group), "groups are looked up by search");
         let number = self.take_number();
         machine.capture = Capture { number, ..Capture::default() };
-        let chunk = (0 < machine.hot_bytes).then(|| FileWriter::new(FileName::Chunk(number)));
-        let mut chunks: Vec<u64> = self.chunks.iter().copied().collect();
+        let chunk =
+            (0 < machine.hot_bytes.held).then(|| BlockEncoder::new(self.identity, number, format));
+        let mut chunks: Vec<u64> = self.chunks().collect();
         chunks.extend(chunk.as_ref().map(|_| number));
         let newest_chunk = chunk.as_ref().map(|_| number);
         let head = Head { number, floor, groups: marks.clone(), newest_chunk, chunks, leftovers };
@@ -189,17 +207,11 @@ impl Flush {
             later_frames: 0,
             checkpoint: FileWriter::new(FileName::Checkpoint(number)),
             chunk,
-            entries: Vec::new(),
             slots: Vec::new(),
             scratch: Vec::new(),
         };
         put_head(&mut job.scratch, self.identity, &head);
         job.checkpoint.put(&job.scratch);
-        if let Some(chunk) = &mut job.chunk {
-            job.scratch.clear();
-            put_header(&mut job.scratch, self.identity, number);
-            chunk.put(&job.scratch);
-        }
         self.job = Some(job);
         self.has_changes = false;
     }
@@ -210,17 +222,17 @@ impl Flush {
         match job.stage {
             Stage::Capture => {
                 job.visit(machine);
-                job.drain(machine, self.identity);
+                job.drain(machine);
             }
             Stage::Deletions => {
                 job.put_deletions(machine);
-                job.drain(machine, self.identity);
+                job.drain(machine);
             }
             Stage::Unerased => {
                 job.put_unerased(machine);
-                job.drain(machine, self.identity);
+                job.drain(machine);
             }
-            Stage::Drain => job.drain(machine, self.identity),
+            Stage::Drain => job.drain(machine),
             Stage::Directory { begin, next } => job.write_directory(begin, next),
             Stage::Finish | Stage::PublishChunk | Stage::PublishCheckpoint => {}
             Stage::Install(next) => {
@@ -271,13 +283,14 @@ impl Flush {
             FileName::Checkpoint(number) => {
                 assert_eq!((number, job.stage), (job.number, Stage::PublishCheckpoint));
                 job.stage = Stage::Install(0);
-                self.chunks.extend(job.chunk.as_ref().map(|_| number));
+                let (floor, format) = (job.floor, job.chunk.as_ref().map(|chunk| chunk.format));
                 self.marks = std::mem::take(&mut job.marks);
+                format.into_iter().for_each(|format| self.add_chunk(number, format));
                 if let Some(before) = self.published.replace(number) {
                     ops.push(DiskOp::FileRemove { file: FileName::Checkpoint(before) });
                 }
                 self.retry_at = None;
-                Some(job.floor)
+                Some(floor)
             }
             FileName::Snapshot(_) | FileName::Segment(_) => {
                 unreachable!("a flush writes a chunk and a checkpoint")
@@ -302,7 +315,7 @@ impl Flush {
         let Some(job) = self.job.take_if(|job| job.stream(file).is_some()) else { return };
         assert!(!matches!(job.stage, Stage::Install(_)), "published files are written to no more");
         machine.capture = Capture::default();
-        let other = [Some(job.checkpoint.file()), job.chunk.as_ref().map(FileWriter::file)];
+        let other = [Some(job.checkpoint.file()), job.chunk.as_ref().map(|it| it.stream.file())];
         for name in other.into_iter().flatten().filter(|name| *name != file) {
             ops.push(DiskOp::FileRemove { file: name });
         }
@@ -313,12 +326,12 @@ impl Flush {
 
 impl Job {
     fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
-        let streams = [Some(&mut self.checkpoint), self.chunk.as_mut()];
+        let streams = [Some(&mut self.checkpoint), self.chunk.as_mut().map(|it| &mut it.stream)];
         streams.into_iter().flatten().find(|stream| stream.file() == file)
     }
 
     fn is_full(&self) -> bool {
-        self.checkpoint.is_full() || self.chunk.as_ref().is_some_and(FileWriter::is_full)
+        self.checkpoint.is_full() || self.chunk.as_ref().is_some_and(|it| it.stream.is_full())
     }
 
     /// Captures some sessions in id order.
@@ -401,7 +414,7 @@ impl Job {
     }
 
     /// Moves captured data to the files' streams, within the turn's budget.
-    fn drain(&mut self, machine: &mut Machine, identity: LogIdentity) {
+    fn drain(&mut self, machine: &mut Machine) {
         self.checkpoint.put(&machine.capture.frames);
         machine.capture.frames.clear();
         let mut left = CHECKPOINT_BYTES_PER_TURN;
@@ -409,7 +422,7 @@ impl Job {
         while 0 < left && 0 < runs_left && !self.is_full() {
             let Some(run) = machine.capture.runs.front_mut() else { break };
             let session = machine.sessions.get(run.slot);
-            let written = self.scratch_block(identity, run, session);
+            let written = self.put_block(run, session);
             left = left.saturating_sub(written);
             runs_left -= 1;
             if run.last < run.first {
@@ -421,23 +434,19 @@ impl Job {
         }
     }
 
-    /// Writes the first events of a run as one block. Returns its length.
-    fn scratch_block(&mut self, identity: LogIdentity, run: &mut Run, session: &Session) -> usize {
+    /// Writes the first block of a run. Returns the work that took, in bytes.
+    fn put_block(&mut self, run: &mut Run, session: &Session) -> usize {
         let chunk = self.chunk.as_mut().expect("a run begins only when events are in memory");
-        let skip = usize::try_from(run.first.0 - session.hot_first().0).expect("in memory");
-        let take = usize::try_from(run.last.0 - run.first.0 + 1).expect("in memory");
-        let events = session.hot.range(skip..skip + take);
-        self.scratch.clear();
-        let place = (identity, self.number);
-        let count = put_block(&mut self.scratch, place, (run.id.as_str(), run.first), events);
-        let bytes = u32::try_from(self.scratch.len()).expect("a block is bounded by a record");
-        let offset = chunk.position();
-        let extent = Extent { first: run.first, chunk: self.number, offset, bytes };
-        chunk.put(&self.scratch);
-        self.entries.push(Entry { session: run.id.as_str().into(), count, extent });
-        self.slots.push(run.slot);
-        run.first = Seq(run.first.0 + u64::from(count));
-        self.scratch.len()
+        let block = session.hot_block(run.first);
+        assert!(block.first() == run.first && block.last() <= run.last, "the capture sealed it");
+        run.first = block.last().next();
+        let work = match chunk.format {
+            Format::Plain => block.json_bytes(),
+            Format::Packed => block.held_bytes(),
+        };
+        let entries = chunk.put(run.id.as_str(), &[block]);
+        self.slots.extend(entries.iter().map(|_| run.slot));
+        work
     }
 
     /// Ends the checkpoint, once everything is captured and written to the streams.
@@ -447,7 +456,7 @@ impl Job {
         self.checkpoint.put(&self.scratch);
         machine.capture = Capture::default();
         self.stage = match &self.chunk {
-            Some(chunk) => Stage::Directory { begin: chunk.position(), next: 0 },
+            Some(chunk) => Stage::Directory { begin: chunk.stream.position(), next: 0 },
             None => Stage::Finish,
         };
     }
@@ -457,14 +466,15 @@ impl Job {
         if self.is_full() {
             return;
         }
-        let chunk = self.chunk.as_mut().expect("a directory is a chunk's");
-        let end = self.entries.len().min(next + ENTRIES_PER_FRAME);
+        let BlockEncoder { stream: chunk, entries, .. } =
+            self.chunk.as_mut().expect("a directory is a chunk's");
+        let end = entries.len().min(next + ENTRIES_PER_FRAME);
         self.scratch.clear();
         if next < end {
-            put_entries(&mut self.scratch, &self.entries[next..end]);
+            put_entries(&mut self.scratch, &entries[next..end]);
         }
         self.stage = Stage::Directory { begin, next: end };
-        if end == self.entries.len() {
+        if end == entries.len() {
             put_trailer(&mut self.scratch, chunk.position(), (begin, end));
             self.stage = Stage::Finish;
         }
@@ -474,13 +484,14 @@ impl Job {
     /// Gives pieces of both files to the disk, and asks to publish them once all is written.
     fn write(&mut self, ops: &mut Vec<DiskOp>) {
         let finishing = self.stage == Stage::Finish;
-        for stream in [Some(&mut self.checkpoint), self.chunk.as_mut()].into_iter().flatten() {
+        let mut chunk = self.chunk.as_mut().map(|chunk| &mut chunk.stream);
+        for stream in [Some(&mut self.checkpoint), chunk.as_deref_mut()].into_iter().flatten() {
             ops.extend(if finishing { stream.finish() } else { stream.write() });
         }
         let written =
-            self.checkpoint.is_written() && self.chunk.as_ref().is_none_or(FileWriter::is_written);
+            self.checkpoint.is_written() && chunk.as_deref().is_none_or(FileWriter::is_written);
         if finishing && written {
-            let (stage, file) = match &self.chunk {
+            let (stage, file) = match chunk {
                 Some(chunk) => (Stage::PublishChunk, chunk.file()),
                 None => (Stage::PublishCheckpoint, self.checkpoint.file()),
             };
@@ -494,19 +505,21 @@ impl Job {
     fn install(&mut self, machine: &mut Machine, next: usize) -> bool {
         let mut left = CHECKPOINT_BYTES_PER_TURN;
         let mut place = next;
-        while place < self.entries.len() && 0 < left && place - next < SESSIONS_PER_TURN {
-            let entry = &mut self.entries[place];
+        let entries = self.chunk.as_mut().map_or(&mut [][..], |chunk| &mut chunk.entries);
+        while place < entries.len() && 0 < left && place - next < SESSIONS_PER_TURN {
+            let entry = &mut entries[place];
             // Freed one by one: a million names at once would take long.
             entry.session = Box::default();
             let session = machine.sessions.get_mut(self.slots[place]);
             session.extents.push(entry.extent);
             let last = Seq(entry.extent.first.0 + u64::from(entry.count) - 1);
-            machine.hot_bytes -= session.evict(last);
+            session.evict(last);
+            machine.hot_bytes.recount(session);
             left = left.saturating_sub(entry.extent.bytes as usize);
             place += 1;
         }
         self.stage = Stage::Install(place);
-        place == self.entries.len()
+        place == entries.len()
     }
 }
 

@@ -14,11 +14,11 @@ use model::limits::{
     LIST_KEYED_PER_TURN, LIST_NAMES_PER_TURN, LIST_PARTS_BESIDE_WRITES, LIST_SCAN_BYTES_PER_TURN,
     LIST_SCAN_PER_TURN, LISTS_PER_SHARD, PAGE_BYTES_MAX, PAGES_PER_SHARD,
 };
+use model::packed::Block;
 
 use crate::effect::Ticket;
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Damage;
-use crate::readers::tails::hot_events;
 use crate::state::index::list_keys::ListFilter;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
@@ -73,7 +73,7 @@ impl Pages {
     pub(crate) fn fetched(
         &mut self,
         ticket: Ticket,
-        events: Result<Vec<Event>, Damage>,
+        block: Result<Block, Damage>,
         machine: &Machine,
         reads: &mut Reads,
     ) -> Option<Reply> {
@@ -87,12 +87,12 @@ impl Pages {
             return Some(Reply::from(Refusal::from(Code::SessionNotFound)));
         }
         let source = machine.source(page.slot, page.cursor.next());
-        match (source.filter(|source| source.session.born == page.source_born), events) {
+        match (source.filter(|source| source.session.born == page.source_born), block) {
             // A keeper has the events by now, and what was read may have been erased.
             (None, _) => {}
-            (Some(source), Ok(mut events)) => {
-                events.retain(|event| event.seq <= source.last);
-                page.take(events);
+            (Some(source), Ok(block)) => {
+                let seqs = page.cursor.next()..=source.last.min(page.end());
+                page.take(reads.kept.take(page.source_born, block, seqs, page.room()));
             }
             (Some(_), Err(_)) => {
                 return Some(Reply::from(Refusal::from(Code::ArchiveReadUnavailable)));
@@ -114,11 +114,9 @@ impl Pages {
             let Some(mut source) = machine.source(page.slot, next) else {
                 return Some(Reply::NotLeader { leader: None });
             };
-            let wanted = (page.limit - page.events.len()) as u64;
-            source.last = source.last.min(Seq(page.cursor.0 + wanted));
-            if source.session.hot_first() <= next {
-                let room = (PAGE_BYTES_MAX - page.bytes) as u64;
-                page.take(hot_events(source.session, next..=source.last, room));
+            source.last = source.last.min(page.end());
+            if let Some(events) = reads.kept.at_hand(source, next, page.room()) {
+                page.take(events);
                 continue;
             }
             let Some(read) = source.read(Purpose::Page(ticket), page.cursor) else {
@@ -134,6 +132,15 @@ impl Pages {
 }
 
 impl Page {
+    /// The seq of the last event that the page may have.
+    fn end(&self) -> Seq {
+        Seq(self.cursor.0 + (self.limit - self.events.len()) as u64)
+    }
+
+    fn room(&self) -> usize {
+        PAGE_BYTES_MAX - self.bytes
+    }
+
     fn is_full(&self) -> bool {
         self.events.len() == self.limit || PAGE_BYTES_MAX <= self.bytes
     }

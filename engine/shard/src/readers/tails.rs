@@ -3,13 +3,13 @@
 //! from a sealed block. Nothing is buffered for a slow reader: it reads from the session later.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
 use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
-use model::limits::{TAIL_FETCH_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
+use model::limits::{TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
+use model::packed::Block;
 
 use crate::effect::TailId;
 use crate::files::block_reads::{Purpose, Reads};
@@ -17,8 +17,10 @@ use crate::files::chunk::Damage;
 use crate::readers::activity::RecentReports;
 use crate::readers::watches::Watches;
 use crate::state::machine::Machine;
-use crate::state::session::Session;
 use crate::state::sessions::Slot;
+
+/// A replay goes on while its connection owes at most this many bytes.
+const REPLAY_OWED_BYTES: u64 = TAIL_WINDOW_BYTES / 2;
 
 #[derive(Debug)]
 struct Tail {
@@ -179,7 +181,8 @@ impl Tails {
     pub(crate) fn pump(&mut self, monotonic: u64, machine: &mut Machine, reads: &mut Reads) {
         let watches_activity = self.watches_activity();
         self.report_again(monotonic, machine);
-        for slot in std::mem::take(&mut self.changed) {
+        let changed = std::mem::take(&mut self.changed);
+        for slot in changed.iter().copied() {
             self.awake.extend(&machine.sessions.get(slot).tails);
             if watches_activity {
                 self.report_activity(slot, monotonic, machine);
@@ -190,6 +193,7 @@ impl Tails {
                 self.end(id, end, machine);
             }
         }
+        changed.into_iter().for_each(|slot| machine.sessions.get_mut(slot).forget_rendered());
     }
 
     /// Returns why the tail ends, if it does: events after the cursor are missing, or there will be
@@ -206,27 +210,30 @@ impl Tails {
         while tail.fetching.is_none() && tail.cursor < session.last_seq {
             let next = tail.cursor.next();
             let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
-            // The size of a block's events is not known before it is read. A block may exceed the
-            // window by itself.
-            let bytes = source.session.hot_event(next).map_or(1, |event| event.json.len() as u64);
-            if 0 < tail.owed && TAIL_WINDOW_BYTES < tail.owed + bytes {
-                tail.stalled_since.get_or_insert(monotonic);
-                self.stalled.insert(id);
-                return None;
-            }
-            if next < source.session.hot_first() {
-                let Some(read) = source.read(Purpose::Tail(id), tail.cursor) else {
-                    return Some(TailEnd::Unreadable);
-                };
-                tail.fetching = Some(source.session.born);
-                tail.caught_up = false;
-                reads.request(read);
-            } else {
-                let room = TAIL_WINDOW_BYTES.saturating_sub(tail.owed);
-                let events = hot_events(source.session, next..=source.last, room);
-                self.events_sent += events.len() as u64;
-                let message = tail.hand_out(events, session.last_seq);
-                self.messages.push((id, message));
+            // Unpacking begins at the start of a block, so a replay waits for a larger part of its
+            // window.
+            let is_open = tail.room() != 0 && (tail.caught_up || tail.owed <= REPLAY_OWED_BYTES);
+            let events = is_open.then(|| reads.kept.at_hand(source, next, tail.room()));
+            match events {
+                Some(None) => {
+                    let Some(read) = source.read(Purpose::Tail(id), tail.cursor) else {
+                        return Some(TailEnd::Unreadable);
+                    };
+                    tail.fetching = Some(source.session.born);
+                    tail.caught_up = false;
+                    reads.request(read);
+                }
+                Some(Some(events)) if tail.owed == 0 || events[0].json.len() <= tail.room() => {
+                    self.events_sent += events.len() as u64;
+                    tail.caught_up &= source.session.hot_first() <= next;
+                    let message = tail.hand_out(events, session.last_seq);
+                    self.messages.push((id, message));
+                }
+                Some(Some(_)) | None => {
+                    tail.stalled_since.get_or_insert(monotonic);
+                    self.stalled.insert(id);
+                    return None;
+                }
             }
         }
         if session.last_seq <= tail.cursor {
@@ -240,8 +247,9 @@ impl Tails {
     pub(crate) fn fetched(
         &mut self,
         id: TailId,
-        events: Result<Vec<Event>, Damage>,
+        block: Result<Block, Damage>,
         machine: &mut Machine,
+        reads: &mut Reads,
     ) {
         let Some(tail) = self.tails.get_mut(&id) else { return };
         let born = tail.fetching.take().expect("a block comes to those who wait for it");
@@ -251,9 +259,11 @@ impl Tails {
             self.awake.insert(id);
             return;
         };
-        match events {
-            Ok(mut events) => {
-                events.retain(|event| event.seq <= source.last);
+        match block {
+            Ok(block) => {
+                // A block of JSON is not kept, so it may exceed the window.
+                let room = if matches!(block, Block::Plain(_)) { usize::MAX } else { tail.room() };
+                let events = reads.kept.take(born, block, tail.cursor.next()..=source.last, room);
                 self.events_sent += events.len() as u64;
                 let last_seq = machine.sessions.get(tail.slot).last_seq;
                 let message = tail.hand_out(events, last_seq);
@@ -284,6 +294,11 @@ impl Tails {
 }
 
 impl Tail {
+    /// Bytes that the window has left.
+    fn room(&self) -> usize {
+        usize::try_from(TAIL_WINDOW_BYTES.saturating_sub(self.owed)).expect("the window is small")
+    }
+
     fn hand_out(&mut self, events: Vec<Event>, last_seq: Seq) -> TailMessage {
         let first = events.first().expect("something is handed out");
         assert_eq!(first.seq, self.cursor.next(), "a tail has no hole");
@@ -292,21 +307,4 @@ impl Tail {
         self.owed += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
         TailMessage::Events { events, replay: !self.caught_up }
     }
-}
-
-/// The first of some events in memory: as many as fit the room, at least one.
-pub(crate) fn hot_events(session: &Session, seqs: RangeInclusive<Seq>, room: u64) -> Vec<Event> {
-    let (next, last) = seqs.into_inner();
-    assert!(session.hot_first() <= next && next <= last && last <= session.last_seq);
-    let skip = usize::try_from(next.0 - session.hot_first().0).expect("in memory");
-    let mut bytes = 0;
-    let mut events = Vec::new();
-    for (seq, json) in (next.0..=last.0).zip(session.hot.range(skip..)).take(TAIL_FETCH_EVENTS) {
-        bytes += json.len() as u64;
-        if room < bytes && !events.is_empty() {
-            break;
-        }
-        events.push(Event { seq: Seq(seq), json: json.clone() });
-    }
-    events
 }

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use model::command::decode;
+use model::api::Event;
+use model::command::Decoder;
 use model::ending::Deletion;
 use model::expiry::Expiry;
 use model::fork::is_keeper;
@@ -44,6 +44,7 @@ impl Opening {
     /// A command that cannot be decoded.
     pub fn into_sessions(self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, String> {
         let (mut machine, logs) = self.into_history();
+        let mut decoder = Decoder::default();
         // A parent comes before the groups that its entries make.
         for (group, numbers_lives, entries) in logs {
             let mut numbers_lives = numbers_lives || !machine.divisions.lineage(group).is_empty();
@@ -51,7 +52,7 @@ impl Opening {
                 let (term, index) = (entry.term, entry.index);
                 match &entry.content {
                     Content::Command(payload) => {
-                        let command = decode(payload)?;
+                        let (command, _) = decoder.decode(payload)?;
                         numbers_lives |= command.numbers_lives();
                         machine.apply(Place { group, term, index, numbers_lives }, command);
                     }
@@ -137,8 +138,12 @@ impl<'a> StoredSession<'a> {
     }
 
     /// The events that only the log holds, and the seq of the first.
-    pub fn recent(&self) -> (Seq, impl Iterator<Item = &'a Bytes> + use<'a>) {
-        (self.session.hot_first(), self.session.hot.iter())
+    pub fn recent(&self) -> (Seq, impl Iterator<Item = Event> + use<'a>) {
+        let session = self.session;
+        let block = move |seq: Seq| (seq <= session.last_seq).then(|| session.hot_block(seq));
+        let blocks =
+            std::iter::successors(block(session.hot_first()), move |it| block(it.last().next()));
+        (session.hot_first(), blocks.flat_map(|block| block.to_events()))
     }
 
     /// Everything but its events, as one part that follows them.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::command::decode;
+use model::command::Decoder;
 use model::doubling::HashRange;
 use model::ids::GroupId;
 use model::limits::OPENED_LOG_SHARE;
@@ -37,6 +37,8 @@ pub struct Opening {
     groups: BTreeMap<GroupId, GroupLog>,
     /// Chunks whose files must exist.
     chunks: BTreeSet<u64>,
+    /// The formats of those whose headers were read.
+    formats: BTreeMap<u64, chunk::Format>,
     /// Bytes of commands that are held in memory.
     command_bytes: u64,
 }
@@ -71,7 +73,15 @@ impl Opening {
         let groups = groups.map(fresh).collect();
         let mut machine = Machine::new(options.placement, !options.cluster.is_alone());
         machine.sessions.index_later();
-        Opening { machine, head: None, groups, chunks: BTreeSet::new(), command_bytes: 0, options }
+        Opening {
+            machine,
+            head: None,
+            groups,
+            chunks: BTreeSet::new(),
+            formats: BTreeMap::new(),
+            command_bytes: 0,
+            options,
+        }
     }
 
     /// The log of a group; `None` if this shard cannot have the group.
@@ -159,6 +169,10 @@ impl Opening {
         self.head.as_ref().map(|head| head.floor)
     }
 
+    pub(crate) fn note_format(&mut self, chunk: u64, format: chunk::Format) {
+        self.formats.insert(chunk, format);
+    }
+
     /// Chunks whose files must exist, as far as is known by now.
     pub fn chunks(&self) -> &BTreeSet<u64> {
         &self.chunks
@@ -222,7 +236,7 @@ impl Opening {
         if payload.is_empty() {
             return Ok(Content::NoOp);
         }
-        decode(payload)?;
+        Decoder::check(payload)?;
         let bytes = u32::try_from(payload.len()).expect("a record has less than 4 GiB");
         self.command_bytes += u64::from(bytes);
         if self.options.hot_bytes_max / OPENED_LOG_SHARE < self.command_bytes {
@@ -361,7 +375,10 @@ impl Opening {
             }
             groups.push(open_group(&self.options, id, log, entries, exists));
         }
-        let (number, chunks) = (self.head.as_ref().map(|head| head.number), self.chunks);
+        let number = self.head.as_ref().map(|head| head.number);
+        // Rewriting is harmless for a chunk of any format.
+        let format = |chunk| self.formats.get(&chunk).copied().unwrap_or(chunk::Format::Plain);
+        let chunks = self.chunks.iter().map(|chunk| (*chunk, format(*chunk))).collect();
         // No file number is reused: a record that refers to the first file may still be in flight
         // to the log.
         let newest = files.iter().map(|name| name.number()).max().unwrap_or(0);

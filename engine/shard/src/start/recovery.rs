@@ -157,7 +157,7 @@ pub fn read<F: Files>(
         let name = FileName::Snapshot(number);
         let chunks = opening.snapshot(number, &whole(files, name)?);
         for chunk in chunks.map_err(|what| files.damaged(name, &what))? {
-            open_chunk(files, identity, chunk)?;
+            open_chunk(files, identity, chunk, &mut opening)?;
         }
     }
     Ok(Read { opening, recovered, others, counts: (numbers.len(), records) })
@@ -230,7 +230,7 @@ fn load_checkpoint<F: Files>(
     see(Seen::Checkpoint(head));
     let newest_chunk = head.newest_chunk;
     for number in opening.chunks().clone() {
-        let trailer = open_chunk(files, identity, number)?;
+        let trailer = open_chunk(files, identity, number, opening)?;
         if newest_chunk != Some(number) {
             continue;
         }
@@ -249,13 +249,14 @@ fn open_chunk<F: Files>(
     files: &F,
     identity: LogIdentity,
     number: u64,
+    opening: &mut Opening,
 ) -> Result<Trailer, F::Error> {
     const TRAILER_BYTES: u64 = chunk::TRAILER_BYTES as u64;
     let name = FileName::Chunk(number);
     let damaged = |what: &str| files.damaged(name, what);
     let length = files.length(name)?;
     let head = files.read(name, 0..BLOCK_BYTES as u64)?;
-    chunk::read_header(&head, identity, number).map_err(damaged)?;
+    opening.note_format(number, chunk::read_header(&head, identity, number).map_err(damaged)?);
     let tail = files.read(name, length.saturating_sub(TRAILER_BYTES)..length)?;
     let trailer = chunk::read_trailer(&tail).map_err(damaged)?;
     if length < trailer.offset.saturating_add(trailer.bytes) {

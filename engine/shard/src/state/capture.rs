@@ -45,6 +45,7 @@ impl Capture {
         put_session(&mut self.frames, id, session, &session.extents);
         self.sessions += 1;
         if session.hot_first() <= session.last_seq {
+            session.seal();
             let id = SessionId::new(id).expect("a stored id is not empty");
             let (first, last) = (session.hot_first(), session.last_seq);
             self.runs.push_back(Run { id, slot, first, last });

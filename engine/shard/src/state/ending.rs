@@ -21,7 +21,7 @@ use crate::state::context::Context;
 use crate::state::ending::deletions::{Key, Record};
 use crate::state::forks::Role;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Extent, Session, event_cost};
+use crate::state::session::{Extent, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::Slot;
 
@@ -150,7 +150,7 @@ impl Machine {
                 slots.remove(place.expect("a group has the slots of its sessions"));
             }
             let (id, session) = self.sessions.free(*slot);
-            self.hot_bytes -= session.hot.iter().map(event_cost).sum::<u64>();
+            self.hot_bytes.release(&session);
             self.context_bytes -= session.context().map_or(0, Context::bytes);
             self.session_bytes -= fixed_bytes(id.as_str());
             self.session_bytes -= session.counted_bytes;

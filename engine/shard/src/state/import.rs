@@ -3,7 +3,6 @@
 
 mod restore;
 
-use bytes::Bytes;
 use model::command::{ArchivedMarkArchived, ArchivedMoveTenant};
 use model::error::Code;
 use model::history::{Import, ImportedDedupe};
@@ -11,7 +10,7 @@ use model::ids::{GroupId, Micros, Seq, SessionId};
 
 use crate::state::context::Context;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{DedupeEntry, DedupeTable, Session, event_cost};
+use crate::state::session::{DedupeEntry, DedupeTable, Session};
 use crate::state::sessions::Slot;
 
 impl Machine {
@@ -54,13 +53,7 @@ impl Machine {
                 session.set_context(Context::imported(kind, context));
             }
         }
-        let mut hot_bytes = 0;
-        for event in &part.events {
-            let json = Bytes::copy_from_slice(event.as_bytes());
-            hot_bytes += event_cost(&json);
-            session.last_seq = session.last_seq.next();
-            session.hot.push_back(json);
-        }
+        part.events.iter().for_each(|event| session.push_json(event.as_bytes()));
         session.last_at = session.last_at.max(Micros(part.last_at));
         fill(&mut session.producers, &part.producers);
         fill(&mut session.keys, &part.keys);
@@ -72,7 +65,6 @@ impl Machine {
         }
         session.extras_mut().importing = !part.is_last;
         let held = session.context().map_or(0, Context::bytes);
-        self.hot_bytes += hot_bytes;
         self.context_bytes = self.context_bytes - held_before + held;
         self.note_events(id, slot);
         match &part.made {

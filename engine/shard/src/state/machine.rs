@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use model::api::Appended;
 use model::command::{
     ArchivedAppend, ArchivedCommand, ArchivedDedupe, ArchivedPatch, ArchivedTitleChange, Create,
@@ -32,7 +31,8 @@ use crate::state::ending::leftovers::Leftovers;
 use crate::state::ending::unerased::Unerased;
 use crate::state::forks::Forks;
 use crate::state::forks::keepers::id_is_not_free;
-use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session, event_cost};
+use crate::state::hot::HotBytes;
+use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
@@ -48,8 +48,7 @@ pub(crate) struct Machine {
     pub(crate) divisions: Divisions,
     /// Whether other nodes may ask what became of an append.
     pub(crate) is_shared: bool,
-    /// Bytes of events in memory.
-    pub(crate) hot_bytes: u64,
+    pub(crate) hot_bytes: HotBytes,
     /// Bytes that contexts and conversations hold beside their events.
     pub(crate) context_bytes: u64,
     /// Bytes that sessions hold beside their events; see `session_budget`.
@@ -313,7 +312,7 @@ impl Machine {
         assert!(self.capture.number() == 0, "no flush looks at sessions that are replaced");
         let sent = self.frames.values().any(|frames| frames.group() == session.group);
         assert!(!sent, "no snapshot is made of sessions that are replaced");
-        assert!(session.hot.is_empty(), "what is taken over is on disk");
+        assert!(session.hot.is_none(), "what is taken over is on disk");
         let found = self.sessions.find(id.as_str());
         let Some(slot) = found.filter(|slot| self.sessions.get(*slot).life == session.life) else {
             assert!(found.is_none(), "another life of the id was removed");
@@ -327,7 +326,7 @@ impl Machine {
         assert!(known.group == session.group, "a group takes its range before its sessions");
         session.tails = std::mem::take(&mut known.tails);
         (session.counted_bytes, session.born) = (known.counted_bytes, known.born);
-        self.hot_bytes -= known.hot.iter().map(event_cost).sum::<u64>();
+        self.hot_bytes.release(known);
         self.context_bytes -= known.context().map_or(0, Context::bytes);
         self.context_bytes += session.context().map_or(0, Context::bytes);
         *known = session;
@@ -355,10 +354,8 @@ impl Machine {
             Ok(Decision::Deduped(seq)) => Applied::Appended(slot, session.appended(seq, true)),
             Ok(Decision::Append(seq)) => {
                 let at = later(session.last_at, append.at.to_native());
-                let json = event_json(seq.0, &append.fragment, &at.to_string());
-                self.hot_bytes += event_cost(&json);
                 let session = self.change(id, slot);
-                session.push(&attempt, at, json);
+                session.push(&attempt, at, &append.fragment);
                 let (appended, group) = (session.appended(seq, false), session.group);
                 self.note_events(id, slot);
                 if matches!(append.dedupe, ArchivedDedupe::Nothing) {
@@ -426,14 +423,6 @@ pub(crate) fn attempt(
 /// times that clients see never go back.
 pub(crate) fn later(known: Micros, at: u64) -> Micros {
     known.max(Micros(at))
-}
-
-/// The event's JSON for clients: built once and shared by all readers. `at` is the text of its
-/// time.
-pub(crate) fn event_json(seq: u64, fragment: &str, at: &str) -> Bytes {
-    let mut number = itoa::Buffer::new();
-    let pieces = ["{\"seq\":", number.format(seq), ",", fragment, ",\"inserted_at\":\"", at, "\"}"];
-    Bytes::from(pieces.concat())
 }
 
 /// The answer to a request whose entry may or may not be committed later.

@@ -6,10 +6,7 @@
 //!              `extents`, one per range          `hot`
 //! ```
 
-use std::collections::VecDeque;
-
-use bytes::Bytes;
-use model::api::{Appended, Event, Gap, GapReason, SessionRow};
+use model::api::{Appended, Gap, GapReason, SessionRow};
 use model::command::Principal;
 use model::context::Kind;
 use model::error::{Code, Refusal};
@@ -25,6 +22,7 @@ use model::run::RunId;
 use crate::effect::TailId;
 use crate::state::context::Context;
 use crate::state::extras::Extras;
+use crate::state::hot::Hot;
 use crate::state::session_budget::OVERHEAD;
 
 /// A session of this shard.
@@ -62,7 +60,7 @@ pub struct Session {
     /// Idempotency keys of appends without a producer.
     pub keys: DedupeTable,
     /// Events in memory, `[hot_first, last_seq]`.
-    pub(crate) hot: VecDeque<Bytes>,
+    pub(crate) hot: Option<Box<Hot>>,
     /// Where the earlier events are, in seq order.
     pub extents: Vec<Extent>,
     /// Tails that follow the session on this node.
@@ -182,7 +180,7 @@ impl Session {
             archived_seq: Seq(0),
             producers: DedupeTable::new(PRODUCERS_PER_SESSION),
             keys: DedupeTable::new(IDEMPOTENCY_KEYS_PER_SESSION),
-            hot: VecDeque::new(),
+            hot: None,
             extents: Vec::new(),
             tails: Vec::new(),
             captured: 0,
@@ -433,12 +431,11 @@ impl Session {
     }
 
     /// Appends the event that [`Self::decide`] accepted.
-    pub fn push(&mut self, attempt: &Attempt<'_>, at: Micros, json: Bytes) {
+    pub fn push(&mut self, attempt: &Attempt<'_>, at: Micros, fragment: &str) {
         let seq = self.last_seq.next();
         assert!(self.last_at <= at, "time does not run backward within a session");
-        self.last_seq = seq;
         self.last_at = at;
-        self.hot.push_back(json);
+        self.push_fragment(fragment.as_bytes(), at);
         let memory = |counter| DedupeEntry { counter, seq, fingerprint: attempt.fingerprint };
         match attempt.dedupe {
             AttemptDedupe::Producer(id, counter) => match attempt.run {
@@ -462,13 +459,6 @@ impl Session {
         Appended { seq, last_seq: self.last_seq, deduped, archived_seq: self.archived_seq }
     }
 
-    /// The seq of the first event in memory; `last_seq + 1` if there is none.
-    pub fn hot_first(&self) -> Seq {
-        let count = u64::try_from(self.hot.len()).expect("a length");
-        assert!(count <= self.last_seq.0, "memory holds no event that was not appended");
-        Seq(self.last_seq.0 - count + 1)
-    }
-
     /// The gap that a reader must know of if events after its cursor are missing.
     pub fn gap(&self, cursor: Seq) -> Option<Gap> {
         let stored = self.extents.first().map_or(self.hot_first(), |extent| extent.first);
@@ -481,27 +471,6 @@ impl Session {
             return None;
         };
         Some(Gap { reason, from: cursor, next, archived_seq: self.archived_seq, earliest })
-    }
-
-    /// The event at `seq`, if it is in memory.
-    pub fn hot_event(&self, seq: Seq) -> Option<Event> {
-        let offset = seq.0.checked_sub(self.hot_first().0)?;
-        let json = self.hot.get(usize::try_from(offset).ok()?)?;
-        Some(Event { seq, json: json.clone() })
-    }
-
-    /// Drops events up to `last` from memory. They must be readable elsewhere. Returns their bytes.
-    pub fn evict(&mut self, last: Seq) -> u64 {
-        assert!(last <= self.last_seq);
-        let mut freed = 0;
-        while self.hot_first() <= last {
-            let json = self.hot.pop_front().expect("hot_first is in memory");
-            freed += event_cost(&json);
-        }
-        if self.hot.is_empty() {
-            self.hot = VecDeque::new();
-        }
-        freed
     }
 
     /// The `seq` up to which this archive has all events. The progress of another archive does not
@@ -561,12 +530,6 @@ impl Session {
         let place = behind.checked_sub(1)?;
         Some((self.extents[place], Seq(self.end_of(place).0 - 1)))
     }
-}
-
-/// Bytes of memory for an event: its JSON, its handle and the allocator's overhead.
-pub fn event_cost(json: &Bytes) -> u64 {
-    const OVERHEAD: u64 = 64;
-    OVERHEAD + u64::try_from(json.len()).expect("a length")
 }
 
 /// The latest append of one producer or one key.

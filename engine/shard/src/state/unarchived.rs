@@ -101,6 +101,7 @@ const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
 
 impl Machine {
     pub(crate) fn note_events(&mut self, id: &str, slot: Slot) {
+        self.hot_bytes.recount(self.sessions.get_mut(slot));
         if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
             archiving.count_events(slot, self.sessions.get(slot));
         }

@@ -321,7 +321,7 @@ impl World {
         for turn in 0.. {
             assert!(turn < 20_000, "a shard comes to rest: {:?}", self.shard.gauges());
             self.shard.settle(self.now, &mut effects);
-            self.hot_bytes_peak = self.hot_bytes_peak.max(self.shard.machine.hot_bytes);
+            self.hot_bytes_peak = self.hot_bytes_peak.max(self.shard.machine.hot_bytes.held);
             let quiet = effects.is_empty();
             for effect in &effects {
                 if let Effect::Disk(DiskOp::LogWrite(_)) = effect {

@@ -18,13 +18,16 @@ use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
 use model::json::may_be_object;
 use model::limits::{
-    BATCH_EVENTS_MAX, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
-    PAGE_LIMIT_MAX,
+    BATCH_EVENTS_MAX, BLOCKS_PER_REPLY, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX,
+    LIST_LIMIT_MAX, PAGE_LIMIT_MAX,
 };
+use model::packed::Block;
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use rkyv::with::{InlineAsBox, Map};
 use rkyv::{Archive, Serialize};
+
+use super::blocks::{WireBlock, block};
 
 /// The size of a session's row in protocol 3.
 const RETIRED_ROW_BYTES: usize = 82;
@@ -63,6 +66,11 @@ pub(crate) enum WireReply<'a> {
     Stream(StreamReply),
     /// Protocol 5.
     StreamOfLife(StreamReply, Micros),
+    /// Protocol 5.
+    Blocks {
+        blocks: Vec<WireBlock<'a>>,
+        last_seq: Seq,
+    },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -112,6 +120,10 @@ impl<'a> WireReply<'a> {
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
             }
+            Reply::Blocks { blocks, last_seq } => WireReply::Blocks {
+                blocks: blocks.iter().map(Into::into).collect(),
+                last_seq: *last_seq,
+            },
             Reply::Refused(refusal) => WireReply::Refused((&**refusal).into()),
             Reply::NotLeader { leader } => WireReply::NotLeader { leader: *leader },
             Reply::Groups(rows) => WireReply::Groups(rows),
@@ -191,6 +203,13 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
                 return None;
             }
             Reply::Events { events, last_seq }
+        }
+        W::Blocks { blocks, last_seq } => {
+            let blocks: Vec<Block> = blocks.iter().map(block).collect::<Option<_>>()?;
+            let is_sound = blocks.len() <= BLOCKS_PER_REPLY as usize
+                && blocks.windows(2).all(|pair| pair[0].last().next() == pair[1].first())
+                && blocks.last().is_none_or(|block| block.last() <= owned(last_seq));
+            is_sound.then(|| Reply::Blocks { blocks, last_seq: owned(last_seq) })?
         }
         W::Refused(wire) => Reply::Refused(Box::new(refusal(wire)?)),
         W::NotLeader { leader } => Reply::NotLeader { leader: owned(leader) },

@@ -6,10 +6,11 @@
 //! protocol. Protocol 5 only adds variants, and nodes of protocol 4 are not sent those.
 
 use model::api::Follow;
-use model::ask::Ask;
+use model::ask::{Ask, What};
 use model::cluster::PROTOCOL_5;
-use model::command::owned;
+use model::command::{Encoder, owned, unpack};
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
+use model::fence::Fence;
 use model::ids::Micros;
 use model::limits::{
     LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
@@ -78,6 +79,15 @@ enum WireMessage<'a> {
         ask: &'a Ask,
         created_at: Micros,
     },
+    /// Protocol 5: an append, with its command as the log has it.
+    PackedAsk {
+        ticket: u64,
+        #[rkyv(with = Inline)]
+        fence: &'a Option<Box<Fence>>,
+        is_retry: bool,
+        created_at: Option<Micros>,
+        command: Box<[u8]>,
+    },
 }
 
 /// Appends messages to a vector, as one archive in the format of a peer protocol.
@@ -86,7 +96,11 @@ enum WireMessage<'a> {
 /// If there are no messages, or if the seqs of events are not consecutive.
 pub(crate) fn encode(protocol: u16, messages: &[ClientMessage], out: &mut Vec<u8>) {
     assert!(!messages.is_empty(), "a batch says something");
-    let wire = |message| WireMessage::new(protocol, message);
+    let mut encoder = (PROTOCOL_5 <= protocol).then(Encoder::default);
+    let wire = |message| {
+        let packed = encoder.as_mut().and_then(|encoder| WireMessage::packed(message, encoder));
+        packed.unwrap_or_else(|| WireMessage::new(protocol, message))
+    };
     let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
@@ -129,6 +143,14 @@ fn is_sound(message: &ClientMessage) -> bool {
 }
 
 impl<'a> WireMessage<'a> {
+    fn packed(message: &'a ClientMessage, encoder: &mut Encoder) -> Option<WireMessage<'a>> {
+        let ClientMessage::ToShard(ToShard::Ask { ticket, ask }) = message else { return None };
+        let Ask { fence, what: What::Do(command), is_retry, created_at } = ask else { return None };
+        let (command, is_retry, created_at) =
+            (encoder.packed(command)?.into(), *is_retry, *created_at);
+        Some(WireMessage::PackedAsk { ticket: ticket.0, fence, is_retry, created_at, command })
+    }
+
     fn new(protocol: u16, message: &'a ClientMessage) -> WireMessage<'a> {
         match message {
             ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => match ask.created_at {
@@ -161,6 +183,11 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
         W::Ask { ticket, ask } => asked(ticket.to_native(), owned(ask)),
         W::AskOfLife { ticket, ask, created_at } => {
             asked(ticket.to_native(), owned::<Ask>(&**ask).of_life(owned(created_at)))
+        }
+        W::PackedAsk { ticket, fence, is_retry, created_at, command } => {
+            let (what, is_retry) = (What::Do(unpack(command).ok()??), *is_retry);
+            let ask = Ask { fence: owned(fence), what, is_retry, created_at: owned(created_at) };
+            asked(ticket.to_native(), ask)
         }
         W::Open { tail, what } => opened(tail.to_native(), owned(what)),
         W::Credit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),

@@ -4,7 +4,9 @@
 use model::api::{EventsPage, Follow, GroupsPage, List, Watch};
 use model::ask::{Ask, ContextQuery, Query, What};
 use model::ids::SessionId;
-use model::limits::{GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
+use model::limits::{
+    BLOCKS_PER_REPLY, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_LIMIT_MAX,
+};
 
 pub(crate) fn is_sound(ask: &Ask) -> bool {
     let is_sound = match &ask.what {
@@ -34,6 +36,7 @@ fn is_query(query: &Query) -> bool {
         Query::Session(_) | Query::Deletion(..) | Query::Sharers(_) => true,
         Query::Events(EventsPage { limit, .. }) => is_page(*limit),
         Query::EventsBefore(page) => is_page(page.limit),
+        Query::Blocks(page) => (1..=BLOCKS_PER_REPLY).contains(&page.limit),
         Query::Context(ContextQuery::Record(..) | ContextQuery::Window(_)) => true,
         Query::Context(ContextQuery::Messages(_, page)) => is_page(page.limit),
         Query::Context(ContextQuery::Newest(_, page)) => is_page(page.limit),

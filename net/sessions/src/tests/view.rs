@@ -6,7 +6,7 @@ use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 
-use crate::view::{Selection, View};
+use crate::view::{End, Selection, View};
 
 fn read(query: &str) -> Result<View, Code> {
     let params = params::decode(query).unwrap();
@@ -27,9 +27,9 @@ fn lines(events: &[Event]) -> String {
 fn check(query: &str, members: &[&str], expected: &Expect) {
     let view = read(query).unwrap();
     let mut forward = Selection::new(&view);
-    events(members).into_iter().for_each(|event| forward.push_back(event));
+    events(members).into_iter().for_each(|event| forward.push(event, End::Back));
     let mut backward = Selection::new(&view);
-    events(members).into_iter().rev().for_each(|event| backward.push_front(event));
+    events(members).into_iter().rev().for_each(|event| backward.push(event, End::Front));
     let shown = forward.into_events();
     expected.assert_eq(&lines(&shown));
     assert_eq!(backward.into_events(), shown, "whichever end a page is read from");

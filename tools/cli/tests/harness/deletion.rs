@@ -27,7 +27,7 @@ impl Api {
     }
 }
 
-/// Whether a text is in any file below a directory.
+/// Whether a text is in any file below a directory, packed or not.
 pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
     fs::read_dir(directory).unwrap().map(Result::unwrap).any(|entry| {
         if entry.path().is_dir() {
@@ -35,6 +35,6 @@ pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
         }
         // A file may be replaced meanwhile.
         let bytes = fs::read(entry.path()).unwrap_or_default();
-        memchr::memmem::find(&bytes, text.as_bytes()).is_some()
+        histories::stored_text::find(&bytes, text).is_some()
     })
 }

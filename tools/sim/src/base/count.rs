@@ -112,6 +112,7 @@ names! {
         EvictionRefused "block kept since the archive differs",
         CreatedInFormat4 "creation replicated in format 4",
         CreatedInOlderFormat "creation replicated in an older format",
+        PackedCommand "append replicated with its events packed",
         SessionDeleted "session deleted",
         SessionForked "session forked",
         ErasedBytes "bytes of deleted events overwritten",

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use model::command::{ArchivedCommand as C, decode};
+use model::command::{ArchivedCommand as C, decode, unpack};
 use model::limits::BLOCK_BYTES;
 use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
 use shard::effect::LogWrite;
@@ -32,6 +32,7 @@ pub(crate) fn said(
                     match decode(payload) {
                         Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
                         Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
+                        Err(_) if unpack(payload).is_ok() => counters.reach(Reached::PackedCommand),
                         Ok(_) | Err(_) => {}
                     }
                 }

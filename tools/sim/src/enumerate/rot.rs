@@ -15,6 +15,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use model::limits::BLOCK_BYTES;
+use model::packed::Decompressor;
 use shard::checkpoint::Reader;
 use shard::chunk;
 use shard::effect::{FileName, SegmentNumber};
@@ -422,7 +423,8 @@ impl DamagedFiles {
             let begin = usize::try_from(extent.offset).expect("a place in memory");
             let block = begin..begin + extent.bytes as usize;
             let read = |file: &[u8]| match file.get(block.clone()) {
-                Some(bytes) => chunk::read_block(bytes, identity.shard.0, session, *extent),
+                Some(bytes) => chunk::read_block(bytes, identity.shard.0, session, *extent)
+                    .and_then(|block| block.checked(&mut Decompressor::default())),
                 None => Err("end of file"),
             };
             match read(&bytes) {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use histories::history::stored;
-use model::command::{ArchivedCommand, ArchivedDedupe, decode};
+use model::command::{ArchivedCommand, ArchivedDedupe, Decoder};
 use model::ids::Placement;
 use raft::{Body, Content, Entry, Index, NodeId, Term};
 use shard::peer::PeerMessage;
@@ -92,7 +92,8 @@ impl Truth {
         for (group, chain) in &self.chains {
             for entry in &chain.entries {
                 let Content::Command(payload) = &entry.content else { continue };
-                let command = decode(payload).expect("a command that was committed");
+                let mut decoder = Decoder::default();
+                let (command, _) = decoder.decode(payload).expect("a command that was committed");
                 let session = command.session().to_owned();
                 let home = Placement::new(size.groups, 1).founding_group(&session);
                 assert_eq!(home.0, *group, "a command is in its session's group");

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use histories::stored_text;
 use model::limits::BLOCK_BYTES;
 use shard::aligned::AlignedBuffer;
 use shard::chunk::erase_blocks;
@@ -160,7 +161,7 @@ impl Disk {
         self.files.named.values().map(|bytes| bytes.len() as u64).sum()
     }
 
-    /// Files that have a text, each with what stands there.
+    /// Files that have a text, packed or not, each with what stands there.
     pub(crate) fn files_with(&self, text: &str) -> Vec<(FileName, String)> {
         let Files { segments, named, unnamed, .. } = &self.files;
         let segments = segments.iter().map(|(number, bytes)| (FileName::Segment(*number), bytes));
@@ -168,8 +169,8 @@ impl Disk {
         segments
             .chain(files)
             .filter_map(|(name, bytes)| {
-                let place = bytes.windows(text.len()).position(|part| part == text.as_bytes())?;
-                let found = &bytes[place..bytes.len().min(place + text.len() + SHOWN_BYTES)];
+                let found = stored_text::find(bytes, text)?;
+                let found = &found[..found.len().min(text.len() + SHOWN_BYTES)];
                 Some((name, String::from_utf8_lossy(found).into_owned()))
             })
             .collect()

@@ -61,7 +61,7 @@ impl Shard {
         let progress = progress(session);
         let notice = match &change.action {
             ArchivedAction::Append(_) => {
-                let event = session.hot_event(session.last_seq).expect("it was just appended");
+                let event = session.hot_events(session.last_seq..=session.last_seq, 0).remove(0);
                 let json = std::str::from_utf8(&event.json).expect("an event is JSON");
                 Notice::Added(event.seq, json.into())
             }

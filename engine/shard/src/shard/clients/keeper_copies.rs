@@ -10,11 +10,11 @@ use model::command::Command;
 use model::fork::KeepShared;
 use model::ids::{Now, Seq, SessionId};
 use model::limits::{KEEPER_COPIES_PER_SHARD, RECORD_BYTES_MAX, SNAPSHOT_PART_BYTES};
+use model::packed::Block;
 use raft::Index;
 
 use crate::files::block_reads::Purpose;
 use crate::files::chunk::Damage;
-use crate::readers::tails::hot_events;
 use crate::shard::Shard;
 use crate::state::forks::Source;
 use crate::state::forks::keepers::NextStep;
@@ -47,8 +47,12 @@ enum Stage {
 }
 
 impl KeeperCopies {
-    pub(crate) fn fetched(&mut self, born: u64, events: Result<Vec<Event>, Damage>) {
+    pub(crate) fn fetched(&mut self, born: u64, block: Result<Block, Damage>) {
         let (_, stage) = self.running.get_mut(&born).expect("a copy waits for its read");
+        let events = block.map(|block| match block {
+            Block::Plain(events) => events,
+            Block::Packed { .. } => block.events(block.seqs(), SNAPSHOT_PART_BYTES),
+        });
         *stage = Stage::Read(events.unwrap_or_default());
     }
 }
@@ -116,7 +120,7 @@ impl Shard {
         };
         let (id, session) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
         if session.hot_first() <= cursor.next() {
-            let events = hot_events(session, cursor.next()..=last, SNAPSHOT_PART_BYTES as u64);
+            let events = session.hot_events(cursor.next()..=last, SNAPSHOT_PART_BYTES);
             return Some(self.propose_step(slot, &events, now));
         }
         let read = Source { id, session, last }.read(Purpose::Keeper(session.born), cursor)?;

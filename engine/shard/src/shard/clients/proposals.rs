@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use model::api::Reply;
 use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
-use model::command::Command;
+use model::command::{Command, Encoder};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
 use raft::NodeId;
-use rkyv::util::AlignedVec;
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
@@ -23,8 +22,7 @@ pub(crate) struct Proposals {
     pub(crate) bytes: usize,
     /// Bytes by which they may make sessions grow beside their events.
     pub(crate) growth: u64,
-    /// The command that is being proposed. Kept for its memory.
-    encoded: AlignedVec,
+    encoder: Encoder,
 }
 
 impl Proposals {
@@ -56,7 +54,8 @@ impl Shard {
     /// Proposes a command, unless there is no room. Room is checked here and never when a command
     /// is applied: replicas must agree on what an entry does.
     pub(crate) fn propose(&mut self, slot: usize, ticket: Ticket, mut command: Command, now: Now) {
-        if !self.all_members_speak(slot, PROTOCOL_5) {
+        let is_upgraded = self.all_members_speak(slot, PROTOCOL_5);
+        if !is_upgraded {
             command = command.into_older_form();
         }
         let (bytes, properties) = (command.bytes(), command.properties());
@@ -80,12 +79,12 @@ impl Shard {
         }
         let at = if command.makes_session() { self.birth(slot, &command, now) } else { now.wall };
         command.set_at(at.0);
-        let encoded = &mut self.proposals.encoded;
-        command.encode(encoded);
-        if RECORD_BYTES_MAX < encoded.len() {
+        let encoder = &mut self.proposals.encoder;
+        let packed = is_upgraded.then(|| encoder.packed(&command).map(Arc::from)).flatten();
+        let payload: Arc<[u8]> = packed.unwrap_or_else(|| encoder.plain(&command).into());
+        if RECORD_BYTES_MAX < payload.len() {
             return self.refuse(ticket, Code::InvalidEvent);
         }
-        let payload: Arc<[u8]> = Arc::from(encoded.as_slice());
         let reserved = Reserved { bytes, growth };
         if let Err(not) = self.groups[slot].propose(payload, ticket, reserved, safety) {
             let leader = not.leader.map(|id| MemberId(id.0));
@@ -104,8 +103,7 @@ impl Shard {
             return;
         }
         command.set_at(now.wall.0);
-        command.encode(&mut self.proposals.encoded);
-        let payload: Arc<[u8]> = Arc::from(self.proposals.encoded.as_slice());
+        let payload: Arc<[u8]> = self.proposals.encoder.plain(&command).into();
         if self.groups[slot].node.propose(payload).is_ok() {
             self.note_ending(slot, &command);
             self.wake(slot);
@@ -142,7 +140,7 @@ impl Shard {
 
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let pending = self.proposals.bytes + bytes;
-        let hot_bytes = self.machine.hot_bytes;
+        let hot_bytes = self.machine.hot_bytes.held;
         // A single request may exceed the limit. Otherwise a large event would be refused for ever.
         let fits = hot_bytes + pending as u64 <= self.options.hot_bytes_max
             || (self.proposals.is_empty() && hot_bytes < self.options.hot_bytes_max);

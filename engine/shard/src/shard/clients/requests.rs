@@ -19,6 +19,7 @@ use raft::NodeId;
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 use crate::effect::{TailId, Ticket};
+use crate::readers::block_pages::BlockPages;
 use crate::readers::pages::{Lists, Pages};
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, Read};
@@ -38,6 +39,7 @@ pub(crate) struct Queries {
     /// Identifies the next heartbeat round for reads.
     next_round: u64,
     pub(crate) pages: Pages,
+    pub(crate) block_pages: BlockPages,
     pub(crate) lists: Lists,
     /// Requests of archivers for events that are not archived.
     archivers: VecDeque<(Ticket, Unarchived)>,
@@ -50,6 +52,7 @@ impl Queries {
             gathering: Vec::new(),
             next_round: first_round,
             pages: Pages::default(),
+            block_pages: BlockPages::default(),
             lists: Lists::default(),
             archivers: VecDeque::new(),
         }
@@ -423,6 +426,13 @@ impl Shard {
                     } else {
                         self.queries.pages.open(ticket, page, &self.machine, &mut self.reads)
                     }
+                }
+                None => Some(Refusal::from(Code::SessionNotFound).into()),
+            },
+            Query::Blocks(page) => match self.machine.find(page.session.as_str(), None) {
+                Some(place) => {
+                    let pages = &mut self.queries.block_pages;
+                    pages.open((ticket, page), (&self.machine, place), &mut self.reads)
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },

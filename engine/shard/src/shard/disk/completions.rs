@@ -1,7 +1,7 @@
 //! Completions of the disk.
 
-use model::api::Event;
 use model::ids::Now;
+use model::packed::Block;
 
 use crate::effect::{Completion, NoSpace};
 use crate::files::block_reads::Purpose;
@@ -64,12 +64,18 @@ impl Shard {
     }
 
     /// Gives a reader its events, or the error of their read.
-    pub(crate) fn fetched(&mut self, purpose: Purpose, events: Result<Vec<Event>, Damage>) {
+    pub(crate) fn fetched(&mut self, purpose: Purpose, events: Result<Block, Damage>) {
         match purpose {
-            Purpose::Tail(tail) => self.tails.fetched(tail, events, &mut self.machine),
+            Purpose::Tail(tail) => {
+                self.tails.fetched(tail, events, &mut self.machine, &mut self.reads)
+            }
             Purpose::Page(ticket) => {
                 let reads = &mut self.reads;
                 let reply = self.queries.pages.fetched(ticket, events, &self.machine, reads);
+                self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
+            }
+            Purpose::Blocks(ticket, part) => {
+                let reply = self.queries.block_pages.fetched((ticket, part), events);
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
             Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),

@@ -214,6 +214,7 @@ impl Shard {
             return;
         }
         for slot in self.machine.free_deleted() {
+            self.reads.kept.clear();
             self.tails.forget(slot);
             self.eviction.forget(slot);
             self.turn.more_work = true;

@@ -12,17 +12,24 @@
 //! 5. The next checkpoint no longer names the chunks. When it is durable, they are removed.
 //!
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
+//!
+//! The same steps *repack* the plain chunks of earlier releases, once packs may be written: no
+//! event leaves, and adjacent blocks of a session become one pack.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::Event;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
-use model::limits::{EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS};
+use model::limits::{
+    EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS, PACK_EVENTS_MAX,
+    READS_IN_FLIGHT_MAX,
+};
+use model::packed::Block;
 
 use crate::effect::{ArchiveCompare, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
-use crate::files::chunk::Damage;
+use crate::files::chunk::{Damage, Format};
 use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_writer::FileWriter;
 use crate::files::flush::Flush;
@@ -37,6 +44,15 @@ const MOVES_PER_TURN: usize = 4096;
 /// A chunk is emptied if at least this fraction of it can leave, as a divisor: the rest must be
 /// rewritten.
 const LEAVING_SHARE: u64 = 4;
+/// Monotonic microseconds between two reads of blocks for repacking. That is about 100 MB a second,
+/// and leaves core and disk to the clients.
+const REPACK_PAUSE_MICROS: u64 = 10_000;
+/// Monotonic microseconds for which the node counts as above its bound after an order.
+const ORDER_MICROS: u64 = 60_000_000;
+/// Blocks that repacking reads at once. Those of short sessions are small.
+const REPACK_BLOCKS_MAX: usize = 2 * READS_IN_FLIGHT_MAX;
+/// Bytes of blocks after which no more are read at once.
+const READ_BYTES: u32 = 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
@@ -50,6 +66,10 @@ pub(crate) struct Eviction {
     emptied: Vec<u64>,
     /// When the next survey may begin, after one that found nothing to evict.
     backoff_until: u64,
+    /// The same after a repacking that did not succeed.
+    repack_at: u64,
+    /// Until when the node counts as above its bound.
+    wanted_until: u64,
     /// Sessions of which the archive has other events. None of their events leave.
     mismatched: BTreeSet<Slot>,
     /// Chunks with a block that cannot be read.
@@ -71,7 +91,10 @@ enum Stage {
 /// How much could leave.
 #[derive(Debug)]
 struct Survey {
-    order: EvictionOrder,
+    /// `None` for repacking.
+    archive: Option<ArchiveId>,
+    /// Bytes to free.
+    bytes: u64,
     cursor: Option<SessionId>,
     shares: BTreeMap<u64, Share>,
 }
@@ -86,17 +109,21 @@ struct Share {
 /// Chunks that are being emptied.
 #[derive(Debug)]
 struct Sweep {
-    archive: ArchiveId,
+    /// `None` for repacking.
+    archive: Option<ArchiveId>,
+    /// When the next blocks may be read.
+    read_at: u64,
     chunks: BTreeSet<u64>,
     cursor: Option<SessionId>,
     /// Whether all sessions were visited to find blocks.
     is_visited: bool,
-    waiting: VecDeque<Block>,
+    waiting: VecDeque<OldBlock>,
     /// Blocks whose reads are in flight, and then those that were read.
-    reading: BTreeMap<u64, Block>,
-    read: Vec<Block>,
-    /// Blocks that the archive compares, of one session each.
-    comparing: BTreeMap<u64, Vec<Block>>,
+    reading: BTreeMap<u64, OldBlock>,
+    read: Vec<OldBlock>,
+    /// Blocks that the archive compares, of one session each, and the bytes of the compared events.
+    comparing: BTreeMap<u64, (Vec<OldBlock>, u64)>,
+    evicted_bytes: u64,
     /// Writes the chunk with the events that stay.
     writer: ChunkWriter,
     /// Sorted by session once all are known.
@@ -115,30 +142,35 @@ enum Step {
 }
 
 #[derive(Debug)]
-struct Block {
+struct OldBlock {
     owner: NumberedLife,
     slot: Slot,
     extent: Extent,
     last: Seq,
     /// The last event that may leave.
     evictable: Seq,
-    events: Vec<Event>,
+    /// `None` until it is read.
+    events: Option<Block>,
 }
 
-impl Block {
-    /// How many of its events may leave, counted from its first one.
-    fn leaving(&self) -> usize {
-        self.events.partition_point(|event| event.seq <= self.evictable)
+impl OldBlock {
+    /// The events that may leave: its first ones.
+    fn leaving(&self) -> Vec<Event> {
+        let events = self.events.as_ref().expect("it was read");
+        events.events(self.extent.first..=self.evictable, usize::MAX)
+    }
+
+    fn count(&self) -> u64 {
+        self.last.0 + 1 - self.extent.first.0
     }
 }
 
-/// A block and the extents that replace it.
+/// Adjacent blocks of a session, and the extents that replace them.
 #[derive(Debug)]
 struct Move {
     slot: Slot,
-    before: Extent,
+    before: Vec<Extent>,
     after: Vec<Extent>,
-    evicted_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -156,7 +188,13 @@ struct Evictable {
 }
 
 impl Evictable {
-    fn new(sessions: &Sessions, slot: Slot, archive: ArchiveId, is_trusted: bool) -> Evictable {
+    fn new(
+        sessions: &Sessions,
+        slot: Slot,
+        archive: Option<ArchiveId>,
+        is_trusted: bool,
+    ) -> Evictable {
+        let Some(archive) = archive else { return Evictable { after: Seq(0), last: Seq(0) } };
         let last = if is_trusted { sessions.get(slot).evictable(archive) } else { Seq(0) };
         Evictable { after: left_to_others(sessions, slot, archive), last }
     }
@@ -174,11 +212,21 @@ impl Evictable {
 
 impl Eviction {
     /// Takes the node's request to free space.
-    pub(crate) fn order(&mut self, order: EvictionOrder) {
+    pub(crate) fn order(&mut self, order: EvictionOrder, now: Now) {
+        self.wanted_until = now.monotonic + ORDER_MICROS;
         // While an eviction is in progress, the measured size does not show how much will be left.
         if matches!(self.stage, Stage::Idle) && self.emptied.is_empty() {
             self.order = Some(order);
         }
+    }
+
+    /// Whether the node was above its bound a short time ago.
+    pub(crate) fn is_wanted(&self, now: Now) -> bool {
+        now.monotonic < self.wanted_until
+    }
+
+    pub(crate) fn is_repacking(&self) -> bool {
+        matches!(&self.stage, Stage::Sweep(sweep) if sweep.archive.is_none())
     }
 
     /// Whether a checkpoint is needed so that files can be removed.
@@ -254,16 +302,18 @@ impl Survey {
         }
     }
 
-    /// The oldest chunks of which enough can leave, until the requested bytes are reached.
-    fn choose(&self, unreadable: &BTreeSet<u64>) -> BTreeSet<u64> {
+    /// The oldest chunks of which enough can leave, until the requested bytes are reached. They
+    /// have at most `bytes_max` bytes, unless there is only one.
+    fn choose(&self, unreadable: &BTreeSet<u64>, bytes_max: u64) -> BTreeSet<u64> {
         let (mut free, mut bytes) = (0, 0);
         let mut chosen = BTreeSet::new();
         for (chunk, share) in &self.shares {
             let all = share.leaving + share.staying;
-            if share.leaving * LEAVING_SHARE < all || unreadable.contains(chunk) {
+            let stays = self.archive.is_some() && share.leaving * LEAVING_SHARE < all;
+            if stays || unreadable.contains(chunk) {
                 continue;
             }
-            if self.order.bytes <= free || (0 < bytes && EVICTION_BYTES_MAX < bytes + all) {
+            if self.bytes <= free || (0 < bytes && bytes_max < bytes + all) {
                 break;
             }
             free += share.leaving;
@@ -278,28 +328,38 @@ impl Sweep {
     fn add(&mut self, (id, slot): (&SessionId, Slot), session: &Session, evictable: Evictable) {
         for (place, extent) in session.extents.iter().enumerate() {
             if self.chunks.contains(&extent.chunk) {
-                self.waiting.push_back(Block {
+                self.waiting.push_back(OldBlock {
                     owner: NumberedLife::new(id.clone(), session.created_at, session.life),
                     slot,
                     extent: *extent,
                     last: Seq(session.end_of(place).0 - 1),
                     evictable: evictable.of(extent),
-                    events: Vec::new(),
+                    events: None,
                 });
             }
         }
     }
 
-    /// Evicts the first events of a block, and writes the others to the new chunk.
-    fn place(&mut self, block: &Block, leaving: usize) {
-        let (leave, stay) = block.events.split_at(leaving);
-        let mut after = Vec::new();
-        if !leave.is_empty() {
-            after.push(Extent::in_archive(block.extent.first, self.archive));
+    /// Writes blocks of one session to the new chunk, in seq order. With an archive, the events
+    /// that may leave are evicted instead.
+    fn place(&mut self, blocks: &[OldBlock], archive: Option<ArchiveId>) {
+        let leaves = |old: &OldBlock| archive.filter(|_| old.extent.first <= old.evictable);
+        let joins = |old: &OldBlock, next: &OldBlock| {
+            old.last.next() == next.extent.first
+                && old.owner == next.owner
+                && leaves(old).or(leaves(next)).is_none()
+        };
+        for adjacent in blocks.chunk_by(joins) {
+            let (old, last) = (&adjacent[0], adjacent[adjacent.len() - 1].last);
+            let left = leaves(old).map(|archive| Extent::in_archive(old.extent.first, archive));
+            let first = if left.is_some() { old.evictable.next() } else { old.extent.first };
+            let staying = |old: &OldBlock| old.events.clone()?.within(first..=last);
+            let staying: Vec<Block> = adjacent.iter().filter_map(staying).collect();
+            let written = self.writer.put(old.owner.session().as_str(), &staying);
+            let before = adjacent.iter().map(|old| old.extent).collect();
+            let after = left.into_iter().chain(written).collect();
+            self.moves.push(Move { slot: old.slot, before, after });
         }
-        after.extend(self.writer.put(block.owner.session().as_str(), stay));
-        let evicted_bytes = leave.iter().map(|event| event.json.len() as u64).sum();
-        self.moves.push(Move { slot: block.slot, before: block.extent, after, evicted_bytes });
     }
 }
 
@@ -321,19 +381,20 @@ fn visit(
     cursor.is_none()
 }
 
-/// Replaces the extents of moved blocks. Both lists are in seq order. A block that is not found was
+/// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found were
 /// replaced meanwhile, by a repair.
 fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
     let mut moves = moves.iter().peekable();
     let before = std::mem::take(extents);
-    extents.reserve(before.len());
-    for extent in before {
-        while moves.next_if(|known| known.before.first < extent.first).is_some() {}
-        match moves.next_if(|known| known.before == extent) {
-            Some(known) => known.after.iter().for_each(|place| place.push_to(extents)),
-            None => extent.push_to(extents),
-        }
+    let mut rest = &before[..];
+    while let Some(extent) = rest.first() {
+        while moves.next_if(|known| known.before[0].first < extent.first).is_some() {}
+        let known = moves.next_if(|known| rest.starts_with(&known.before));
+        let (replaced, after) = known.map_or((1, &rest[..1]), |it| (it.before.len(), &it.after));
+        after.iter().for_each(|place| place.push_to(extents));
+        rest = &rest[replaced..];
     }
+    extents.shrink_to_fit();
 }
 
 impl Shard {
@@ -348,7 +409,7 @@ impl Shard {
         self.eviction.stage = match std::mem::take(&mut self.eviction.stage) {
             Stage::Idle => self.begin_survey(now),
             Stage::Survey(survey) => self.survey(survey, now),
-            Stage::Sweep(sweep) => self.sweep(sweep),
+            Stage::Sweep(sweep) => self.sweep(sweep, now),
             Stage::Check(check) => self.check_chunks(check),
         };
     }
@@ -360,15 +421,40 @@ impl Shard {
         }
         let order = self.eviction.order.take();
         let backs_off = now.monotonic < self.eviction.backoff_until;
-        let Some(order) = order.filter(|_| !backs_off) else { return Stage::Idle };
+        let (archive, bytes) = match order.filter(|_| !backs_off) {
+            Some(order) => (Some(order.archive), order.bytes),
+            None if self.may_repack(now) => (None, u64::MAX),
+            None => return Stage::Idle,
+        };
+        if archive.is_none() {
+            self.eviction.repack_at = now.monotonic + EVICTION_PAUSE_MS * 1_000;
+        }
+        let is_surveyed = |chunk: &u64| {
+            let is_left = self.flush.is_plain(*chunk) && !self.eviction.unreadable.contains(chunk);
+            archive.is_some() || is_left
+        };
+        let chunks = self.flush.chunks().filter(is_surveyed);
+        let shares: BTreeMap<_, _> = chunks.map(|chunk| (chunk, Share::default())).collect();
+        if shares.is_empty() && archive.is_none() {
+            return Stage::Idle;
+        }
         self.turn.more_work = true;
-        let shares = self.flush.chunks().map(|chunk| (chunk, Share::default())).collect();
-        Stage::Survey(Survey { order, cursor: None, shares })
+        Stage::Survey(Survey { archive, bytes, cursor: None, shares })
+    }
+
+    /// A start comes first: it needs the disk for the log.
+    fn may_repack(&self, now: Now) -> bool {
+        0 < self.flush.plain_chunks()
+            && self.chunk_format() == Format::Packed
+            && self.eviction.repack_at <= now.monotonic
+            && self.wal.has_begun()
+            && self.log_reads.is_over()
+            && !self.no_space()
     }
 
     fn survey(&mut self, mut survey: Survey, now: Now) -> Stage {
         self.turn.more_work = true;
-        let (archive, mismatched) = (survey.order.archive, &self.eviction.mismatched);
+        let (archive, mismatched) = (survey.archive, &self.eviction.mismatched);
         let kept = self.options.kept_events;
         let mut cursor = survey.cursor.take();
         let is_last = visit(&self.machine.sessions, &mut cursor, |_, slot, session| {
@@ -382,14 +468,18 @@ impl Shard {
         if !is_last {
             return Stage::Survey(Survey { cursor, ..survey });
         }
-        let chunks = survey.choose(&self.eviction.unreadable);
+        // Each sweep ends with a checkpoint of all sessions, which should be the smaller part.
+        let rewritten = if archive.is_none() { 2 * self.machine.session_bytes } else { 0 };
+        let chunks = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX.max(rewritten));
         if chunks.is_empty() {
             self.eviction.backoff_until = now.monotonic + EVICTION_PAUSE_MS * 1_000;
             return Stage::Idle;
         }
-        let writer = ChunkWriter::new(self.options.identity(), self.flush.take_number());
+        let number = self.flush.take_number();
+        let writer = ChunkWriter::new(self.options.identity(), number, self.chunk_format());
         Stage::Sweep(Box::new(Sweep {
             archive,
+            read_at: 0,
             chunks,
             cursor: None,
             is_visited: false,
@@ -397,22 +487,23 @@ impl Shard {
             reading: BTreeMap::new(),
             read: Vec::new(),
             comparing: BTreeMap::new(),
+            evicted_bytes: 0,
             writer,
             moves: Vec::new(),
             step: Step::Moving,
         }))
     }
 
-    fn sweep(&mut self, mut sweep: Box<Sweep>) -> Stage {
+    fn sweep(&mut self, mut sweep: Box<Sweep>, now: Now) -> Stage {
         if sweep.step == Step::Moving {
-            self.move_blocks(&mut sweep);
+            self.move_blocks(&mut sweep, now);
         }
         sweep.writer.work(&mut self.turn.ops);
         // Both hold extents that were copied earlier.
         let waits = self.flush.is_running() || self.imports.running.is_some();
         if sweep.step == Step::Writing && sweep.writer.is_durable() && !waits {
             // From the next checkpoint on, the chunk must exist.
-            self.flush.adopt_chunk(sweep.writer.number());
+            self.flush.adopt_chunk(sweep.writer.number(), sweep.writer.format());
             sweep.step = Step::Placing;
         }
         if sweep.step == Step::Placing && !waits {
@@ -420,6 +511,8 @@ impl Shard {
             self.place_blocks(&mut sweep);
             self.eviction.saved_by = Some(self.flush.next_number());
             if sweep.moves.is_empty() {
+                self.facts.evicted_bytes += sweep.evicted_bytes;
+                self.eviction.repack_at = 0;
                 return Stage::Check(Check { cursor: None, chunks: sweep.chunks });
             }
         }
@@ -427,7 +520,7 @@ impl Shard {
     }
 
     /// Reads the next blocks. Ends the new chunk after the last.
-    fn move_blocks(&mut self, sweep: &mut Sweep) {
+    fn move_blocks(&mut self, sweep: &mut Sweep, now: Now) {
         if sweep.waiting.is_empty() && !sweep.is_visited {
             self.turn.more_work = true;
             let (mismatched, kept) = (&self.eviction.mismatched, self.options.kept_events);
@@ -444,8 +537,14 @@ impl Shard {
             sweep.cursor = cursor;
         }
         let is_between = sweep.reading.is_empty() && sweep.comparing.is_empty();
+        let (is_due, mut events, mut bytes) = (sweep.read_at <= now.monotonic, 0, 0);
+        let blocks_max = sweep.archive.map_or(REPACK_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
+        // The bound on events keeps their JSON within a few megabytes.
         while is_between
-            && sweep.reading.len() < EVICTION_BLOCKS_MAX
+            && is_due
+            && sweep.reading.len() < blocks_max
+            && events < PACK_EVENTS_MAX as u64
+            && bytes < READ_BYTES
             && !sweep.writer.is_full()
             && let Some(block) = sweep.waiting.pop_front()
         {
@@ -460,10 +559,14 @@ impl Shard {
                 cursor: Seq(block.extent.first.0 - 1),
                 last: block.last,
             });
+            (events, bytes) = (events + block.count(), bytes + block.extent.bytes);
             sweep.reading.insert(number, block);
+            if sweep.archive.is_none() {
+                sweep.read_at = now.monotonic + REPACK_PAUSE_MICROS;
+            }
         }
         if is_between && sweep.is_visited && sweep.waiting.is_empty() && sweep.reading.is_empty() {
-            sweep.moves.sort_unstable_by_key(|known| (known.slot, known.before.first));
+            sweep.moves.sort_unstable_by_key(|known| (known.slot, known.before[0].first));
             sweep.step = Step::Placing;
             if 0 < sweep.writer.blocks() {
                 sweep.writer.end();
@@ -473,19 +576,11 @@ impl Shard {
     }
 
     /// Takes a block that was read, or cannot be read.
-    pub(crate) fn eviction_block_fetched(
-        &mut self,
-        number: u64,
-        events: Result<Vec<Event>, Damage>,
-    ) {
+    pub(crate) fn eviction_block_fetched(&mut self, number: u64, events: Result<Block, Damage>) {
         let Stage::Sweep(sweep) = &mut self.eviction.stage else { return };
-        let Some(mut block) = sweep.reading.remove(&number) else { return };
-        let is_whole = |events: &Vec<Event>| events.last().is_some_and(|it| it.seq == block.last);
-        match events.ok().filter(is_whole) {
-            Some(events) => {
-                block.events = events;
-                sweep.read.push(block);
-            }
+        let Some(block) = sweep.reading.remove(&number) else { return };
+        match events.ok().filter(|events| events.last() == block.last) {
+            Some(events) => sweep.read.push(OldBlock { events: Some(events), ..block }),
             None => {
                 // The next reader of the block starts its repair. The chunk stays until the next
                 // start.
@@ -500,39 +595,40 @@ impl Shard {
     /// Has the archive compare the events that may leave of the blocks that were read.
     fn compare_blocks(&mut self) {
         let Stage::Sweep(sweep) = &mut self.eviction.stage else { return };
-        let mut sessions: BTreeMap<Slot, Vec<Block>> = BTreeMap::new();
+        let mut sessions: BTreeMap<Slot, Vec<OldBlock>> = BTreeMap::new();
         for block in std::mem::take(&mut sweep.read) {
             sessions.entry(block.slot).or_default().push(block);
         }
         for mut blocks in sessions.into_values() {
             blocks.sort_unstable_by_key(|block| block.extent.first);
-            let leaving = blocks.iter().flat_map(|block| &block.events[..block.leaving()]);
-            let events: Vec<Event> = leaving.cloned().collect();
-            if events.is_empty() {
-                blocks.iter().for_each(|block| sweep.place(block, 0));
+            let events: Vec<Event> = blocks.iter().flat_map(OldBlock::leaving).collect();
+            let Some(archive) = sweep.archive.filter(|_| !events.is_empty()) else {
+                sweep.place(&blocks, None);
                 continue;
-            }
+            };
+            let bytes = events.iter().map(|event| event.json.len() as u64).sum();
             self.eviction.newest += 1;
             let number = self.eviction.newest;
             let life = blocks[0].owner.clone();
-            let compare = ArchiveCompare { number, archive: sweep.archive, life, events };
+            let compare = ArchiveCompare { number, archive, life, events };
             self.turn.ops.push(DiskOp::ArchiveCompare(compare));
-            sweep.comparing.insert(number, blocks);
+            sweep.comparing.insert(number, (blocks, bytes));
         }
     }
 
     /// Takes the archive's answer for some blocks.
     pub(crate) fn compared(&mut self, number: u64, outcome: Compared) {
         let Stage::Sweep(sweep) = &mut self.eviction.stage else { return };
-        let Some(blocks) = sweep.comparing.remove(&number) else { return };
+        let Some((blocks, bytes)) = sweep.comparing.remove(&number) else { return };
         match outcome {
             Compared::Same => {
-                blocks.iter().for_each(|block| sweep.place(block, block.leaving()));
+                sweep.evicted_bytes += bytes;
+                sweep.place(&blocks, sweep.archive);
             }
             Compared::Different => {
                 self.facts.evictions_refused += blocks.len() as u64;
                 self.eviction.mismatched.extend(blocks.first().map(|block| block.slot));
-                blocks.iter().for_each(|block| sweep.place(block, 0));
+                sweep.place(&blocks, None);
             }
             Compared::Unavailable => {
                 let file = FileName::Chunk(sweep.writer.number());
@@ -556,7 +652,6 @@ impl Shard {
             if let Some(session) = self.machine.sessions.get_mut_if(slot) {
                 replace(&mut session.extents, &moves);
             }
-            self.facts.evicted_bytes += moves.iter().map(|known| known.evicted_bytes).sum::<u64>();
         }
     }
 
@@ -578,7 +673,11 @@ impl Shard {
         if self.flush.is_running() {
             return Stage::Check(check);
         }
+        let plain = self.flush.plain_chunks();
         self.flush.forget_chunks(&check.chunks);
+        if self.chunk_format() == Format::Packed {
+            self.facts.chunks_repacked += (plain - self.flush.plain_chunks()) as u64;
+        }
         self.eviction.emptied.extend(check.chunks);
         Stage::Idle
     }

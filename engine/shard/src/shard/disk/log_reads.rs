@@ -141,7 +141,7 @@ impl Shard {
         // If the disk has no room for a flush, memory cannot be freed, but the node must still
         // start. Entries that were read before are applied first.
         let is_full = !self.active_groups.behind.is_empty()
-            || (self.options.hot_bytes_max <= self.machine.hot_bytes
+            || (self.options.hot_bytes_max <= self.machine.hot_bytes.held
                 && self.flush.retry_at.is_none());
         let of_groups = reads.groups.iter().filter(|_| !is_full).filter_map(|slot| {
             let committed_only = !reads.urgent.contains(slot);

@@ -68,7 +68,8 @@ impl Shard {
         let since = self.log_writes.stuck_since.unwrap_or(now.monotonic);
         self.log_writes.stuck_since = is_stuck.then_some(since);
         let is_over = is_stuck && LOG_STALL_MS * 1_000 <= now.monotonic.saturating_sub(since);
-        let is_full = !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes;
+        let is_full =
+            !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes.held;
         let is_refused = self.log_writes.segment_retry_at.is_some()
             || (self.flush.retry_at.is_some() && is_full);
         let is_lacking = is_over || is_refused || !self.wal.has_begun();

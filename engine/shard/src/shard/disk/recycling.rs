@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use model::ids::{GroupId, Now};
-use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
+use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT, UNFLUSHED_JSON_BYTES};
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::files::flush::covered;
@@ -59,7 +59,7 @@ impl Shard {
         }
         let retry = self.flush.retry_at.is_none_or(|at| at <= now.monotonic);
         let is_consistent = !self.replaces_sessions() && !self.cleanup.is_running();
-        if !self.flush.is_running() && self.wants_flush() && retry && is_consistent {
+        if !self.flush.is_running() && self.wants_flush(now) && retry && is_consistent {
             let divisions = &self.machine.divisions;
             let groups = self.groups.iter().filter(|group| divisions.exists(group.id));
             let marks: Vec<_> =
@@ -72,7 +72,8 @@ impl Shard {
                 self.turn.ops.extend(self.wal.release(floor));
             }
             let leftovers = self.leftovers_for_checkpoint();
-            self.flush.begin(&mut self.machine, floor, marks, leftovers);
+            let format = self.chunk_format();
+            self.flush.begin(&mut self.machine, floor, marks, leftovers, format);
             self.erasure.needs_flush = false;
             self.recycling.flush_due = false;
             self.dividing.wants_checkpoint = false;
@@ -80,8 +81,11 @@ impl Shard {
         self.turn.more_work |= self.flush.work(&mut self.machine, &mut self.turn.ops);
     }
 
-    fn wants_flush(&self) -> bool {
-        let memory = self.options.hot_bytes_max / 2 <= self.machine.hot_bytes;
+    fn wants_flush(&self, now: Now) -> bool {
+        let (hot, half) = (self.machine.hot_bytes, self.options.hot_bytes_max / 2);
+        // Only events in chunks can be evicted, and packed events take long to fill the memory.
+        let json_max = if self.eviction.is_wanted(now) { half } else { UNFLUSHED_JSON_BYTES };
+        let memory = half <= hot.held || json_max.min(UNFLUSHED_JSON_BYTES) <= hot.json;
         // After a flush that found no room, the next one is tried even if it is not due yet. Only a
         // complete flush shows that there is room, since an incomplete one removes what it has
         // written.

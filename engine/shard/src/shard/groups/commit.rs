@@ -2,7 +2,7 @@
 //! entries to apply to the sessions.
 
 use model::api::{Activity, Reply, SessionChange, SessionRow, TailEnd};
-use model::command::{ArchivedAppendBatch, ArchivedCommand, decode};
+use model::command::{ArchivedAppendBatch, ArchivedCommand, Decoder, decode};
 use model::context::ArchivedAction;
 use model::ids::{GroupId, Now};
 use model::intent::is_reserved;
@@ -240,7 +240,7 @@ impl Shard {
         }
     }
 
-    /// Applies an entry. Returns the work that took, in bytes of entries.
+    /// Applies an entry. Returns the work that took, in bytes of unpacked entries.
     fn apply(&mut self, slot: usize, entry: &Entry, now: Now) -> usize {
         let was_serving = self.groups[slot].is_serving();
         let group = &mut self.groups[slot];
@@ -249,9 +249,17 @@ impl Shard {
         group.kept_bytes += bytes;
         group.kept.push_back(u32::try_from(bytes).expect("requests are bounded"));
         self.warm_up.left = self.warm_up.left.saturating_sub(1);
+        let mut work = bytes;
         let mut outcome = match &entry.content {
             Content::Command(payload) => {
-                Some(self.apply_command(slot, entry, payload, was_serving, now))
+                let mut decoder = std::mem::take(&mut self.decoder);
+                let (command, unpacked_bytes) = decoder
+                    .decode(payload)
+                    .expect("encoded by this program, or decoded when it came from elsewhere");
+                work += unpacked_bytes.saturating_sub(payload.len());
+                let outcome = self.apply_command(slot, entry, command, was_serving, now);
+                self.decoder = decoder;
+                Some(outcome)
             }
             Content::NoOp | Content::Membership(_) => None,
             Content::Stored { .. } => unreachable!("what is handed out is in memory"),
@@ -265,7 +273,7 @@ impl Shard {
         // A new leader's first entry has no outcome, so the replaced request waits for a command.
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(Sabotage::AnswerReplaced) && outcome.is_none() {
-            return bytes;
+            return work;
         }
         while let Some(resolved) = self.groups[slot].resolve(entry) {
             self.proposals.release(resolved.reserved);
@@ -283,7 +291,7 @@ impl Shard {
             };
             self.turn.replies.push((resolved.ticket, reply));
         }
-        bytes + texts * APPLIED_TEXT_WEIGHT
+        work + texts * APPLIED_TEXT_WEIGHT
     }
 
     /// Drops entries from memory that followers are unlikely to need: a follower that is further
@@ -325,12 +333,10 @@ impl Shard {
         &mut self,
         slot: usize,
         entry: &Entry,
-        payload: &[u8],
+        command: &ArchivedCommand,
         counts: bool,
         now: Now,
     ) -> Applied {
-        let command = decode(payload)
-            .expect("encoded by this program, or decoded when it came from elsewhere");
         self.groups[slot].has_later_commands |= 1 < command.format();
         self.groups[slot].numbers_lives |= command.numbers_lives();
         let Group { id: group, numbers_lives, .. } = self.groups[slot];
@@ -498,8 +504,8 @@ impl Shard {
     fn asks_to_stop(&self, slot: Slot, entry: &Entry) -> bool {
         let run = self.machine.sessions.get(slot).active_run().filter(|run| run.stops);
         let (Some(run), Content::Command(payload)) = (run, &entry.content) else { return false };
-        match decode(payload) {
-            Ok(ArchivedCommand::AppendWith(with)) => {
+        match Decoder::default().decode(payload) {
+            Ok((ArchivedCommand::AppendWith(with), _)) => {
                 with.run.as_ref().is_some_and(|own| own.0.to_native() == run.id.0)
             }
             _ => false,

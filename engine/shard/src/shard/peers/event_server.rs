@@ -5,18 +5,23 @@
 //! All blocks for an answer are read at once. The answer is sent when the last read is complete.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
-use model::api::Event;
 use model::ids::{GroupId, Seq, SessionId};
-use model::limits::{EVENT_REQUESTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_PART_BYTES};
+use model::limits::{
+    EVENT_REQUESTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_JSON_BYTES, SNAPSHOT_PART_BYTES,
+};
+use model::packed::Block;
 use raft::NodeId;
 
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
-use crate::readers::tails::hot_events;
 use crate::shard::Shard;
 use crate::state::session::Session;
+
+/// An answer ends after this many events. As tokens they come near [`SNAPSHOT_JSON_BYTES`].
+const EVENTS_MAX: u64 = 4_096;
 
 /// Answers in progress.
 #[derive(Debug, Default)]
@@ -47,10 +52,9 @@ enum Piece {
 }
 
 impl Piece {
-    fn of(session: SessionId, events: Vec<Event>, last: Seq) -> Piece {
-        let Some(first) = events.first().map(|event| event.seq) else { return Piece::Lost };
-        let wanted = events.into_iter().take_while(|event| event.seq <= last);
-        Piece::Here(Run { session, first, events: wanted.map(|event| event.json).collect() })
+    fn of(session: SessionId, block: Block, seqs: RangeInclusive<Seq>) -> Piece {
+        let run = |block: Block| Run { session, first: block.first(), block: Some(block) };
+        block.within(seqs).map(run).map_or(Piece::Lost, Piece::Here)
     }
 }
 
@@ -62,6 +66,8 @@ struct Plan {
     /// Bytes that still fit into the answer.
     bytes: usize,
     blocks: usize,
+    /// Events that it has. Those of blocks on disk are of unknown length as JSON.
+    events: u64,
 }
 
 impl Plan {
@@ -69,15 +75,15 @@ impl Plan {
     fn add(&mut self, want: &Want, session: &Session) {
         let last = want.last.min(session.last_seq);
         let mut have = want.after;
-        while have < last && 0 < self.bytes && 0 < self.blocks {
+        while have < last && 0 < self.bytes && 0 < self.blocks && self.events < EVENTS_MAX {
             let next = have.next();
             self.blocks -= 1;
             if session.hot_first() <= next {
-                let events = hot_events(session, next..=last, self.bytes as u64);
-                have = last.min(Seq(have.0 + events.len() as u64));
-                let bytes: usize = events.iter().map(|event| event.json.len()).sum();
-                self.bytes = self.bytes.saturating_sub(bytes);
-                self.pieces.push(Piece::of(want.session.clone(), events, have));
+                let block = session.hot_block(next);
+                have = last.min(block.last());
+                self.bytes = self.bytes.saturating_sub(block.held_bytes());
+                self.events += have.0 + 1 - next.0;
+                self.pieces.push(Piece::of(want.session.clone(), block, next..=have));
                 continue;
             }
             let Some((extent, end)) = session.block_of(next) else {
@@ -86,6 +92,7 @@ impl Plan {
             let purpose = Purpose::EventRequest(self.id, self.pieces.len());
             let cursor = have;
             have = last.min(end);
+            self.events += have.0 - cursor.0;
             self.reads.push(PendingRead {
                 purpose,
                 session: want.session.clone(),
@@ -115,7 +122,7 @@ impl Shard {
         }
         let id = self.event_server.newest + 1;
         let (bytes, blocks) = (SNAPSHOT_PART_BYTES, SNAPSHOT_BLOCKS_MAX);
-        let mut plan = Plan { id, pieces: Vec::new(), reads: Vec::new(), bytes, blocks };
+        let mut plan = Plan { id, pieces: Vec::new(), reads: Vec::new(), bytes, blocks, events: 0 };
         for want in wants {
             let found = self.machine.sessions.find(want.session.as_str());
             let session = found.map(|slot| self.machine.sessions.get(slot));
@@ -124,7 +131,7 @@ impl Shard {
                 _ if self.is_deleted(want) => plan.pieces.push(Piece::Here(Run {
                     session: want.session.clone(),
                     first: want.after.next(),
-                    events: Vec::new(),
+                    block: None,
                 })),
                 _ => break,
             }
@@ -154,13 +161,13 @@ impl Shard {
         &mut self,
         id: u64,
         place: usize,
-        events: Result<Vec<Event>, Damage>,
+        block: Result<Block, Damage>,
     ) {
         let request = self.event_server.running.get_mut(&id).expect("it waits for its blocks");
         let before = std::mem::replace(&mut request.pieces[place], Piece::Lost);
         let Piece::Read(session, last) = before else { unreachable!("each block comes once") };
-        if let Ok(events) = events {
-            request.pieces[place] = Piece::of(session, events, last);
+        if let Ok(block) = block {
+            request.pieces[place] = Piece::of(session, block, Seq(1)..=last);
         }
         request.missing -= 1;
         if request.missing == 0
@@ -176,7 +183,15 @@ impl Shard {
             Piece::Here(run) => Some(run),
             Piece::Read(..) | Piece::Lost => None,
         });
-        let step = SnapshotStep::Events { number, runs: here.collect() };
+        let (mut runs, mut bytes) = (Vec::new(), 0);
+        for run in here {
+            bytes += run.block.as_ref().map_or(0, Block::json_bytes);
+            if SNAPSHOT_JSON_BYTES < bytes && !runs.is_empty() {
+                break;
+            }
+            runs.push(run);
+        }
+        let step = SnapshotStep::Events { number, runs };
         self.turn.sends.push((to, PeerMessage::Snapshot { group, step }));
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use model::cluster::PROTOCOL_4;
-use model::command::decode;
+use model::command::Decoder;
 use model::ids::{GroupId, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
 use raft::{Body, Content, Message, NodeId, Role};
@@ -494,7 +494,7 @@ impl Shard {
 fn is_readable(message: &Message) -> bool {
     let Body::Append { entries, .. } = &message.body else { return true };
     entries.iter().all(|entry| match &entry.content {
-        Content::Command(payload) => decode(payload).is_ok(),
+        Content::Command(payload) => Decoder::check(payload).is_ok(),
         Content::NoOp | Content::Membership(_) => true,
         Content::Stored { .. } => false,
     })

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use model::api::Event;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
 use model::limits::{REPAIR_TIMEOUT_MS, REPAIRS_PER_SHARD, SNAPSHOT_SILENCE_MS};
+use model::packed::Block;
 use raft::NodeId;
 
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
@@ -104,12 +105,11 @@ impl Repairs {
 impl Lost {
     /// Takes events, if they are the next ones.
     fn take(&mut self, runs: &[Run]) {
-        for run in runs.iter().filter(|run| run.session == self.session) {
-            for (seq, json) in (run.first.0..).zip(&run.events) {
-                let next = self.extent.first.0 + self.events.len() as u64;
-                if seq == next && seq <= self.last.0 {
-                    self.events.push(Event { seq: Seq(seq), json: json.clone() });
-                }
+        let runs = runs.iter().filter(|run| run.session == self.session);
+        for block in runs.filter_map(|run| run.block.as_ref()) {
+            let next = Seq(self.extent.first.0 + self.events.len() as u64);
+            if block.first() <= next {
+                self.events.extend(block.events(next..=self.last, usize::MAX));
             }
         }
     }
@@ -130,7 +130,7 @@ impl Patch {
     }
 
     fn add(&mut self, lost: &Lost) {
-        let extents = self.chunk.put(lost.session.as_str(), &lost.events);
+        let extents = self.chunk.put(lost.session.as_str(), &[Block::Plain(lost.events.clone())]);
         self.replaced.push((lost.session.clone(), lost.extent, extents));
     }
 }
@@ -272,7 +272,7 @@ impl Shard {
             for read in lost.waiting {
                 let known = usize::try_from(read.cursor.next().0 - lost.extent.first.0);
                 let behind = lost.events[known.expect("within a block")..].to_vec();
-                self.fetched(read.purpose, Ok(behind));
+                self.fetched(read.purpose, Ok(Block::Plain(behind)));
             }
         }
         true
@@ -283,7 +283,7 @@ impl Shard {
         if self.repairs.patch.is_none() {
             let identity = self.options.identity();
             let number = self.flush.take_number();
-            let chunk = ChunkWriter::new(identity, number);
+            let chunk = ChunkWriter::new(identity, number, self.chunk_format());
             self.repairs.patch = Some(Patch { chunk, replaced: Vec::new() });
         }
         if let Some(patch) = self.repairs.patch.as_mut().filter(|patch| patch.has_room()) {
@@ -308,7 +308,7 @@ impl Shard {
         if used == 0 {
             return self.turn.ops.push(DiskOp::FileRemove { file: FileName::Chunk(number) });
         }
-        self.flush.adopt_chunk(number);
+        self.flush.adopt_chunk(number, chunk.format());
         self.flush.has_changes = true;
     }
 }

@@ -28,14 +28,13 @@ use raft::{Index, NodeId, Snapshot, Term};
 
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::effect::{DiskOp, FileName};
-use crate::files::chunk::{Entry, put_block, put_header};
+use crate::files::chunk::BlockEncoder;
 use crate::files::file_writer::FileWriter;
 use crate::shard::Shard;
 use crate::state::divisions::{Lineage, doublings};
 use crate::state::encoding::{Contents, take_contents};
 use crate::state::ending::deletions::{Key, Record};
 use crate::state::session::{Extent, Session};
-use crate::wal::LogIdentity;
 
 const SESSIONS_PER_TURN: usize = 1024;
 
@@ -93,9 +92,7 @@ pub(crate) struct Import {
     /// fetched.
     archived: Vec<Extent>,
     stage: Stage,
-    chunk: FileWriter,
-    /// The chunk's blocks so far.
-    entries: Vec<Entry>,
+    chunk: BlockEncoder,
     snapshot: FileWriter,
     /// When the last useful message arrived.
     heard_at: u64,
@@ -142,7 +139,7 @@ impl Imports {
     /// The stream of a file, if it belongs to the running import.
     pub(crate) fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
         let import = self.running.as_mut()?;
-        let streams = [&mut import.chunk, &mut import.snapshot];
+        let streams = [&mut import.chunk.stream, &mut import.snapshot];
         streams.into_iter().find(|stream| stream.file() == file)
     }
 
@@ -150,7 +147,7 @@ impl Imports {
     /// import.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
         let Some(import) = &mut self.running else { return false };
-        if file == import.chunk.file() {
+        if file == import.chunk.stream.file() {
             assert_eq!(import.stage, Stage::PublishChunk, "published when asked for");
             import.stage = Stage::Sessions { place: 0 };
         } else if file == import.snapshot.file() {
@@ -170,7 +167,8 @@ impl Stage {
 }
 
 impl Import {
-    fn new((slot, group): (usize, GroupId), offer: Offer, file: u64, now: Now) -> Import {
+    fn new((slot, group): (usize, GroupId), offer: Offer, chunk: BlockEncoder, now: Now) -> Import {
+        let file = chunk.stream.file().number();
         Import {
             slot,
             group,
@@ -190,8 +188,7 @@ impl Import {
             left: VecDeque::new(),
             archived: Vec::new(),
             stage: Stage::Frames,
-            chunk: FileWriter::new(FileName::Chunk(file)),
-            entries: Vec::new(),
+            chunk,
             snapshot: FileWriter::new(FileName::Snapshot(file)),
             heard_at: now.monotonic,
             told_at: now.monotonic,
@@ -230,36 +227,24 @@ impl Import {
 
     /// Writes received events as blocks of the chunk. Returns whether they were the next events of
     /// the session.
-    fn take_run(&mut self, identity: LogIdentity, run: &Run) -> bool {
+    fn take_run(&mut self, run: &Run) -> bool {
         let Stage::Events { place, have } = self.stage else { return false };
         let Some((id, known)) = self.sessions.get_mut(place) else { return false };
-        let count = run.events.len() as u64;
-        if *id == run.session && run.first == have.next() && count == 0 {
+        if *id != run.session || run.first != have.next() {
+            return false;
+        }
+        let Some(block) = &run.block else {
             // It was deleted since, and so it will be here, before anyone can read it.
             known.extents.push(Extent::in_archive(run.first, ArchiveId(0)));
             self.stage = Stage::Events { place, have: known.last_seq };
             return true;
-        }
-        let fits = count <= known.last_seq.0 - have.0;
-        if *id != run.session || run.first != have.next() || count == 0 || !fits {
+        };
+        if block.first() != run.first || known.last_seq < block.last() {
             return false;
         }
-        let mut next = run.first;
-        let mut left = &run.events[..];
-        while !left.is_empty() {
-            self.scratch.clear();
-            let target = (identity, self.file);
-            let taken = put_block(&mut self.scratch, target, (id.as_str(), next), left.iter());
-            let bytes = u32::try_from(self.scratch.len()).expect("a block is bounded by a record");
-            let offset = self.chunk.position();
-            let extent = Extent { first: next, chunk: self.file, offset, bytes };
-            self.chunk.put(&self.scratch);
-            known.extents.push(extent);
-            self.entries.push(Entry { session: id.as_str().into(), count: taken, extent });
-            next = Seq(next.0 + u64::from(taken));
-            left = &left[taken as usize..];
-        }
-        self.stage = Stage::Events { place, have: Seq(next.0 - 1) };
+        let entries = self.chunk.put(id.as_str(), std::slice::from_ref(block));
+        known.extents.extend(entries.iter().map(|entry| entry.extent));
+        self.stage = Stage::Events { place, have: block.last() };
         self.pass_archived();
         true
     }
@@ -338,6 +323,11 @@ impl Shard {
                 }
             }
             SnapshotStep::Events { number, runs } => {
+                let checked = |run: Run| {
+                    let block = run.block.map(|block| block.checked(&mut self.reads.decompressor));
+                    Some(Run { block: block.transpose().ok()?, ..run })
+                };
+                let runs: Vec<Run> = runs.into_iter().map_while(checked).collect();
                 if !self.block_came(from, number, &runs) {
                     self.events_came(slot, (from, number), &runs, now);
                 }
@@ -421,15 +411,13 @@ impl Shard {
                 continue;
             }
             let file = self.flush.take_number();
-            let mut import = Import::new((slot, group), offer, file, now);
+            let chunk = BlockEncoder::new(self.options.identity(), file, self.chunk_format());
+            let import = Import::new((slot, group), offer, chunk, now);
             #[cfg(feature = "sabotage")]
-            {
-                let broken = self.options.sabotage;
-                import.names_own_chunk_only =
-                    broken == Some(crate::base::sabotage::Sabotage::NameOwnChunkOnly);
-            }
-            put_header(&mut import.scratch, self.options.identity(), file);
-            import.chunk.put(&import.scratch);
+            let import = {
+                let broken = Some(crate::base::sabotage::Sabotage::NameOwnChunkOnly);
+                Import { names_own_chunk_only: self.options.sabotage == broken, ..import }
+            };
             self.imports.running = Some(import);
             return self.ask_for_frames(now);
         }
@@ -459,13 +447,12 @@ impl Shard {
 
     /// Takes events that arrived, if they are the next ones.
     fn events_came(&mut self, slot: usize, (from, number): (NodeId, u64), runs: &[Run], now: Now) {
-        let identity = self.options.identity();
         let asked = (slot, from, number);
         let is_asked = |import: &mut Import| (import.slot, import.source, import.number) == asked;
         let Some(mut import) = self.imports.running.take_if(is_asked) else { return };
         for run in runs {
             self.pass_complete(&mut import);
-            if !import.take_run(identity, run) {
+            if !import.take_run(run) {
                 break;
             }
             import.heard_at = now.monotonic;
@@ -546,7 +533,7 @@ impl Shard {
     /// Ends an import before its installation, and removes its files.
     pub(crate) fn give_up_import(&mut self) {
         let Some(import) = self.imports.running.take() else { return };
-        for file in [import.chunk.file(), import.snapshot.file()] {
+        for file in [import.chunk.stream.file(), import.snapshot.file()] {
             self.turn.ops.push(DiskOp::FileRemove { file });
         }
         self.turn.more_work = true;
@@ -580,13 +567,13 @@ impl Shard {
         match import.stage {
             Stage::Events { .. } => {
                 self.go_through_sessions(import, now);
-                self.turn.ops.extend(import.chunk.write());
+                self.turn.ops.extend(import.chunk.stream.write());
             }
             Stage::EndChunk => {
-                self.turn.ops.extend(import.chunk.finish());
-                if import.chunk.is_written() {
+                self.turn.ops.extend(import.chunk.stream.finish());
+                if import.chunk.stream.is_written() {
                     import.stage = Stage::PublishChunk;
-                    self.turn.ops.push(DiskOp::FilePublish { file: import.chunk.file() });
+                    self.turn.ops.push(DiskOp::FilePublish { file: import.chunk.stream.file() });
                 }
             }
             Stage::Sessions { place } => self.write_sessions(import, place),
@@ -652,7 +639,7 @@ impl Shard {
     }
 
     fn go_through_sessions(&mut self, import: &mut Import, now: Now) {
-        if import.chunk.is_full() {
+        if import.chunk.stream.is_full() {
             return;
         }
         let Stage::Events { place: before, .. } = import.stage else { return };

@@ -6,9 +6,9 @@ use model::api::Appended;
 use model::command::ArchivedAppendBatch;
 use model::error::{Code, Refusal};
 
-use crate::state::machine::{Applied, Machine, attempt, event_json, later};
+use crate::state::machine::{Applied, Machine, attempt, later};
 use crate::state::session::{
-    Attempt, AttemptDedupe, Decision, DedupeEntry, ProducerScope, Session, event_cost,
+    Attempt, AttemptDedupe, Decision, DedupeEntry, ProducerScope, Session,
 };
 
 impl Machine {
@@ -44,15 +44,11 @@ impl Machine {
             Err(refusal) => return Applied::Refused(Box::new(refusal)),
         };
         let first = session.last_seq.next();
-        let mut hot_bytes = 0;
         let at = later(session.last_at, batch.at.to_native());
-        let time = at.to_string();
         let session = self.change(id, slot);
         for ((event, attempt), decision) in batch.events.iter().zip(&attempts).zip(&decisions) {
-            if let Decision::Append(seq) = decision {
-                let json = event_json(seq.0, &event.fragment, &time);
-                hot_bytes += event_cost(&json);
-                session.push(attempt, at, json);
+            if let Decision::Append(_) = decision {
+                session.push(attempt, at, &event.fragment);
             }
         }
         let all_new = decisions.iter().all(|decision| matches!(decision, Decision::Append(_)));
@@ -75,7 +71,6 @@ impl Machine {
         if all_new && !is_named {
             self.note_appended(group, batch.fingerprint, first);
         }
-        self.hot_bytes += hot_bytes;
         self.note_events(id, slot);
         Applied::AppendedBatch(slot, receipts)
     }

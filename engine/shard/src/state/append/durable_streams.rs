@@ -2,11 +2,10 @@
 //! events, and each of its processes has an epoch of its own.
 
 use model::error::Code;
-use model::ids::Seq;
 use model::stream::{ArchivedStreamAppend, JSON, StreamOutcome, StreamReply, StreamSettings, Turn};
 
-use crate::state::machine::{Applied, Machine, event_json, later};
-use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session, event_cost};
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session};
 use crate::state::sessions::Slot;
 
 /// What a session has for these clients.
@@ -181,13 +180,8 @@ impl Machine {
         let id = append.session.as_str();
         let session = self.sessions.get(slot);
         let (at, first) = (later(session.last_at, append.at.to_native()), session.last_seq.next());
-        let time = at.to_string();
-        let mut hot_bytes = 0;
         let session = self.change(id, slot);
         for message in append.messages.iter() {
-            let Seq(seq) = session.last_seq.next();
-            let json = event_json(seq, &[message, ",", &append.common].concat(), &time);
-            hot_bytes += event_cost(&json);
             let dedupe = match turn {
                 Some(turn) => AttemptDedupe::Producer(&turn.id, turn.number + 1),
                 None => AttemptDedupe::Nothing,
@@ -195,7 +189,7 @@ impl Machine {
             let epoch = turn.map_or(0, |turn| turn.epoch);
             let fingerprint = [0; 16];
             let attempt = Attempt { expected_seq: None, dedupe, epoch, fingerprint, run: None };
-            session.push(&attempt, at, json);
+            session.push(&attempt, at, &[message, ",", &append.common].concat());
         }
         if let Some(seq) = append.stream_seq.as_deref() {
             session.stream_mut().stream_seq = Some(seq.into());
@@ -204,7 +198,6 @@ impl Machine {
         if turn.is_none() {
             self.note_appended(group, append.number, first);
         }
-        self.hot_bytes += hot_bytes;
         self.note_events(id, slot);
     }
 }

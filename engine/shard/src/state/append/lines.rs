@@ -6,8 +6,8 @@ use model::error::{Code, Refusal};
 use model::ids::Seq;
 use model::run::{ArchivedLine, ArchivedLines, LinesReply, RunId};
 
-use crate::state::machine::{Applied, Machine, event_json, later};
-use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session, event_cost};
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session};
 
 /// What a session has of a stream.
 #[derive(Debug, Clone, Copy, Default)]
@@ -64,7 +64,6 @@ impl Machine {
             return Code::RunEnded.into();
         }
         let at = later(session.last_at, lines.at.to_native());
-        let (time, mut hot_bytes) = (at.to_string(), 0);
         let begins = session.last_seq.next();
         let is_new = !new.is_empty();
         if is_new {
@@ -75,8 +74,6 @@ impl Machine {
             let session = self.change(id, slot);
             for line in new {
                 let seq = session.last_seq.next();
-                let json = event_json(seq.0, &line.fragment, &time);
-                hot_bytes += event_cost(&json);
                 known.count += 1;
                 let dedupe = match producer {
                     Some(producer) => AttemptDedupe::Producer(producer, known.count),
@@ -84,7 +81,7 @@ impl Machine {
                 };
                 let fingerprint = line.fingerprint;
                 let attempt = Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint, run };
-                session.push(&attempt, at, json);
+                session.push(&attempt, at, &line.fragment);
                 (known.last, known.fingerprint) = (seq, fingerprint);
             }
             if known.first == Seq(0) {
@@ -100,7 +97,6 @@ impl Machine {
                     self.note_appended(group, lines.number, begins);
                 }
             }
-            self.hot_bytes += hot_bytes;
             self.note_events(id, slot);
         }
         let active = self.sessions.get(slot).active_run();

@@ -10,10 +10,8 @@ use model::run::{
     RunReply, RunStatus, StartRun, StopRun,
 };
 
-use crate::state::machine::{Applied, Machine, event_json, later};
-use crate::state::session::{
-    Attempt, AttemptDedupe, DedupeTable, ProducerScope, Session, event_cost,
-};
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Attempt, AttemptDedupe, DedupeTable, ProducerScope, Session};
 use crate::state::sessions::Slot;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
@@ -366,12 +364,10 @@ impl Machine {
              \"metadata\":{metadata}\"starcite_run\":{run}}},\"refs\":{{}},\"idempotency_key\":null"
         );
         let (seq, at) = (session.last_seq.next(), later(session.last_at, at));
-        let json = event_json(seq.0, &fragment, &at.to_string());
-        self.hot_bytes += event_cost(&json);
         let dedupe = AttemptDedupe::Nothing;
         let attempt =
             Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint: [0; 16], run: None };
-        self.change(id.as_str(), slot).push(&attempt, at, json);
+        self.change(id.as_str(), slot).push(&attempt, at, &fragment);
         self.note_events(id.as_str(), slot);
         (seq, at)
     }

@@ -3,14 +3,13 @@
 
 use std::fmt::Write as _;
 
-use bytes::Bytes;
 use model::context::{Action, Appended, Change, Compact, ContextReply, Kind, Message, Put};
 use model::error::Code;
-use model::ids::{GroupId, Micros, Seq, SessionId};
+use model::ids::{GroupId, Micros, SessionId};
 
 use crate::state::context::{Compaction, Context, Left, Outlook, Pushed, record};
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, AttemptDedupe, Session, event_cost};
+use crate::state::session::{Attempt, AttemptDedupe, Session};
 use crate::state::sessions::Slot;
 
 impl Machine {
@@ -92,8 +91,7 @@ impl Machine {
         let before = context.bytes();
         let pushed = context.push(seq.0, message);
         let after = context.bytes();
-        let json = message_json(seq, message, pushed, at);
-        let hot_bytes = event_cost(&json);
+        let fragment = message_fragment(message, pushed);
         session.updated_at = session.updated_at.max(at);
         let attempt = Attempt {
             expected_seq: None,
@@ -102,8 +100,7 @@ impl Machine {
             fingerprint: [0; 16],
             run: None,
         };
-        session.push(&attempt, at, json);
-        self.hot_bytes += hot_bytes;
+        session.push(&attempt, at, &fragment);
         self.note_events(change.session.as_str(), slot);
         self.context_bytes = self.context_bytes - before + after;
         Applied::Context(
@@ -157,13 +154,12 @@ fn context_of(session: &mut Session) -> &mut Context {
 
 /// The message as an event: the JSON from the HTTP layer, the version, and the new state of the
 /// window.
-fn message_json(seq: Seq, message: &Message, pushed: Pushed, at: Micros) -> Bytes {
+fn message_fragment(message: &Message, pushed: Pushed) -> String {
     const AROUND: usize = 256;
     let Message { payload, metadata, .. } = message;
     let mut json = String::with_capacity(payload.len() + metadata.len() + AROUND);
     let Pushed { version, window } = pushed;
-    let mut written =
-        write!(json, r#"{{"seq":{seq},"type":"message","payload":{{{payload},"version":{version}"#);
+    let mut written = write!(json, r#""type":"message","payload":{{{payload},"version":{version}"#);
     if let Some(window) = window {
         let Outlook { tokens, needs_compaction, compaction } = window;
         let state =
@@ -176,8 +172,7 @@ fn message_json(seq: Seq, message: &Message, pushed: Pushed, at: Micros) -> Byte
             written = written.and(json.write_fmt(range));
         }
     }
-    written =
-        written.and(write!(json, r#"}},"metadata":{metadata},"refs":{{}},"inserted_at":"{at}"}}"#));
+    written = written.and(write!(json, r#"}},"metadata":{metadata},"refs":{{}}"#));
     assert!(written.is_ok(), "a string takes every write");
-    Bytes::from(json)
+    json
 }

@@ -11,7 +11,6 @@
 //! A keeper leaves in the same way once it has events that no fork shows. The fork whose deletion
 //! caused that is deleted after it, so that its receipt speaks of those events too.
 
-use bytes::Bytes;
 use model::error::{Code, Refusal};
 use model::fork::ArchivedKeepShared;
 use model::ids::{GroupId, Micros, Seq, SessionId};
@@ -19,7 +18,7 @@ use raft::Index;
 
 use crate::state::forks::{Role, Sharing};
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Session, event_cost};
+use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
 /// What the leader does next for a session that must go.
@@ -138,14 +137,9 @@ impl Machine {
     fn fill_keeper(&mut self, slot: Slot, step: &ArchivedKeepShared, last: Seq) {
         let id = self.sessions.id(slot).clone();
         let keeper = self.change(id.as_str(), slot);
-        let mut bytes = 0;
-        for (seq, event) in (keeper.last_seq.next().0..=last.0).zip(step.events.iter()) {
-            let json = Bytes::copy_from_slice(event);
-            bytes += event_cost(&json);
-            keeper.last_seq = Seq(seq);
-            keeper.hot.push_back(json);
+        for (_, event) in (keeper.last_seq.next().0..=last.0).zip(step.events.iter()) {
+            keeper.push_json(event);
         }
-        self.hot_bytes += bytes;
         self.note_events(id.as_str(), slot);
     }
 

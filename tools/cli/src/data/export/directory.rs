@@ -83,8 +83,8 @@ impl Directory<'_> {
             if next != recent.min(last.next()) {
                 return Err(missing(next).into());
             }
-            for (seq, json) in (next.0..=last.0).zip(events) {
-                stored(Seq(seq), json, each)?;
+            for event in events.take_while(|event| event.seq <= last) {
+                stored(event.seq, &event.json, each)?;
             }
             next = last.next();
         }

@@ -1,7 +1,7 @@
 //! `inspect session`: shows everything the files contain about one session, oldest first.
 
 use clap::Args;
-use model::command::decode;
+use model::command::Decoder;
 use model::ids::{GroupId, Micros};
 use serde_json::{Value, json};
 use shard::checkpoint::Reader;
@@ -80,7 +80,7 @@ impl Session {
         let images = shard.segments()?;
         shard.recover(&images, &mut |record: &Record<'_>| {
             let RecordKind::Entry { payload, .. } = record.kind else { return };
-            if decode(payload).is_ok_and(|c| c.session() == self.id) {
+            if Decoder::default().decode(payload).is_ok_and(|(c, _)| c.session() == self.id) {
                 lines.push(describe(record));
             }
         })?;

@@ -1,7 +1,7 @@
 //! `inspect wal`: shows the log of each shard.
 
 use clap::Args;
-use model::command::{Command, decode, owned};
+use model::command::{Command, Decoder, owned};
 use shard::wal::format::Batch;
 use shard::wal::{Record, RecordKind, inspect};
 
@@ -148,8 +148,9 @@ pub(super) fn describe(record: &Record<'_>) -> String {
             let what = if payload.is_empty() {
                 "nothing (a new leader)".to_owned()
             } else {
-                let shown = |command| owned::<Command>(command).to_string();
-                decode(payload).map_or_else(|error| format!("unreadable: {error}"), shown)
+                let shown = |(command, _)| owned::<Command>(command).to_string();
+                let mut decoder = Decoder::default();
+                decoder.decode(payload).map_or_else(|error| format!("unreadable: {error}"), shown)
             };
             format!("group {group} entry term {term} index {index} bytes {} {what}", payload.len())
         }

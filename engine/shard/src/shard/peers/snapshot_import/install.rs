@@ -11,7 +11,6 @@ use super::{Import, SESSIONS_PER_TURN, Stage};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
-use crate::files::chunk::put_directory;
 use crate::shard::Shard;
 use crate::state::encoding::{put_deletion, put_session};
 use crate::state::session::Session;
@@ -63,14 +62,12 @@ impl Shard {
         import.scratch.clear();
         put_head(&mut import.scratch, self.options.identity(), &file_head);
         import.snapshot.put(&import.scratch);
-        if import.entries.is_empty() {
+        if import.chunk.entries.is_empty() {
             // No events were missing, so the chunk was never written.
             import.stage = Stage::Sessions { place: 0 };
             return;
         }
-        import.scratch.clear();
-        put_directory(&mut import.scratch, import.chunk.position(), &import.entries);
-        import.chunk.put(&import.scratch);
+        import.chunk.end();
         import.stage = Stage::EndChunk;
     }
 
@@ -175,8 +172,8 @@ impl Shard {
         }
         let deletions = std::mem::take(&mut import.deletions);
         self.machine.replace_deletions(import.group, deletions, import.skips_entries);
-        if !import.entries.is_empty() {
-            self.flush.adopt_chunk(import.file);
+        if !import.chunk.entries.is_empty() {
+            self.flush.adopt_chunk(import.file, import.chunk.format);
         }
         let group = &mut self.groups[slot];
         group.note_installed(import.head());

@@ -1,0 +1,176 @@
+//! Blocks: consecutive events of one session, as memory, chunks and other nodes hold them.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use super::Damage;
+use super::pack::{Decompressor, Pack};
+use super::reader::Piece;
+use super::stamps::Stamps;
+use crate::api::Event;
+use crate::ids::Seq;
+
+/// Consecutive events, at least one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Block {
+    /// Events as their JSON: one that is too large for a pack, or those of an older chunk, an older
+    /// node or the archive.
+    Plain(Vec<Event>),
+    Packed {
+        pack: Pack,
+        /// The seq of the pack's first event.
+        first: Seq,
+        /// The events of the pack that belong to the block.
+        seqs: RangeInclusive<Seq>,
+    },
+}
+
+impl Block {
+    /// All events of a pack.
+    pub fn packed(first: Seq, pack: Pack) -> Block {
+        let seqs = first..=Seq(first.0 + pack.events() as u64 - 1);
+        Block::Packed { pack, first, seqs }
+    }
+
+    pub fn first(&self) -> Seq {
+        match self {
+            Block::Plain(events) => events[0].seq,
+            Block::Packed { seqs, .. } => *seqs.start(),
+        }
+    }
+
+    pub fn last(&self) -> Seq {
+        match self {
+            Block::Plain(events) => events[events.len() - 1].seq,
+            Block::Packed { seqs, .. } => *seqs.end(),
+        }
+    }
+
+    pub fn seqs(&self) -> RangeInclusive<Seq> {
+        self.first()..=self.last()
+    }
+
+    /// The pack, if the block has all its events.
+    pub fn whole_pack(&self) -> Option<&Pack> {
+        let Block::Packed { pack, seqs, .. } = self else { return None };
+        (seqs.end().0 - seqs.start().0 + 1 == pack.events() as u64).then_some(pack)
+    }
+
+    /// The events within a range; `None` if it has none of them.
+    pub fn within(mut self, range: RangeInclusive<Seq>) -> Option<Block> {
+        let kept = self.first().max(*range.start())..=self.last().min(*range.end());
+        if kept.is_empty() {
+            return None;
+        }
+        match &mut self {
+            Block::Plain(events) => events.retain(|event| kept.contains(&event.seq)),
+            Block::Packed { seqs, .. } => *seqs = kept,
+        }
+        Some(self)
+    }
+
+    /// Bytes of memory that it keeps.
+    pub fn held_bytes(&self) -> usize {
+        const OVERHEAD: usize = 64;
+        size_of::<Block>()
+            + match self {
+                Block::Plain(events) => events.iter().map(|it| OVERHEAD + it.json.len()).sum(),
+                Block::Packed { pack, .. } => OVERHEAD + pack.as_bytes().len(),
+            }
+    }
+
+    /// The most bytes that the events have as JSON.
+    pub fn json_bytes(&self) -> usize {
+        match self {
+            Block::Plain(events) => events.iter().map(|event| event.json.len()).sum(),
+            Block::Packed { pack, .. } => pack.text_bytes() + pack.events() * Stamps::BYTES_MAX,
+        }
+    }
+
+    /// The same events without compression; see [`Pack::checked`].
+    ///
+    /// # Errors
+    /// The pack is malformed, or would unpack beyond its bounds.
+    pub fn checked(self, decompressor: &mut Decompressor) -> Result<Block, Damage> {
+        let Block::Packed { pack, first, seqs } = self else { return Ok(self) };
+        Ok(Block::Packed { pack: pack.checked(decompressor)?, first, seqs })
+    }
+
+    /// All events; see [`Block::events`].
+    pub fn to_events(&self) -> Vec<Event> {
+        self.events(self.seqs(), usize::MAX)
+    }
+
+    /// The first events within a range: as many as fit into `room` bytes of JSON, and at least one
+    /// if the block has any.
+    ///
+    /// # Panics
+    /// If a pack from a file or from another node was not [checked](Block::checked).
+    pub fn events(&self, range: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+        let seqs = self.first().max(*range.start())..=self.last().min(*range.end());
+        match self {
+            _ if seqs.is_empty() => Vec::new(),
+            Block::Plain(events) => fitting(events, seqs, room),
+            Block::Packed { pack, first, .. } => {
+                render(pack, *first, seqs, room).expect("the pack was checked")
+            }
+        }
+    }
+}
+
+/// [`Block::events`] for consecutive events that begin at or before the range.
+pub(super) fn fitting(events: &[Event], seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+    let skipped = events.partition_point(|event| event.seq < *seqs.start());
+    let mut bytes = 0;
+    let fits = |event: &&Event| {
+        bytes += event.json.len();
+        event.seq <= *seqs.end() && (bytes <= room || event.seq == *seqs.start())
+    };
+    events[skipped..].iter().take_while(fits).cloned().collect()
+}
+
+/// The events share one allocation.
+fn render(
+    pack: &Pack,
+    first: Seq,
+    seqs: RangeInclusive<Seq>,
+    room: usize,
+) -> Result<Vec<Event>, Damage> {
+    let count = usize::try_from(seqs.end().0 - seqs.start().0 + 1).expect("a pack is bounded");
+    let usual = pack.text_bytes() / pack.events() + Stamps::BYTES_MAX;
+    let mut json = Vec::with_capacity((count * usual).min(room.saturating_add(2 * usual)));
+    let (mut ends, mut stamps) = (Vec::with_capacity(count), Stamps::default());
+    let mut keep = |json: &[u8]| {
+        let fits = json.len() <= room || ends.is_empty();
+        ends.extend(fits.then_some(json.len()));
+        fits
+    };
+    let open = pack.open(&mut Decompressor::default(), |_| true)?;
+    let mut pieces = open.pieces(first, seqs.clone());
+    'pieces: while let Some(piece) = pieces.next().transpose()? {
+        match piece {
+            Piece::Loose(loose) => {
+                loose.write(&mut stamps, &mut json);
+                if !keep(&json) {
+                    break;
+                }
+            }
+            Piece::Rows(mut rows) => {
+                while rows.advance()? {
+                    rows.write(&mut stamps, &mut json);
+                    if !keep(&json) {
+                        break 'pieces;
+                    }
+                }
+                pieces.resume(rows);
+            }
+        }
+    }
+    let (json, mut start) = (Bytes::from(json), 0);
+    let event = |(end, seq): (usize, u64)| Event {
+        seq: Seq(seq),
+        json: json.slice(std::mem::replace(&mut start, end)..end),
+    };
+    Ok(ends.into_iter().zip(seqs.start().0..).map(event).collect())
+}

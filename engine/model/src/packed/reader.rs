@@ -1,0 +1,421 @@
+//! Reads a pack: its forms, and its events in their order.
+//!
+//! ```text
+//!  head:    base time | lanes | lane x lanes | step | step | ...
+//!  lane:    shortened sample | holes | (gap, length) x holes | 1, or: 0 | times | values
+//!  step:    0 | text      or: 1 | time step | shortened fragment
+//!                         or: 2 + lane | given holes | counted holes | rows
+//! ```
+//!
+//! The head is the first section. A lane with the flag 1 has its times and its values in the next
+//! two sections.
+
+use std::ops::{Range, RangeInclusive};
+
+use bytes::Bytes;
+
+use super::envelope::Shortened;
+use super::form::{Changes, Form, HOLES_MAX, counter};
+use super::pack::{Decompressor, Pack};
+use super::packer::{FRAGMENT, LANES_MAX, ROWS, TEXT};
+use super::stamps::Stamps;
+use super::varint::Input;
+use super::{Damage, MALFORMED};
+use crate::ids::{Micros, Seq};
+
+/// A pack whose head and wanted lanes are decompressed.
+#[derive(Debug)]
+pub struct OpenPack {
+    base: u64,
+    /// `None` for a lane that is not wanted.
+    lanes: Vec<Option<Lane>>,
+    steps: Bytes,
+    events: u64,
+    text_bytes: usize,
+    unpacked_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Lane {
+    form: Form,
+    times: Bytes,
+    values: Bytes,
+}
+
+impl Pack {
+    /// `wants` sees each lane's form, in the order of the lanes' numbers. The events of a lane that
+    /// it refuses are neither decompressed nor read.
+    ///
+    /// # Errors
+    /// The pack is malformed, or would unpack beyond its bounds.
+    pub fn open(
+        &self,
+        decompressor: &mut Decompressor,
+        mut wants: impl FnMut(&Form) -> bool,
+    ) -> Result<OpenPack, Damage> {
+        let mut sections = self.sections()?.into_iter();
+        let head = sections.next().ok_or(MALFORMED)?.expanded(decompressor)?;
+        let (mut input, mut unpacked_bytes) = (Input(&head), head.len());
+        let base = input.number().ok_or(MALFORMED)?;
+        let count = input.length().filter(|count| *count <= LANES_MAX).ok_or(MALFORMED)?;
+        let mut lanes = Vec::with_capacity(count);
+        for _ in 0..count {
+            let form = take_form(&mut input).ok_or(MALFORMED)?;
+            let (is_wanted, is_apart) = (wants(&form), input.number().ok_or(MALFORMED)? != 0);
+            let mut column = || -> Result<Bytes, Damage> {
+                if !is_apart {
+                    return Ok(head.slice_ref(input.bytes().ok_or(MALFORMED)?));
+                }
+                let section = sections.next().ok_or(MALFORMED)?;
+                let bytes = if is_wanted { section.expanded(decompressor)? } else { Bytes::new() };
+                unpacked_bytes += bytes.len();
+                Ok(bytes)
+            };
+            let (times, values) = (column()?, column()?);
+            lanes.push(is_wanted.then_some(Lane { form, times, values }));
+        }
+        let (events, text_bytes) = (self.events() as u64, self.text_bytes());
+        let steps = head.slice_ref(input.0);
+        Ok(OpenPack { base, lanes, steps, events, text_bytes, unpacked_bytes })
+    }
+}
+
+fn take_form(input: &mut Input<'_>) -> Option<Form> {
+    let sample: Box<[u8]> = Shortened::take(input)?.to_fragment().into();
+    let count = input.length().filter(|count| *count <= HOLES_MAX)?;
+    let mut end = 0_usize;
+    let hole = |_| -> Option<Range<usize>> {
+        let start = end.checked_add(input.length()?)?;
+        end = start.checked_add(input.length()?).filter(|end| *end <= sample.len())?;
+        Some(start..end)
+    };
+    let holes = (0..count).map(hole).collect::<Option<_>>()?;
+    Some(Form { sample, holes })
+}
+
+impl OpenPack {
+    /// Bytes of the sections that were opened.
+    pub fn unpacked_bytes(&self) -> usize {
+        self.unpacked_bytes
+    }
+
+    /// The events with these seqs, if the pack's first event has the seq `first`.
+    pub fn pieces(&self, first: Seq, seqs: RangeInclusive<Seq>) -> Pieces<'_> {
+        let cursor = |lane| Option::as_ref(lane).map(|lane| Cursor::new(lane, self.base));
+        Pieces {
+            steps: Input(&self.steps),
+            cursors: self.lanes.iter().map(cursor).collect(),
+            passed: None,
+            time: self.base,
+            next: first.0,
+            end: first.0 + self.events,
+            seqs: seqs.start().0..seqs.end().0 + 1,
+        }
+    }
+
+    /// Visits each fragment. The pack must have no event of another layout.
+    pub(crate) fn fragments(&self, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
+        let (mut fragment, mut room) = (Vec::new(), self.text_bytes);
+        let mut visit = |fragment: &mut Vec<u8>| {
+            room = room.checked_sub(fragment.len())?;
+            each(fragment)?;
+            fragment.clear();
+            Some(())
+        };
+        for piece in self.pieces(Seq(1), Seq(1)..=Seq(self.events)) {
+            match piece.ok()? {
+                Piece::Loose(Loose { body: Body::Text(_), .. }) => return None,
+                Piece::Loose(Loose { body: Body::Fragment(shortened, _), .. }) => {
+                    shortened.write(&mut fragment);
+                    visit(&mut fragment)?;
+                }
+                Piece::Rows(mut rows) => {
+                    while rows.advance().ok()? {
+                        rows.cursor.write(&mut fragment);
+                        visit(&mut fragment)?;
+                    }
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Checks that all events can be read, and have the length that the pack declares.
+    pub(super) fn check(&self) -> Result<(), Damage> {
+        let (mut bytes, mut fragment) = (0, Vec::new());
+        let mut pieces = self.pieces(Seq(1), Seq(1)..=Seq(self.events));
+        while let Some(piece) = pieces.next().transpose()? {
+            match piece {
+                Piece::Loose(Loose { body: Body::Text(text), .. }) => bytes += text.len(),
+                Piece::Loose(Loose { body: Body::Fragment(shortened, _), .. }) => {
+                    fragment.clear();
+                    shortened.write(&mut fragment);
+                    bytes += fragment.len();
+                }
+                Piece::Rows(mut rows) => {
+                    while rows.advance()? {
+                        bytes += rows.fragment_bytes();
+                    }
+                    pieces.resume(rows);
+                }
+            }
+        }
+        if bytes == self.text_bytes { Ok(()) } else { Err(MALFORMED) }
+    }
+}
+
+/// One step of a pack.
+#[derive(Debug)]
+pub enum Piece<'a> {
+    Loose(Loose<'a>),
+    Rows(Rows<'a>),
+}
+
+/// An event outside of the lanes.
+#[derive(Debug, Clone, Copy)]
+pub struct Loose<'a> {
+    pub seq: Seq,
+    body: Body<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Body<'a> {
+    Text(&'a [u8]),
+    Fragment(Shortened<'a>, Micros),
+}
+
+impl Loose<'_> {
+    /// Appends the event's JSON.
+    pub fn write(&self, stamps: &mut Stamps, out: &mut Vec<u8>) {
+        match self.body {
+            Body::Text(text) => out.extend_from_slice(text),
+            Body::Fragment(short, at) => stamps.write(out, (self.seq, at), |out| short.write(out)),
+        }
+    }
+}
+
+/// Consecutive events of one lane, in which the same holes change. It begins before the first row.
+#[derive(Debug, Clone)]
+pub struct Rows<'a> {
+    lane: usize,
+    cursor: Cursor<'a>,
+    changes: Changes,
+    /// The seqs of the rows after the present one.
+    left: Range<u64>,
+}
+
+impl<'a> Rows<'a> {
+    pub fn lane(&self) -> usize {
+        self.lane
+    }
+
+    /// A bit for each hole that may differ between these rows.
+    pub fn changing(&self) -> u16 {
+        self.changes.given | self.changes.counted
+    }
+
+    /// The seqs of the rows after the present one.
+    pub fn left(&self) -> Range<u64> {
+        self.left.clone()
+    }
+
+    /// A copy that ends after at most `count` further rows.
+    #[must_use]
+    pub fn limited(&self, count: u64) -> Rows<'a> {
+        Rows { left: self.left.start..self.left.end.min(self.left.start + count), ..self.clone() }
+    }
+
+    /// Moves to the next row. Returns whether there is one.
+    ///
+    /// # Errors
+    /// The lane is malformed.
+    #[inline]
+    pub fn advance(&mut self) -> Result<bool, Damage> {
+        if self.left.next().is_none() {
+            return Ok(false);
+        }
+        self.cursor.advance(self.changes).map(|()| true).ok_or(MALFORMED)
+    }
+
+    pub fn seq(&self) -> Seq {
+        Seq(self.left.start - 1)
+    }
+
+    /// Appends the present row's value of a hole.
+    #[inline]
+    pub fn write_value(&self, hole: usize, out: &mut Vec<u8>) {
+        self.cursor.values[hole].write(out);
+    }
+
+    #[inline]
+    pub fn fragment_bytes(&self) -> usize {
+        self.cursor.fixed_bytes + self.cursor.values.iter().map(Value::len).sum::<usize>()
+    }
+
+    /// Appends the present row's JSON.
+    #[inline]
+    pub fn write(&self, stamps: &mut Stamps, out: &mut Vec<u8>) {
+        stamps.write(out, (self.seq(), Micros(self.cursor.time)), |out| self.cursor.write(out));
+    }
+}
+
+/// The steps of a pack within a range of seqs.
+#[derive(Debug)]
+pub struct Pieces<'a> {
+    steps: Input<'a>,
+    cursors: Vec<Option<Cursor<'a>>>,
+    /// Rows that were handed out, and that their lane's cursor has yet to pass.
+    passed: Option<(usize, Changes, u64)>,
+    /// The time of the newest loose fragment.
+    time: u64,
+    next: u64,
+    /// The seq after the pack.
+    end: u64,
+    seqs: Range<u64>,
+}
+
+impl<'a> Pieces<'a> {
+    /// Takes back the newest rows after their last one, so that no row is decoded twice.
+    pub(super) fn resume(&mut self, rows: Rows<'a>) {
+        assert!(rows.left.is_empty(), "all rows were read");
+        self.passed = None;
+        self.cursors[rows.lane] = Some(rows.cursor);
+    }
+
+    /// `Some(None)` for a step outside the range, or of a lane that is not wanted.
+    fn step(&mut self) -> Option<Option<Piece<'a>>> {
+        if let Some((lane, changes, count)) = self.passed.take() {
+            self.cursors[lane].as_mut()?.skip(changes, count)?;
+        }
+        let first = self.next;
+        let body = match self.steps.number()? {
+            TEXT => Body::Text(self.steps.bytes()?),
+            FRAGMENT => {
+                self.time = self.steps.step(self.time)?;
+                Body::Fragment(Shortened::take(&mut self.steps)?, Micros(self.time))
+            }
+            tag => return self.rows(usize::try_from(tag - ROWS).ok()?),
+        };
+        self.next += 1;
+        Some(self.seqs.contains(&first).then_some(Piece::Loose(Loose { seq: Seq(first), body })))
+    }
+
+    fn rows(&mut self, lane: usize) -> Option<Option<Piece<'a>>> {
+        let mut number = || u16::try_from(self.steps.number()?).ok();
+        let (changes, count) = (Changes { given: number()?, counted: number()? }, number()?);
+        let first = self.next;
+        self.next = Some(first + u64::from(count)).filter(|it| first < *it && *it <= self.end)?;
+        let Some(cursor) = self.cursors.get_mut(lane)? else { return Some(None) };
+        let start = self.seqs.start.clamp(first, self.next);
+        cursor.skip(changes, start - first)?;
+        self.passed = Some((lane, changes, self.next - start));
+        let left = start..self.next.min(self.seqs.end);
+        let rows =
+            || Piece::Rows(Rows { lane, cursor: cursor.clone(), changes, left: left.clone() });
+        Some((!left.is_empty()).then(rows))
+    }
+}
+
+impl<'a> Iterator for Pieces<'a> {
+    type Item = Result<Piece<'a>, Damage>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.next < self.seqs.end.min(self.end) {
+            match self.step() {
+                Some(None) => {}
+                Some(piece) => return piece.map(Ok),
+                None => {
+                    self.next = self.end;
+                    return Some(Err(MALFORMED));
+                }
+            }
+        }
+        None
+    }
+}
+
+/// A row of a lane, and the bytes of the rows after it.
+#[derive(Debug, Clone)]
+struct Cursor<'a> {
+    form: &'a Form,
+    /// Bytes of the sample outside the holes.
+    fixed_bytes: usize,
+    time: u64,
+    values: Vec<Value<'a>>,
+    later_times: Input<'a>,
+    later_values: Input<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Value<'a> {
+    Text(&'a [u8]),
+    Counter(u64),
+}
+
+impl<'a> Cursor<'a> {
+    fn new(Lane { form, times, values }: &'a Lane, time: u64) -> Cursor<'a> {
+        Cursor {
+            form,
+            fixed_bytes: form.sample.len() - form.holes.iter().map(Range::len).sum::<usize>(),
+            time,
+            values: form.holes.iter().map(|it| Value::Text(&form.sample[it.clone()])).collect(),
+            later_times: Input(times),
+            later_values: Input(values),
+        }
+    }
+
+    #[inline]
+    fn advance(&mut self, Changes { mut given, mut counted }: Changes) -> Option<()> {
+        self.time = self.later_times.step(self.time)?;
+        while given != 0 {
+            let value = self.values.get_mut(given.trailing_zeros() as usize)?;
+            *value = Value::Text(self.later_values.bytes()?);
+            given &= given - 1;
+        }
+        while counted != 0 {
+            let value = self.values.get_mut(counted.trailing_zeros() as usize)?;
+            *value = Value::Counter(match *value {
+                Value::Text(digits) => counter(digits)? + 1,
+                Value::Counter(number) => number + 1,
+            });
+            counted &= counted - 1;
+        }
+        Some(())
+    }
+
+    fn skip(&mut self, changes: Changes, count: u64) -> Option<()> {
+        (0..count).try_for_each(|_| self.advance(changes))
+    }
+
+    /// Appends the fragment.
+    #[inline]
+    fn write(&self, out: &mut Vec<u8>) {
+        let mut copied = 0;
+        for (hole, value) in self.form.holes.iter().zip(&self.values) {
+            out.extend_from_slice(&self.form.sample[copied..hole.start]);
+            value.write(out);
+            copied = hole.end;
+        }
+        out.extend_from_slice(&self.form.sample[copied..]);
+    }
+}
+
+impl Value<'_> {
+    #[inline]
+    fn len(&self) -> usize {
+        match self {
+            Value::Text(text) => text.len(),
+            Value::Counter(number) => number.checked_ilog10().unwrap_or(0) as usize + 1,
+        }
+    }
+
+    #[inline]
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Value::Text(text) => out.extend_from_slice(text),
+            Value::Counter(number) => {
+                out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes());
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The seq and the time that the server writes around a fragment.
+
+use bytes::Bytes;
+
+use crate::api::Event;
+use crate::ids::{MICROS_MAX, Micros, Seq};
+
+const BEFORE_SEQ: &[u8] = br#"{"seq":"#;
+const BEFORE_TIME: &[u8] = br#","inserted_at":""#;
+const END: &[u8] = br#""}"#;
+/// `2026-01-31T12:00:00.000000Z`
+const TIME_BYTES: usize = 27;
+const SECOND_BYTES: usize = 20;
+const SECOND: u64 = 1_000_000;
+
+/// Writes and reads the text around fragments. It keeps the text of the latest second, since
+/// formatting a date takes longer than the rest of an event.
+#[derive(Debug, Default)]
+pub struct Stamps {
+    second: Option<u64>,
+    text: [u8; TIME_BYTES],
+}
+
+impl Stamps {
+    /// The most bytes that an event has beside its fragment.
+    pub const BYTES_MAX: usize = BEFORE_SEQ.len()
+        + "18446744073709551615,".len()
+        + BEFORE_TIME.len()
+        + TIME_BYTES
+        + END.len();
+
+    /// An event in memory of its own.
+    pub fn event(&mut self, (seq, at): (Seq, Micros), fragment: &[u8]) -> Event {
+        let mut json = Vec::with_capacity(fragment.len() + Stamps::BYTES_MAX);
+        self.write(&mut json, (seq, at), |json| json.extend_from_slice(fragment));
+        Event { seq, json: Bytes::from(json) }
+    }
+
+    /// Appends an event whose fragment `put` writes.
+    #[inline]
+    pub(super) fn write(
+        &mut self,
+        out: &mut Vec<u8>,
+        (seq, at): (Seq, Micros),
+        put: impl FnOnce(&mut Vec<u8>),
+    ) {
+        out.extend_from_slice(BEFORE_SEQ);
+        out.extend_from_slice(itoa::Buffer::new().format(seq.0).as_bytes());
+        out.push(b',');
+        put(out);
+        out.extend_from_slice(BEFORE_TIME);
+        out.extend_from_slice(self.time(at));
+        out.extend_from_slice(END);
+    }
+
+    /// The fragment and the time of an event, if writing them gives exactly the same text.
+    pub(super) fn read<'a>(&mut self, seq: Seq, json: &'a [u8]) -> Option<(&'a [u8], Micros)> {
+        let rest = json.strip_prefix(BEFORE_SEQ)?;
+        let rest = rest.strip_prefix(itoa::Buffer::new().format(seq.0).as_bytes())?;
+        let rest = rest.strip_prefix(b",")?.strip_suffix(END)?;
+        let (rest, text) = rest.split_last_chunk::<TIME_BYTES>()?;
+        let fragment = rest.strip_suffix(BEFORE_TIME)?;
+        let time = std::str::from_utf8(text).ok()?;
+        let at = match self.second.filter(|_| text[..SECOND_BYTES] == self.text[..SECOND_BYTES]) {
+            Some(second) => {
+                let micros: u64 = time.get(SECOND_BYTES..TIME_BYTES - 1)?.parse().ok()?;
+                Micros(second * SECOND + micros)
+            }
+            None => time.parse().ok()?,
+        };
+        (self.time(at) == text).then_some((fragment, at))
+    }
+
+    #[inline]
+    fn time(&mut self, at: Micros) -> &[u8; TIME_BYTES] {
+        let micros = at.0.min(MICROS_MAX);
+        if self.second.replace(micros / SECOND) != Some(micros / SECOND) {
+            self.text.copy_from_slice(at.to_string().as_bytes());
+        }
+        let mut rest = micros % SECOND;
+        for digit in self.text[SECOND_BYTES..TIME_BYTES - 1].iter_mut().rev() {
+            *digit = b'0' + (rest % 10).to_le_bytes()[0];
+            rest /= 10;
+        }
+        &self.text
+    }
+}

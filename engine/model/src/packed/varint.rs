@@ -1,0 +1,71 @@
+//! Numbers of variable length: seven bits in each byte, the lowest first. The highest bit of a byte
+//! says that another byte follows.
+
+#[inline]
+pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+    while 0x80 <= number {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    out.push(number.to_le_bytes()[0]);
+}
+
+/// Appends a length and that many bytes.
+#[inline]
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_number(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+/// Appends the step from one time to the next, with the sign in the lowest bit. The times of
+/// imported events may go back.
+#[inline]
+pub(super) fn put_step(out: &mut Vec<u8>, from: u64, to: u64) {
+    let step = to.wrapping_sub(from).cast_signed();
+    put_number(out, ((step << 1) ^ (step >> 63)).cast_unsigned());
+}
+
+/// Takes fields from a slice; `None` once it is too short.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Input<'a> {
+    #[inline]
+    pub(crate) fn number(&mut self) -> Option<u64> {
+        let (mut number, mut shift) = (0, 0);
+        loop {
+            let (byte, rest) = self.0.split_first()?;
+            self.0 = rest;
+            number |= u64::from(byte & 0x7f).checked_shl(shift)?;
+            if byte & 0x80 == 0 {
+                return Some(number);
+            }
+            shift += 7;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn length(&mut self) -> Option<usize> {
+        usize::try_from(self.number()?).ok()
+    }
+
+    #[inline]
+    pub(crate) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(count)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+        let count = self.length()?;
+        self.take(count)
+    }
+
+    /// The time after a step.
+    #[inline]
+    pub(super) fn step(&mut self, from: u64) -> Option<u64> {
+        let step = self.number()?;
+        Some(from.wrapping_add((step >> 1) ^ (step & 1).wrapping_neg()))
+    }
+}

@@ -1,0 +1,129 @@
+//! Pages of blocks, for readers that filter or join. The shard reads the blocks at once and unpacks
+//! none of them: the core of the reader's connection does that, and skips the lanes of other types.
+//!
+//! A page ends before events that need more care, such as archived ones or a block that cannot be
+//! read. The reader then asks for a page of events.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use model::api::{BlocksPage, Place, Reply};
+use model::error::{Code, Refusal};
+use model::ids::Seq;
+use model::limits::{BLOCK_REPLY_BYTES, PAGES_PER_SHARD};
+use model::packed::Block;
+
+use crate::effect::Ticket;
+use crate::files::block_reads::{PendingRead, Purpose, Reads};
+use crate::files::chunk::Damage;
+use crate::state::machine::Machine;
+use crate::state::sessions::Slot;
+
+#[derive(Debug, Default)]
+pub(crate) struct BlockPages {
+    pages: BTreeMap<Ticket, Page>,
+}
+
+#[derive(Debug)]
+struct Page {
+    /// From the requested place outwards.
+    parts: Vec<Part>,
+    is_forward: bool,
+    last_seq: Seq,
+    /// Parts whose reads are in flight.
+    missing: usize,
+}
+
+#[derive(Debug)]
+struct Part {
+    seqs: RangeInclusive<Seq>,
+    /// `None` while the block is being read, and if the read has failed.
+    block: Option<Block>,
+}
+
+impl BlockPages {
+    /// Begins a page. Returns its reply at once when memory holds all of it.
+    pub(crate) fn open(
+        &mut self,
+        (ticket, ask): (Ticket, BlocksPage),
+        (machine, slot): (&Machine, Slot),
+        reads: &mut Reads,
+    ) -> Option<Reply> {
+        if PAGES_PER_SHARD <= self.pages.len() {
+            return Some(Refusal::from(Code::EventStoreBackpressure).into());
+        }
+        let last_seq = machine.sessions.get(slot).last_seq;
+        let (mut next, is_forward) = match ask.place {
+            Place::After(cursor) => (Seq(cursor.0.saturating_add(1)), true),
+            Place::Before(before) => (Seq(before.0.saturating_sub(1)).min(last_seq), false),
+            Place::Newest => (last_seq, false),
+        };
+        let (mut page, mut bytes) =
+            (Page { parts: Vec::new(), is_forward, last_seq, missing: 0 }, 0);
+        while page.parts.len() < ask.limit as usize
+            && (Seq(1)..=last_seq).contains(&next)
+            && let Some(source) = machine.source(slot, next)
+        {
+            let purpose = Purpose::Blocks(ticket, page.parts.len());
+            let block =
+                (source.session.hot_first() <= next).then(|| source.session.hot_block(next));
+            let read = source.read(purpose, Seq(next.0 - 1));
+            let (first, last, size) = match (&block, &read) {
+                (Some(block), _) => (block.first(), block.last(), block.held_bytes()),
+                (None, Some(PendingRead { extent, last, .. })) if extent.archive().is_none() => {
+                    (extent.first, *last, extent.bytes as usize)
+                }
+                (None, _) => break,
+            };
+            bytes += size;
+            if BLOCK_REPLY_BYTES < bytes && !page.parts.is_empty() {
+                break;
+            }
+            let seqs = if is_forward { next..=last.min(source.last) } else { first..=next };
+            if let Some(read) = read {
+                page.missing += 1;
+                let cursor = Seq(seqs.start().0 - 1);
+                reads.request(PendingRead { cursor, last: *seqs.end(), ..read });
+            }
+            next = if is_forward { seqs.end().next() } else { Seq(first.0 - 1) };
+            page.parts.push(Part { seqs, block });
+        }
+        if page.missing == 0 {
+            return Some(page.reply());
+        }
+        self.pages.insert(ticket, page);
+        None
+    }
+
+    /// Delivers a block that a page has waited for. Returns the reply after the last one.
+    pub(crate) fn fetched(
+        &mut self,
+        (ticket, part): (Ticket, usize),
+        block: Result<Block, Damage>,
+    ) -> Option<Reply> {
+        let page = self.pages.get_mut(&ticket).expect("a page waits for the blocks it wants");
+        page.parts[part].block = block.ok();
+        page.missing -= 1;
+        (page.missing == 0).then(|| self.pages.remove(&ticket))?.map(Page::reply)
+    }
+}
+
+impl Page {
+    fn reply(self) -> Reply {
+        let whole =
+            |Part { seqs, block }| block?.within(seqs.clone()).filter(|it| it.seqs() == seqs);
+        let (mut blocks, mut bytes) = (Vec::new(), 0);
+        for block in self.parts.into_iter().map_while(whole) {
+            // A repair returns JSON, which is far longer than the damaged block.
+            bytes += block.held_bytes();
+            if 2 * BLOCK_REPLY_BYTES < bytes && !blocks.is_empty() {
+                break;
+            }
+            blocks.push(block);
+        }
+        if !self.is_forward {
+            blocks.reverse();
+        }
+        Reply::Blocks { blocks, last_seq: self.last_seq }
+    }
+}
