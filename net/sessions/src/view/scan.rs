@@ -105,7 +105,7 @@ impl<'a> Scan<'a> {
             lanes.push(Lane::of(view, form));
             !matches!(lanes.last(), Some(Lane::Hidden))
         })?;
-        let mut pieces = Vec::new();
+        let (mut pieces, spent) = (Vec::new(), self.bytes);
         for piece in open.pieces(first, seqs) {
             match piece? {
                 Piece::Rows(mut rows) => loop {
@@ -131,8 +131,9 @@ impl<'a> Scan<'a> {
         }
         if !self.is_over() {
             self.reached = Some(farthest);
-            // Each block costs a read, however little of it is unpacked.
-            self.spend(open.unpacked_bytes().max(BLOCK_BYTES));
+            // Each block costs a read, however little of it is unpacked. No byte counts twice.
+            let cost = open.unpacked_bytes().max(BLOCK_BYTES);
+            self.spend(cost.saturating_sub(self.bytes - spent));
         }
         Ok(())
     }
@@ -224,11 +225,11 @@ impl Lane {
 /// Whether another value in a hole of the payload leaves its rest equal.
 fn is_ignored(join: &Join, event: &str, joint: &Joint, hole: &Range<usize>) -> bool {
     let Range { start, end } = joint.payload;
-    let parts = (event.get(start..hole.start), event.get(hole.clone()), event.get(hole.end..end));
-    let (Some(before), Some(value), Some(after)) = parts else { return false };
-    let other = [before, if value == "1" { "2" } else { "1" }, after].concat();
-    let rest = join.form_of_rest(&event[start..end]);
-    rest.is_some() && rest == join.form_of_rest(&other)
+    let parts = (event.get(start..hole.start), event.get(hole.end..end));
+    let (Some(before), Some(after)) = parts else { return false };
+    // Neither is the sample's value, which may be another spelling of one of them, such as `1.0`.
+    let [one, two] = ["1", "2"].map(|value| join.form_of_rest(&[before, value, after].concat()));
+    one.is_some() && one == two
 }
 
 impl Stretch {
