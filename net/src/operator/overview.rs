@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::meters::last_hour::History;
 use model::api::GroupRow;
-use model::cluster::{DataNode, MemberId, NameTag, NodeName};
+use model::cluster::{DataNode, MemberId, NameTag, NodeName, PROTOCOL_5};
 use model::health::Cause;
 use node::storage::data_dir::provenance::Provenance;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
@@ -62,6 +62,9 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "slow": shards.iter().any(|shard| shard.gauges.slow),
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
         "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
+        "chunks_to_repack": shards.iter().map(|shard| shard.gauges.chunks_to_repack).sum::<u64>(),
+        "chunks_repacked": shards.iter().map(|shard| shard.gauges.chunks_repacked).sum::<u64>(),
+        "repacking_awaits_upgrade": status.protocol() < PROTOCOL_5,
         "sessions": shards.iter().map(|shard| shard.gauges.sessions).sum::<u64>(),
         "tails": shards.iter().map(|shard| shard.gauges.tails).sum::<u64>(),
         "disk_free_bytes": resources.disk_free_bytes,

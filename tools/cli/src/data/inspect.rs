@@ -19,7 +19,7 @@ pub(crate) enum Inspect {
     Wal(wal::Wal),
     /// Show the checkpoints of each shard.
     Checkpoint(checkpoint::Checkpoint),
-    /// Show everything the files contain about one session.
+    /// Show everything the files contain about one session, and the space that it takes.
     Session(session::Session),
 }
 

@@ -82,6 +82,7 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(io_paths(nodes));
     let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
     lines.extend(archives.iter().map(archive));
+    lines.extend(nodes.iter().filter_map(repacking));
     if overview["groups_doubling"] == true {
         lines.push("the groups are being doubled".to_owned());
     }
@@ -112,6 +113,18 @@ fn io_paths(nodes: &[Value]) -> Vec<String> {
         escaped(&format!("io{place}: {io}")).into_owned()
     };
     names.into_iter().map(line).collect()
+}
+
+/// How far a node has rewritten the chunks of earlier releases; `None` if it has none left.
+fn repacking(node: &Value) -> Option<String> {
+    let (name, report) = (escaped(node["node"].as_str()?), &node["report"]);
+    let left = report["chunks_to_repack"].as_u64().filter(|left| 0 < *left)?;
+    let progress = if report["repacking_awaits_upgrade"] == true {
+        "repacking waits until all nodes are upgraded".to_owned()
+    } else {
+        format!("{} repacked since its start", report["chunks_repacked"].as_u64().unwrap_or(0))
+    };
+    Some(format!("old chunks on {name}: {left} left, {progress}"))
 }
 
 /// The archive, and how many events are not archived yet.

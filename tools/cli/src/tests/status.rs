@@ -25,6 +25,21 @@ degraded: 2 nodes, 4 groups, 1 on the move
 }
 
 #[test]
+fn nodes_with_old_chunks_show_their_progress() {
+    let node = |name: &str, left: u64, waits: bool| {
+        let report = json!({
+            "chunks_to_repack": left, "chunks_repacked": 3, "repacking_awaits_upgrade": waits,
+        });
+        json!({"node": name, "report": report})
+    };
+    let nodes = [node("a", 7, false), node("b", 0, false), node("c", 2, true)];
+    let expected = "0 groups
+old chunks on a: 7 left, 3 repacked since its start
+old chunks on c: 2 left, repacking waits until all nodes are upgraded";
+    assert!(text(&json!({"nodes": nodes})).ends_with(expected));
+}
+
+#[test]
 fn sizes_and_times_are_short() {
     let sizes = [0, 1023, 1024, 10 << 20, u64::MAX].map(size);
     assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "10 MiB", "16777215 TiB"]);

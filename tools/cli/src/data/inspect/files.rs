@@ -1,17 +1,22 @@
 //! Reads the files of a data directory.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use model::api::Event;
 use model::error::Fatal;
 use model::ids::ShardId;
 use model::limits::SEGMENT_BYTES;
+use model::packed::Decompressor;
 use node::Manifest;
 use node::storage::data_dir;
 use node::storage::layout::{ShardDir, parse_file, parse_segment};
 use shard::checkpoint;
+use shard::chunk::{self, Entry};
 use shard::effect::{FileName, SegmentNumber};
+use shard::session::Extent;
 use shard::wal::recover::recover;
 use shard::wal::{LogIdentity, Record, Recovered, Recovery};
 
@@ -108,6 +113,35 @@ impl ShardFiles {
         Ok(numbers)
     }
 
+    /// The directory of a chunk.
+    ///
+    /// # Errors
+    /// If the chunk cannot be read or is damaged.
+    pub(super) fn directory(&self, number: u64) -> Result<Vec<Entry>, Failure> {
+        const TRAILER_BYTES: u64 = chunk::TRAILER_BYTES as u64;
+        let path = self.dir.file(FileName::Chunk(number));
+        let damaged = |what: &str| corrupt(&format!("{}: {what}", path.display()));
+        let length = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?.len();
+        let trailer = read_part(&path, length.saturating_sub(TRAILER_BYTES), TRAILER_BYTES)?;
+        let trailer = chunk::read_trailer(&trailer).map_err(damaged)?;
+        let directory = read_part(&path, trailer.offset, trailer.bytes)?;
+        chunk::read_directory(&directory, trailer, number).map_err(damaged)
+    }
+
+    /// The events of a block, of either format.
+    ///
+    /// # Errors
+    /// If the chunk cannot be read, or the block is damaged.
+    pub(super) fn block(&self, session: &str, extent: Extent) -> Result<Vec<Event>, Failure> {
+        let path = self.dir.file(FileName::Chunk(extent.chunk));
+        let bytes = read_part(&path, extent.offset, extent.bytes.into())?;
+        let block = chunk::read_block(&bytes, self.identity.shard.0, session, extent);
+        let block = block.and_then(|block| block.checked(&mut Decompressor::default()));
+        let damaged =
+            |what| corrupt(&format!("{}: byte {}: {what}", path.display(), extent.offset));
+        block.map(|block| block.to_events()).map_err(damaged)
+    }
+
     /// Recovers the log as a start would, but changes nothing.
     ///
     /// # Errors
@@ -143,6 +177,16 @@ fn corrupt(what: &impl std::fmt::Display) -> Failure {
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     fs::read(path).map_err(|error| unreadable(path, &error))
+}
+
+/// Reads `length` bytes, or fewer at the end of the file.
+fn read_part(path: &Path, offset: u64, length: u64) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|mut file| {
+        file.seek(SeekFrom::Start(offset))?;
+        file.take(length).read_to_end(&mut bytes)
+    });
+    read.map(|_| bytes).map_err(|error| unreadable(path, &error))
 }
 
 fn list<N>(dir: &Path, parse: impl Fn(&str) -> Option<N>) -> Result<Vec<N>, Failure> {

@@ -5,6 +5,7 @@ use model::command::Decoder;
 use model::ids::{GroupId, Micros};
 use serde_json::{Value, json};
 use shard::checkpoint::Reader;
+use shard::session::Extent;
 use shard::wal::{Record, RecordKind};
 
 use super::DataDirFlag;
@@ -41,7 +42,7 @@ impl Session {
     fn checkpoint(&self, shard: &ShardFiles, group: GroupId) -> Result<bool, Failure> {
         let Some((number, bytes)) = shard.checkpoints()?.pop_last() else { return Ok(false) };
         let damaged = |what: String| shard.damaged(number, &what);
-        let (_, mut reader) = Reader::open(&bytes, shard.identity).map_err(damaged)?;
+        let (head, mut reader) = Reader::open(&bytes, shard.identity).map_err(damaged)?;
         while let Some((id, session)) = reader.next_session().map_err(damaged)? {
             if id.as_str() != self.id {
                 continue;
@@ -59,32 +60,64 @@ impl Session {
                     "  events up to {last} shared with session {base:?}"
                 ))?;
             }
-            for extent in &session.extents {
-                output::escaped_line(&match extent.archive() {
-                    Some(archive) => format!("  events from {} in archive {archive}", extent.first),
-                    None => format!(
-                        "  events from {} in chunk {} at byte {}, {} bytes",
-                        extent.first, extent.chunk, extent.offset, extent.bytes
-                    ),
-                })?;
-            }
+            // A checkpoint lacks the blocks of the chunk that was written with it.
+            let newest = head.newest_chunk.map(|chunk| shard.directory(chunk)).transpose()?;
+            let own = newest.iter().flatten().filter(|entry| *entry.session == *self.id);
+            let extents = session.extents.iter().copied().chain(own.map(|entry| entry.extent));
+            self.blocks(shard, extents)?;
             return Ok(true);
         }
         Ok(false)
     }
 
+    /// Shows where the events are, and what they take in chunks. Reads each block.
+    fn blocks(
+        &self,
+        shard: &ShardFiles,
+        extents: impl Iterator<Item = Extent>,
+    ) -> Result<(), Failure> {
+        let (mut events, mut blocks, mut bytes, mut json_bytes) = (0, 0, 0, 0);
+        for extent in extents {
+            let Extent { first, chunk, offset, .. } = extent;
+            if let Some(archive) = extent.archive() {
+                output::escaped_line(&format!("  events from {first} in archive {archive}"))?;
+                continue;
+            }
+            output::escaped_line(&format!(
+                "  events from {first} in chunk {chunk} at byte {offset}, {} bytes",
+                extent.bytes
+            ))?;
+            let block = shard.block(&self.id, extent)?;
+            events += block.len() as u64;
+            blocks += 1;
+            bytes += u64::from(extent.bytes);
+            json_bytes += block.iter().map(|event| event.json.len()).sum::<usize>();
+        }
+        let Some(tenths) = (10 * bytes + events / 2).checked_div(events) else { return Ok(()) };
+        output::escaped_line(&format!(
+            "in chunks: events={events} blocks={blocks} bytes={bytes} json_bytes={json_bytes} \
+             bytes_per_event={}.{}",
+            tenths / 10,
+            tenths % 10
+        ))
+    }
+
     /// Shows the log records that name the session; returns whether there are any. Retries and
     /// conflicts have a record too: their outcome is decided when they are applied.
     fn log(&self, shard: &ShardFiles) -> Result<bool, Failure> {
-        let mut lines = Vec::new();
+        let (mut lines, mut bytes) = (Vec::new(), 0);
         let images = shard.segments()?;
         shard.recover(&images, &mut |record: &Record<'_>| {
             let RecordKind::Entry { payload, .. } = record.kind else { return };
             if Decoder::default().decode(payload).is_ok_and(|(c, _)| c.session() == self.id) {
                 lines.push(describe(record));
+                bytes += payload.len();
             }
         })?;
         lines.iter().try_for_each(|line| output::escaped_line(&format!("log: {line}")))?;
+        if !lines.is_empty() {
+            output::escaped_line(&format!("in the log: entries={} bytes={bytes}", lines.len()))?;
+        }
         Ok(!lines.is_empty())
     }
 }
