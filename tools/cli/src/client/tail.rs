@@ -271,7 +271,7 @@ impl Tail {
             match page.previous_cursor {
                 Some(before) if missing == 0 => return Ok((before - 1, last.unwrap_or_default())),
                 None => return Ok((0, last.unwrap_or_default())),
-                // A page ends after ten thousand events, also with fewer than are wanted.
+                // A page ends after a scan of 8 MiB, also with fewer events than are wanted.
                 Some(before) => place = format!("?before={before}&limit={}", missing.min(PAGE)),
             }
         }

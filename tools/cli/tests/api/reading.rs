@@ -131,15 +131,19 @@ fn a_page_that_finds_nothing_has_a_next_cursor() {
     let id = api.session("rare");
     api.append(&id, &loose("wanted")).expect(201);
     append_all(&api, &id, &(0..12_000).map(token).collect::<Vec<Value>>());
-    let empty = |next: Value, previous: Value| json!({"events": [], "next_cursor": next, "previous_cursor": previous, "last_seq": 12_001});
-    let newest = page(&api, &id, "last=20&types=content");
-    assert_eq!(newest, empty(Value::Null, json!(2_002)), "10,000 events were looked at");
-    let before = page(&api, &id, "before=2002&types=content");
+    assert_eq!(seqs(events_of(&page(&api, &id, "last=20&types=content"))), [1], "tokens are cheap");
+    // A request must unpack large events to see their type, and 83 of these make 8 MiB.
+    let large = vec![json!({"type": "image", "payload": {"data": "x".repeat(100_000)}}); 100];
+    large.chunks(5).for_each(|batch| append_all(&api, &id, batch));
+    let empty = |next: Value, previous: Value| json!({"events": [], "next_cursor": next, "previous_cursor": previous, "last_seq": 12_101});
+    assert_eq!(page(&api, &id, "last=20&types=content"), empty(Value::Null, json!(12_019)));
+    let before = page(&api, &id, "before=12019&types=content");
     assert_eq!(seqs(events_of(&before)), [1]);
-    assert_eq!((&before["next_cursor"], &before["previous_cursor"]), (&json!(2_001), &Value::Null));
-    assert_eq!(page(&api, &id, "cursor=1&types=content"), empty(json!(10_001), json!(2)));
-    let last = page(&api, &id, "cursor=10001&types=content");
-    assert_eq!(last, empty(Value::Null, json!(10_002)));
+    let cursors = (&before["next_cursor"], &before["previous_cursor"]);
+    assert_eq!(cursors, (&json!(12_018), &Value::Null));
+    assert_eq!(page(&api, &id, "cursor=12001&types=content"), empty(json!(12_084), json!(12_002)));
+    let last = page(&api, &id, "cursor=12084&types=content");
+    assert_eq!(last, empty(Value::Null, json!(12_085)));
     let target = format!("/v1/sessions/{id}/tail?last=1&types=content");
     assert_eq!(Stream::open(&server, &target, &[]).event().0, 1, "a tail looks further back");
 }

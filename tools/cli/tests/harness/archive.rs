@@ -6,6 +6,7 @@ use crate::harness::directory::Directory;
 use crate::harness::operator::metric;
 use crate::harness::pages::backwards;
 use crate::harness::phoenix::Phoenix;
+use crate::harness::random::noise;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::sse::Stream;
@@ -38,10 +39,15 @@ pub(crate) fn borrowed<'a>(pairs: &'a [(&'static str, String)]) -> Vec<(&'a str,
     pairs.iter().map(|(name, value)| (*name, value.as_str())).collect()
 }
 
+/// The beginning of the text in an event of [`fill`]. A pack stores each string in one piece.
+pub(crate) fn marker(n: u64) -> String {
+    format!("filled event {n}: ")
+}
+
 /// Appends events `first` to `last` of four kilobytes each.
 pub(crate) fn fill(api: &Api, id: &str, first: u64, last: u64) {
-    let text = "x".repeat(4_000);
     for n in first..=last {
+        let text = marker(n) + &noise(n, 4_000);
         let body = json!({
             "type": "content", "payload": {"n": n, "text": text}, "producer_id": "p", "producer_seq": n,
         });

@@ -21,6 +21,14 @@ impl Api {
         self.get(&format!("/v1/deletions/{session}")).expect(200)
     }
 
+    /// Moves the events of a server with one shard and [`AT_ONCE`] from memory to a chunk: erasure
+    /// needs a checkpoint.
+    pub(crate) fn flush(&self) {
+        let id = self.session("flush");
+        self.delete(&id);
+        self.await_erased(&id);
+    }
+
     pub(crate) fn await_erased(&self, session: &str) -> Value {
         until("nothing is left", || self.receipt(session).get("erased_at").is_some());
         self.receipt(session)

@@ -14,6 +14,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::operator::{export, run};
+use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -21,7 +22,7 @@ use crate::harness::wait::until;
 const WRITERS: usize = 4;
 
 fn event(n: u64) -> Value {
-    let payload = json!({"n": n, "filling": "x".repeat(2_000)});
+    let payload = json!({"n": n, "filling": noise(n, 2_000)});
     json!({"type": "content", "payload": payload, "producer_id": "p", "producer_seq": n})
 }
 

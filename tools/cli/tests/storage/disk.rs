@@ -15,6 +15,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::disk::{SmallDisk, flip};
 use crate::harness::http::{Request, Response};
+use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -33,7 +34,7 @@ const CORRUPTION: i32 = 70;
 fn event(n: u64, bytes: usize) -> Value {
     json!({
         "type": "t",
-        "payload": {"n": n, "fill": format!("{n:08}").repeat(bytes / 8)},
+        "payload": {"n": n, "fill": noise(n, bytes)},
         "producer_id": "p",
         "producer_seq": n,
     })

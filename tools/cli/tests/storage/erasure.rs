@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use histories::stored_text;
 use serde_json::{Value, json};
 
 use crate::harness::cluster::Cluster;
@@ -12,6 +13,7 @@ use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::operator::run;
+use crate::harness::random::{self, noise};
 use crate::harness::server::Server;
 use crate::harness::session::{Api, loose};
 use crate::harness::wait::until;
@@ -42,21 +44,24 @@ fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
     let (first, second) = (api.session("first"), api.session("second"));
     // A chunk to which no session refers is removed as a whole.
     let stays = api.session("stays");
+    let mut seeds = 0..;
     until("the sessions are in a chunk", || {
         for (id, text) in [(&first, SECRET), (&second, "what another user said"), (&stays, "x")] {
-            let events = vec![loose(&text.repeat(50)); 50];
+            let event = |seed| loose(&format!("{text} {}", noise(seed, 1_000)));
+            let events: Vec<Value> = seeds.by_ref().take(50).map(event).collect();
             assert!([201, 429].contains(&api.append(id, &json!({"events": events})).status));
         }
         2 <= chunks(&server).len()
     });
     let chunk = chunks(&server).remove(0);
     flip(&chunk, directory_of(&chunk) + 12);
+    assert!([SECRET, "another user"].iter().all(|text| has_text(server.data(), text)));
     api.delete(&first);
     api.await_erased(&first);
     assert!(!has_text(server.data(), SECRET));
 
     // Now no checksum says whose block this is.
-    let place = memchr::memmem::find(&fs::read(&chunk).unwrap(), b"another user").unwrap();
+    let place = memchr::memmem::find(&fs::read(&chunk).unwrap(), second.as_bytes()).unwrap() + 100;
     flip(&chunk, place);
     api.delete(&second);
     let name = chunk.file_name().unwrap().to_str().unwrap();
@@ -69,6 +74,30 @@ fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
     api.await_erased(&second);
     assert!(!has_text(server.data(), "another user"));
     until("status names no chunk", || !run(&server, &["status"]).1.contains(name));
+}
+
+#[test]
+fn text_in_compressed_blocks_is_erased() {
+    let server = Server::start_with(&[("STARCITE_SHARDS", "1"), AT_ONCE]);
+    let api = server.api();
+    let (gone, stays) = (api.session("gone"), api.session("stays"));
+    let texts = [(&gone, SECRET), (&stays, "what another user said")];
+    for (id, text) in texts {
+        let event = |n| loose(&format!("{text} {n}: {}", random::text(&mut random::seeded(n), 40)));
+        api.append(id, &json!({"events": (1..=200).map(event).collect::<Vec<_>>()})).expect(201);
+    }
+    let events = api.events(&stays);
+    api.flush();
+    let [chunk] = &chunks(&server)[..] else { panic!("one flush writes one chunk") };
+    let [secret, other] = texts.map(|(_, text)| format!("{text} 150: "));
+    let bytes = fs::read(chunk).unwrap();
+    assert!(memchr::memmem::find(&bytes, secret.as_bytes()).is_none(), "it is compressed");
+    assert!(stored_text::find(&bytes, &secret).is_some(), "the search unpacks it");
+    api.delete(&gone);
+    api.await_erased(&gone);
+    assert!(!has_text(server.data(), SECRET));
+    assert!(stored_text::find(&fs::read(chunk).unwrap(), &other).is_some(), "the chunk stays");
+    assert!(api.events(&stays) == events);
 }
 
 /// Creates a fork that shares events, or one that copies them. Returns its id.
@@ -97,6 +126,7 @@ fn a_receipt_names_all_forks_that_keep_the_text_and_one_request_deletes_them() {
     let api = cluster.nodes[0].api();
     let chat = api.session("chat");
     api.append(&chat, &loose(SECRET)).expect(201);
+    until("all nodes have it", || cluster.nodes.iter().all(|node| has_text(node.data(), SECRET)));
     let between = fork(&api, &chat, json!({}));
     let copy = fork(&api, &chat, json!({"id": "copy"}));
     let below = [fork(&api, &between, json!({})), fork(&api, &between, json!({"id": "beside"}))];
@@ -138,6 +168,7 @@ fn forks_of_streams_are_named_and_deleted_too() {
         let fork = put(path).header("stream-forked-from", &format!("/v1/stream/{source}"));
         assert_eq!(api.call(&fork).status, 201);
     }
+    assert!(has_text(server.data(), SECRET));
     api.delete("second");
     api.delete("first");
     assert_eq!(kept_by(&api, "first"), BTreeSet::from(["third", "fourth"].map(String::from)));
@@ -158,6 +189,7 @@ fn a_copy_is_found_after_all_forks_between_were_deleted() {
     let api = server.api();
     api.post("/v1/sessions", &json!({"id": "first"})).expect(201);
     api.append("first", &json!({"type": "message", "payload": {"text": SECRET}})).expect(201);
+    assert!(has_text(server.data(), SECRET));
     let mut chain = vec!["first".to_owned()];
     for id in [Some("copied"), None, Some("last")] {
         let body = json!({"id": id, "fork": {"session": chain.last()}});

@@ -10,6 +10,7 @@ use crate::harness::authority::Authority;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::operator::metric;
+use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -269,9 +270,8 @@ fn a_context_larger_than_its_disk_is_whole_after_a_crash() {
     let policy = json!({"strategy": "last_n", "config": {"limit": 400}});
     let settings = json!({"token_budget": 10_000, "policy": policy});
     api.call(&Request::new("PUT", target).json(&settings)).expect(200);
-    let text = "x".repeat(4_000);
     for n in 1..=1_200 {
-        let part = json!({"type": "text", "text": format!("{n} {text}")});
+        let part = json!({"type": "text", "text": noise(n, 4_000)});
         let message = json!({"role": "user", "parts": [part], "token_count": 10});
         api.post(&format!("{target}/messages"), &json!({"message": message})).expect(201);
     }

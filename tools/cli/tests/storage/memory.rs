@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::harness::operator::metric;
+use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::loose;
 
@@ -43,7 +44,7 @@ fn b20_a_store_takes_many_times_its_budget_and_keeps_within_it() {
     let id = api.session("long");
     let limit = metric(&api, "starcite_memory_layout_event_store_limit_bytes");
     for n in 1..=EVENTS {
-        let event = json!({"type": "t", "payload": {"n": n, "fill": "x".repeat(10_000)}});
+        let event = json!({"type": "t", "payload": {"n": n, "fill": noise(n, 10_000)}});
         assert_eq!(api.append(&id, &event).expect(201)["seq"], n);
         if n.is_multiple_of(50) {
             let held = metric(&api, "starcite_memory_layout_event_store_bytes");

@@ -2,17 +2,22 @@
 //! `release/write`). The current server must give the same responses, recognize retries, and accept
 //! new events.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::harness::TIMEOUT;
 use crate::harness::directory::Directory;
-use crate::harness::operator::says;
+use crate::harness::operator::{metric, run, says};
 use crate::harness::server::Server;
 use crate::harness::session::Api;
+use crate::harness::wait::until;
 
 const SESSIONS: usize = 6;
 
@@ -146,4 +151,49 @@ fn a_data_directory_of_the_second_release_is_complete_and_usable() {
 #[test]
 fn a_data_directory_of_the_third_release_is_complete_and_usable() {
     is_complete_and_usable("0.2.0", 32);
+}
+
+/// The names and sizes of the first shard's files that begin with a word.
+fn files(server: &Server, kind: &str) -> BTreeMap<String, u64> {
+    let files = fs::read_dir(server.data().join("shard-0000")).expect("the shard has a directory");
+    // The server may remove a file meanwhile.
+    let sized = |file: fs::DirEntry| {
+        Some((file.file_name().into_string().ok()?, file.metadata().ok()?.len()))
+    };
+    files.flatten().filter_map(sized).filter(|(name, _)| name.starts_with(kind)).collect()
+}
+
+#[test]
+fn the_chunks_of_a_release_are_repacked_through_crashes() {
+    let mut server = unpacked("0.2.0");
+    let old = files(&server, "chunk-");
+    let (status, inspected) = run(&server, &["inspect", "session", "old-1"]);
+    assert_eq!(status, 0, "{inspected}");
+    let is_repacked =
+        |server: &Server| files(server, "chunk-").keys().all(|name| !old.contains_key(name));
+    // The node dies when it begins the new chunk, and when it begins the checkpoint that names it.
+    for kind in ["chunk-", "checkpoint-"] {
+        let (known, began) = (files(&server, kind), Instant::now());
+        server.spawn();
+        while files(&server, kind).keys().all(|name| known.contains_key(name))
+            && !is_repacked(&server)
+        {
+            assert!(began.elapsed() < TIMEOUT, "no {kind} file is written:\n{}", server.log());
+            thread::sleep(Duration::from_micros(200));
+        }
+        server.kill();
+    }
+    server.run();
+    check(&server, &[]);
+    until("the old chunks are removed", || is_repacked(&server));
+    until("none is left", || metric(&server.api(), "starcite_chunks_to_repack") == 0.0);
+    until("status names none", || !run(&server, &["status"]).1.contains("old chunks"));
+    let [before, after] = [old, files(&server, "chunk-")].map(|it| it.values().sum::<u64>());
+    assert!(after < before / 10, "{before} bytes of chunks have become {after}");
+    for _ in 0..2 {
+        check(&server, &[]);
+        assert_eq!(check_features(&server), 32);
+        server.kill();
+        server.run();
+    }
 }

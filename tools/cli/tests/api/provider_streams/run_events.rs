@@ -121,11 +121,12 @@ fn an_ended_run_is_found_however_long_it_is() {
     let id = api.session("long-run");
     let run = begin(&api, &id, &json!({"ttl_seconds": 600}));
     write(&api, &id, &run, "token", "a");
-    // More events than a page looks at.
-    pipe(&api, &id, &format!("run={run}&type=thought"), &"data: {}\n\n".repeat(11_000)).expect(200);
+    // More bytes than one request scans.
+    let thought = format!("data: {}\n\n", json!({"text": "x".repeat(100_000)}));
+    pipe(&api, &id, &format!("run={run}&type=thought"), &thought.repeat(90)).expect(200);
     write(&api, &id, &run, "token", "b");
     end(&api, &id, &run, &Value::Null);
-    assert_eq!(answer(&api, &id, "types=token&since=11002").as_deref(), Some("ab"));
+    assert_eq!(answer(&api, &id, "types=token&since=92").as_deref(), Some("ab"));
     assert_eq!(answer(&api, &id, "types=token&lastEventId=2").as_deref(), Some("b"));
     assert_eq!(answer(&api, &id, "types=other&since=0"), None);
 }

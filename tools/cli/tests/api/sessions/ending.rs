@@ -12,6 +12,7 @@ use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
 use crate::harness::operator::{export, run};
 use crate::harness::phoenix::Phoenix;
+use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::{Api, loose, numbered, unique};
 use crate::harness::sse::Stream;
@@ -112,6 +113,7 @@ fn nothing_is_left_of_a_deleted_session() {
     }
     let archive = directory.path().join("archive");
     until("it is archived", || has_text(&archive, "the secret 300"));
+    assert!(has_text(server.data(), "the secret 300"));
     api.delete(&gone);
     // The deletion is remembered, and so is what remains to be done.
     server.kill();
@@ -136,12 +138,13 @@ fn an_erasure_leaves_a_backup_on_the_same_disk_whole() {
     let api = server.api();
     let gone = api.session("gone");
     for n in 1..=300 {
-        let event = loose(&format!("the secret {n} {}", "x".repeat(4_000)));
+        let event = loose(&format!("the secret {n} {}", noise(n, 4_000)));
         until("there is room", || api.append(&gone, &event).status == 201);
     }
     let copy = server.directory().join("copy");
     let (status, text) = run(&server, &["backup", copy.to_str().expect("it is text")]);
     assert_eq!(status, 0, "{text}");
+    assert!(has_text(&copy, "the secret 1 "));
     api.delete(&gone);
     api.await_erased(&gone);
     assert!(!has_text(server.data(), "the secret"), "a file of the node has it");
@@ -190,6 +193,7 @@ fn a_node_that_was_down_learns_of_a_deletion() {
         let api = Api::new(cluster.nodes[0].address());
         api.append(session, &loose("the secret")).expect(201);
     }
+    until("all have it", || cluster.nodes.iter().all(|node| has_text(node.data(), "the secret")));
     // The first deletions tell every group that all nodes know them.
     cluster.kill(2);
     let api = Api::new(cluster.nodes[0].address());

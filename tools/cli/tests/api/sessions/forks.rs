@@ -3,7 +3,7 @@
 use model::limits::FORK_DEPTH_MAX;
 use serde_json::{Value, json};
 
-use crate::harness::archive::{borrowed, evicted, local, replay};
+use crate::harness::archive::{borrowed, evicted, local, marker, replay};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
@@ -84,6 +84,9 @@ fn a_fork_keeps_events_that_only_the_archive_had() {
     for archive in [borrowed(&local), database] {
         let (mut server, id, events) = evicted(&[&archive[..], &[AT_ONCE]].concat());
         let api = server.api();
+        let data = server.data().to_owned();
+        let is_stored = |n| has_text(&data, &marker(n)) || has_text(directory.path(), &marker(n));
+        until("the search finds events", || is_stored(1_200));
         let fork = api.fork(&id, 300);
         replay(&server, &fork, &events[..300]);
         api.delete(&id);
@@ -92,9 +95,7 @@ fn a_fork_keeps_events_that_only_the_archive_had() {
         let api = server.api();
         assert_eq!(api.await_erased(&id)["kept_by"], json!([fork]));
         replay(&server, &fork, &events[..300]);
-        assert!(
-            !has_text(server.data(), "\"n\":301,") && !has_text(directory.path(), "\"n\":301,")
-        );
+        assert!(!is_stored(301) && !is_stored(1_200));
         let lines = |words: &[&str]| {
             let output = starcite().arg("archive").args(words).envs(archive.clone()).output();
             String::from_utf8(output.unwrap().stdout).unwrap().lines().count()
@@ -102,7 +103,7 @@ fn a_fork_keeps_events_that_only_the_archive_had() {
         until("the archive has the fork whole", || lines(&["cat", &fork]) == 300);
         api.delete(&fork);
         api.await_erased(&fork);
-        assert!(!has_text(server.data(), "\"n\":1,") && !has_text(directory.path(), "\"n\":1,"));
+        assert!(!is_stored(1) && !is_stored(300));
     }
 }
 
