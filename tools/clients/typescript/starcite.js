@@ -359,7 +359,7 @@ export class Session extends Writer {
   }
 
   /**
-   * The `count` events before a seq, or before the end. One request looks at 10,000 events at most.
+   * The `count` events before a seq, or before the end. One request scans 8 MiB at most.
    * @param {number} count @param {number | undefined} before @param {options.ShowOptions} shown
    */
   async #readBackwards(count, before, shown) {

@@ -418,7 +418,7 @@ class AsyncSession:
         return page
 
     async def _read_backwards(self, count: int, before: str | None, shown: dict[str, str]) -> t.EventPage:
-        """The `count` events before a seq, or before the end. One request looks at 10,000 events at most."""
+        """The `count` events before a seq, or before the end. One request scans 8 MiB at most."""
         join = shown.get("join", "")
         # One more event proves that the oldest joined event is whole.
         needed = count + 1 if join else count
