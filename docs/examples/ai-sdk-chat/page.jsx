@@ -1,36 +1,25 @@
 import { useChat } from '@ai-sdk/react'
-import { DefaultChatTransport } from 'ai'
+import { useEffect } from 'react'
 import { createRoot } from 'react-dom/client'
+import { Starcite } from 'starcite'
+import { StarciteChatTransport } from 'starcite/ai'
 
-const id = 'chat'
-const session = `${LOG}/v1/sessions/${id}`
-
-// The message history. Its `last_seq` is the point after which answers resume.
-const page = await (await fetch(`${session}/events?types=message&view=payload&last=100`)).json()
+const transport = new StarciteChatTransport(new Starcite(STARCITE_URL), 'chat')
 
 function Chat() {
-  const chat = useChat({
-    id,
-    messages: page.events ?? [],
-    resume: true,
-    transport: new DefaultChatTransport({
-      prepareReconnectToStreamRequest: () => ({
-        api: `${session}/runs/current/stream?since=${page.last_seq ?? 0}`,
-      }),
-    }),
-  })
-  const stop = async () => {
-    await fetch(`${session}/runs/current/stop`, { method: 'POST' })
-    chat.stop()
-  }
+  const chat = useChat({ id: transport.id, transport })
+  useEffect(() => transport.connect(chat))
   const text = message => message.parts.map(part => part.text ?? '').join('')
   // For the browser's console.
-  Object.assign(window, { chat, stop, texts: chat.messages.map(text) })
+  Object.assign(window, { chat, texts: chat.messages.map(text) })
   return (
     <main>
+      {transport.hasOlder && <button onClick={() => transport.loadOlder()}>Older</button>}
       {chat.messages.map(message => <p key={message.id}>{message.role}: {text(message)}</p>)}
+      {chat.error && <div role="alert">{chat.error.message}</div>}
       <button onClick={() => chat.sendMessage({ text: 'Count!' })}>Send</button>
-      <button onClick={stop}>Stop</button>
+      <button onClick={() => chat.regenerate()}>Regenerate</button>
+      <button onClick={() => chat.stop()}>Stop</button>
     </main>
   )
 }

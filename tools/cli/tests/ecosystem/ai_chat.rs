@@ -31,7 +31,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
     const WORDS: u32 = 25;
     let mut server = Server::start_with(&[]);
     let app = ChatApp::start(&server, "ai-sdk-chat", Some(include_str!("ai_chat/model.mjs")));
-    let folder = server.directory().to_owned();
+    let folder = app.folder.clone();
     let go_on = || fs::write(folder.join("go-on"), "").expect("it can be written");
     let mut page = Browser::open(&app.url);
     let api = server.api();
@@ -46,16 +46,14 @@ fn a_chat_resumes_is_followed_and_stopped() {
         page.await_true(&format!("texts[1] === '{}'", counted(WORDS)));
     }
 
-    // The server is killed in the middle. The app sends its answer again.
+    // The server is killed in the middle. The app and the page continue by themselves.
     send(&mut page);
     page.await_true("2 < (texts[3] ?? '').length");
     page.reload();
     page.await_true("window.chat?.status === 'streaming' && 2 < (texts[3] ?? '').length");
     server.kill();
-    page.await_true("chat.status === 'error'");
     go_on();
     server.run();
-    page.value("void chat.resumeStream()");
     page.await_true("chat.status === 'ready'");
     let whole = ["Count!".to_owned(), counted(WORDS), "Count!".to_owned(), counted(WORDS)];
     assert_eq!(texts(&mut page), whole);
@@ -63,12 +61,11 @@ fn a_chat_resumes_is_followed_and_stopped() {
     // A client that may read may stop the model.
     send(&mut page);
     page.await_true("2 < (texts[5] ?? '').length");
-    page.value("void stop()");
+    page.value("void chat.stop()");
     until("the model's call is aborted, and no other", || {
         fs::read_to_string(folder.join("aborted")).is_ok_and(|lines| lines == "aborted\n")
     });
     until("the run is over", || api.get("/v1/sessions/chat/runs/current").status == 204);
-    thread::sleep(Duration::from_millis(300));
     let last = api.events("chat").pop().expect("there are events");
     assert_eq!(last["payload"]["status"], "stopped");
 }

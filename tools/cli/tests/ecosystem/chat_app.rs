@@ -9,11 +9,14 @@ use serde_json::Value;
 use services::node_packages;
 
 use crate::harness::server::Server;
+use crate::harness::sources::install_client;
 
 /// The app's server.
 pub(crate) struct ChatApp {
     process: Child,
     pub(crate) url: String,
+    /// The working directory of the app.
+    pub(crate) folder: PathBuf,
 }
 
 impl Drop for ChatApp {
@@ -26,7 +29,7 @@ impl Drop for ChatApp {
 impl ChatApp {
     /// Starts a copy of the example `name`. `model` replaces the example's `model.mjs`.
     pub(crate) fn start(log: &Server, name: &str, model: Option<&str>) -> ChatApp {
-        let (source, folder) = (example(name), log.directory());
+        let (source, folder) = (example(name), log.directory().join("app"));
         let manifest = fs::read(source.join("package.json")).expect("the example has one");
         let manifest: Value = serde_json::from_slice(&manifest).expect("it is JSON");
         let packages = manifest["dependencies"].as_object().expect("it has dependencies").iter();
@@ -34,8 +37,9 @@ impl ChatApp {
             .map(|(name, version)| format!("{name}@{}", version.as_str().expect("a version")))
             .collect();
         let modules = node_packages(&packages.iter().map(String::as_str).collect::<Vec<_>>());
-        // Node and the bundler look for packages beside the sources.
-        std::os::unix::fs::symlink(&modules, folder.join("node_modules")).unwrap();
+        // Node and the bundler look for packages beside the sources, and then in the folder above.
+        std::os::unix::fs::symlink(&modules, log.directory().join("node_modules")).unwrap();
+        install_client(&folder);
         for file in ["app.mjs", "page.jsx", "model.mjs"] {
             fs::copy(source.join(file), folder.join(file)).expect("the example has it");
         }
@@ -46,14 +50,14 @@ impl ChatApp {
             .arg("app.mjs")
             .env("STARCITE_URL", format!("http://{}", log.address()))
             .env("PORT", "0")
-            .current_dir(folder)
+            .current_dir(&folder)
             .stdout(Stdio::piped())
             .spawn()
             .expect("there is Node");
         let mut url = String::new();
         let output = process.stdout.take().expect("it is piped");
         BufReader::new(output).read_line(&mut url).expect("it prints its URL");
-        ChatApp { process, url: url.trim().to_owned() }
+        ChatApp { process, url: url.trim().to_owned(), folder }
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use services::{node_project, python_requirements};
 
+use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
 use crate::harness::sources::sources;
 
@@ -30,14 +31,25 @@ fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
     assert!(output.status.success(), "{words:?}\n{said}\n{errors}");
 }
 
-#[test]
-fn the_client_for_javascript_passes_its_tests() {
+/// Runs a script of the JavaScript client's package.
+fn check_javascript(script: &str) {
     let modules = node_project(&sources("typescript"));
     let (_directory, folder) = copied("typescript");
     // A developer's own modules may be there already.
     let _ = std::fs::remove_dir_all(folder.join("node_modules"));
     std::os::unix::fs::symlink(modules, folder.join("node_modules")).expect("there is none");
-    check(&folder, &["npm", "test"], None);
+    check(&folder, &["npm", "run", script], None);
+}
+
+#[test]
+fn the_client_for_javascript_passes_its_tests() {
+    check_javascript("test");
+}
+
+#[test]
+fn the_client_for_javascript_passes_its_tests_in_a_browser() {
+    Browser::install();
+    check_javascript("test:browser");
 }
 
 #[test]

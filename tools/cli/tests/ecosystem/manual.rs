@@ -18,6 +18,7 @@ use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::Api;
+use crate::harness::sources::install_client;
 use crate::harness::wait::until;
 
 /// The words of a model's answer.
@@ -86,14 +87,7 @@ impl Reader {
         // Node looks for packages here, and then in the folder above.
         symlink(&packages, folder.path().join("node_modules")).expect("there is none yet");
         let app = folder.path().join("app");
-        let client = app.join("node_modules/starcite");
-        fs::create_dir_all(&client).expect("a folder can be made");
-        for file in fs::read_dir(source("../clients/typescript")).expect("the client is there") {
-            let file = file.expect("it can be read").path();
-            if file.extension().is_some_and(|kind| kind == "js" || kind == "json") {
-                fs::copy(&file, client.join(file.file_name().unwrap())).expect("it can be copied");
-            }
-        }
+        install_client(&app);
         for name in ["provider.mjs", "app.mjs", "visit.mjs"] {
             fs::copy(source("tests/ecosystem/manual").join(name), app.join(name))
                 .expect("it is there");
@@ -239,7 +233,7 @@ fn each_provider_answers_into_a_session() {
 #[test]
 fn a_chat_of_the_ai_sdk_resumes() {
     let server = Server::start_with(&[]);
-    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("guides/use-chat.md", &[("4000", server.address().port())]);
     let bundled = Command::new("node")
         .arg(reader.packages.join("esbuild/bin/esbuild"))
         .args(["page.tsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])

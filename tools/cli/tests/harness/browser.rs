@@ -45,11 +45,15 @@ impl Browser {
         Browser::start(url, &["--ignore-certificate-errors"])
     }
 
-    /// Opens a page; installs Debian's Chromium if it is missing and the gate allows that.
-    fn start(url: &str, flags: &[&str]) -> Browser {
+    /// Installs Debian's Chromium if it is missing and the gate allows that.
+    pub(crate) fn install() {
         let is_there = || Command::new("chromium").arg("--version").output().is_ok();
         let install = ["install", "-y", "--no-install-recommends", "chromium"];
         apt(Path::new("/"), &install, is_there).expect("there is Chromium");
+    }
+
+    fn start(url: &str, flags: &[&str]) -> Browser {
+        Browser::install();
         let folder = Directory::new();
         let profile = folder.path().join("profile");
         // Chromium's sandbox does not work as root.

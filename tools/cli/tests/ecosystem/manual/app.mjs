@@ -1,4 +1,4 @@
-// The web server of the chat in models.md: the page, and the route that answers.
+// The web server of the chat in use-chat.md: the page, and the route that answers.
 import { createServer } from 'node:http'
 import { readFileSync } from 'node:fs'
 import { POST } from './route.ts'
