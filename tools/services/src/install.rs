@@ -52,8 +52,9 @@ pub fn node_project(project: &Path) -> PathBuf {
             fs::copy(file, copy).expect("a project has both files");
         }
         let mut npm = Command::new("npm");
-        npm.args(["ci", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]);
-        run(npm.arg(place));
+        npm.args(["ci", "--silent", "--no-audit", "--no-fund", "--ignore-scripts"]);
+        // With `--prefix`, npm refuses the lock file if the path has a symbolic link.
+        run(npm.current_dir(place));
     });
     place.join("node_modules")
 }
