@@ -42,7 +42,9 @@ fn check<O: Copy + Debug + PartialEq>(rows: &[Row<O>]) {
         }
         assert_eq!(route::resolve(rows, "TRACE", &path).err(), Some(Code::MethodNotAllowed));
         let longer = route::resolve(rows, row.method, &format!("{path}/x/y/z")).err();
-        assert_eq!(longer, padded.map(|_| Code::NotFound), "{path}");
+        let is_continued = rows.iter().any(|other| other.path == format!("{}/{{path}}", row.path));
+        let refusal = if is_continued { Code::MethodNotAllowed } else { Code::NotFound };
+        assert_eq!(longer, padded.map(|_| refusal), "{path}");
     }
 }
 
