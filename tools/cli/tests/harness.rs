@@ -1,5 +1,6 @@
 //! What the tests of all subjects use: real servers and clusters, and clients of each protocol.
 
+pub(crate) mod answers;
 pub(crate) mod archive;
 pub(crate) mod authority;
 pub(crate) mod browser;

@@ -8,6 +8,7 @@ mod disk;
 mod drill;
 mod erasure;
 mod evicting;
+mod footprint;
 mod io_paths;
 mod memory;
 mod release;
