@@ -1,5 +1,6 @@
 //! A client that uses the features of the last release beside plain appends: runs, piped uploads,
-//! forks and deletions. Each must work whichever versions the nodes have.
+//! forks, deletions, and reads that filter and join. Each must work whichever versions the nodes
+//! have.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +15,8 @@ use crate::harness::TIMEOUT;
 use crate::harness::wait::until;
 use crate::switch::NODES;
 
-/// The tokens of an answer.
-const TOKENS: u64 = 5;
+/// The tokens of an answer: enough for a pack to store them in sections of their own.
+const TOKENS: u64 = 40;
 /// The pause after a chat, in milliseconds.
 const PAUSE_MS: u64 = 200;
 const JSON: &str = "application/json";
@@ -37,7 +38,7 @@ struct Written {
 
 /// Sends each request to the next node.
 #[derive(Debug)]
-struct Caller {
+pub(crate) struct Caller {
     client: Client,
     node: usize,
 }
@@ -85,6 +86,7 @@ impl Chats {
             }
             caller.node = (node + 1) % NODES;
         }
+        kept.iter().for_each(|(id, chat)| caller.check_joined(id, chat));
         println!("chats: {} sessions kept, {} deleted", kept.len(), deleted.len());
     }
 }
@@ -96,7 +98,7 @@ impl Drop for Chats {
 }
 
 impl Caller {
-    fn new() -> Caller {
+    pub(crate) fn new() -> Caller {
         Caller { client: Client::with_timeout(TIMEOUT / 6), node: 0 }
     }
 
@@ -111,6 +113,7 @@ impl Caller {
         let pipe = format!("{path}/append?type=token&producer_id=pipe&run={run}");
         self.call("POST", &pipe, "application/x-ndjson", &lines.join("\n"), &[200, 201]);
         self.post(&format!("{path}/runs/{run}/end"), &json!({"status": "done"}), &[200]);
+        (0..NODES).for_each(|_| self.check_joined(&id, &id));
         let shared = json!({"fork": {"session": id}});
         let copied = json!({"id": format!("{id}-copy"), "fork": {"session": id}});
         for fork in [shared, copied] {
@@ -128,7 +131,17 @@ impl Caller {
         }
     }
 
-    fn post(&mut self, target: &str, body: &Value, expected: &[u16]) -> (u16, Value) {
+    /// Reads a chat's answer as one event, from a session that holds it.
+    fn check_joined(&mut self, id: &str, chat: &str) {
+        let target = format!("/v1/sessions/{id}/events?last=5&types=token&join=text");
+        let page = self.call("GET", &target, JSON, "", &[200]).1;
+        let events = page["events"].as_array().expect("a page has events");
+        let [joined] = &events[..] else { panic!("{id}: {page}") };
+        let text: String = answer(chat).iter().filter_map(|it| it["text"].as_str()).collect();
+        assert_eq!(joined["payload"]["text"], text, "{id}");
+    }
+
+    pub(crate) fn post(&mut self, target: &str, body: &Value, expected: &[u16]) -> (u16, Value) {
         self.call("POST", target, JSON, &body.to_string(), expected)
     }
 

@@ -5,7 +5,8 @@
 //! In reading order: `ground` has the requirements on the machine; `switch` and `throttle` simulate
 //! faults; `fleet` puts the cluster of `harness` behind the switch; `client` and `balancer` connect
 //! to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
-//! `stage` combines all of them. The other modules are tests.
+//! `stage` combines all of them; `repacking` checks the formats of a node's files. The other modules
+//! are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
 
@@ -33,6 +34,8 @@ mod load;
 mod network;
 #[cfg(test)]
 mod record;
+#[cfg(test)]
+mod repacking;
 #[cfg(test)]
 mod restarts;
 #[cfg(test)]
@@ -62,6 +65,7 @@ mod harness {
     pub(crate) mod directory;
     pub(crate) mod http;
     pub(crate) mod on_three_nodes;
+    pub(crate) mod random;
     pub(crate) mod server;
     pub(crate) mod session;
     pub(crate) mod wait;

@@ -4,21 +4,31 @@ use std::path::Path;
 
 use crate::chats::Chats;
 use crate::doubling::double;
-use crate::fleet::NAMES;
+use crate::fleet::{Fleet, NAMES};
 use crate::ground::rest;
 use crate::harness::cluster::GROUPS;
 use crate::harness::wait::until;
+use crate::repacking::{PACKED, check_plain, chunks, has_plain_log, write_chunk};
 use crate::stage::Stage;
 use crate::switch::NODES;
 
 /// How long nodes of both versions run together after each replacement, in milliseconds.
 const TOGETHER_MS: u64 = 2_000;
+/// The node with so little memory that it writes chunks.
+const CRAMPED: usize = 1;
 
 /// The steps of `docs/operating/upgrades.md` for one node, which runs another binary afterwards.
-fn replace(stage: &mut Stage, node: usize, binary: Option<&Path>) {
+/// `inspect` sees the node while it is stopped.
+fn replace(
+    stage: &mut Stage,
+    node: usize,
+    binary: Option<&Path>,
+    inspect: impl FnOnce(&Fleet, usize),
+) {
     stage.fleet.drain(node);
     until("it leads nothing", || stage.fleet.led(node) == 0);
     stage.fleet.stop(node);
+    inspect(&stage.fleet, node);
     stage.fleet.install(node, binary);
     stage.fleet.spawn(node);
     stage.fleet.undrain(node);
@@ -27,14 +37,16 @@ fn replace(stage: &mut Stage, node: usize, binary: Option<&Path>) {
 }
 
 /// Upgrades a node. Then the next one crashes, whichever version it has and whatever it leads.
-fn upgrade(stage: &mut Stage, node: usize) {
+/// `inspect` sees that node while it is down.
+fn upgrade(stage: &mut Stage, node: usize, inspect: impl FnOnce(&Fleet, usize)) {
     let phase = format!("{} is upgraded", NAMES[node]);
-    stage.phase_and_ready(phase, |stage| replace(stage, node, None));
+    stage.phase_and_ready(phase, |stage| replace(stage, node, None, |_, _| {}));
     let other = (node + 1) % NODES;
     stage.phase_and_ready(format!("{} dies beside it", NAMES[other]), |stage| {
         let at = stage.record.now();
         stage.kill("a node died during the upgrade", &[other]);
         stage.record.await_progress(at);
+        inspect(&stage.fleet, other);
         stage.fleet.spawn(other);
     });
 }
@@ -44,20 +56,38 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     let Some(old) = services::released_binary() else { return };
     let Some(mut stage) = Stage::of_binary("upgrade", &old) else { return };
     let chats = Chats::start();
-    stage.phase("all are old", |_| rest(TOGETHER_MS));
-    upgrade(&mut stage, 0);
-    upgrade(&mut stage, 1);
+    let is_plain = |fleet: &Fleet, node: usize| check_plain(fleet, node, &old);
+    stage.phase("all are old", |stage| {
+        rest(TOGETHER_MS);
+        write_chunk(&stage.fleet, CRAMPED);
+    });
+    upgrade(&mut stage, 0, |_, _| {});
+    upgrade(&mut stage, CRAMPED, |_, _| {});
     // The new nodes are a quorum now. They must still write only what the release reads.
     double(&mut stage, GROUPS);
-    let name = NAMES[0];
-    stage.phase_and_ready(format!("{name} goes back"), |stage| replace(stage, 0, Some(&old)));
-    upgrade(&mut stage, 2);
-    upgrade(&mut stage, 0);
+    write_chunk(&stage.fleet, CRAMPED);
+    let name = NAMES[CRAMPED];
+    until("status says why old chunks stay", || {
+        let status = stage.fleet.run(0, &["status"]).1;
+        let line = status.lines().find(|line| line.starts_with(&format!("old chunks on {name}:")));
+        line.is_some_and(|line| line.ends_with("waits until all nodes are upgraded"))
+    });
+    stage.phase_and_ready(format!("{name} goes back"), |stage| {
+        replace(stage, CRAMPED, Some(&old), is_plain);
+    });
+    upgrade(&mut stage, 2, is_plain);
+    upgrade(&mut stage, CRAMPED, |_, _| {});
     double(&mut stage, 2 * GROUPS);
     stage.phase_and_ready("all die".to_owned(), |stage| {
         stage.kill("all died after the doubling", &[0, 1, 2]);
+        assert!(!has_plain_log(&stage.fleet, 0, &old), "commands are packed now");
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
+    until("all chunks are repacked", || {
+        (0..NODES).all(|node| chunks(&stage.fleet, node).values().all(|format| *format == PACKED))
+    });
+    assert!(!chunks(&stage.fleet, CRAMPED).is_empty(), "the events are still in chunks");
+    let name = NAMES[0];
     stage.phase_and_ready(format!("{name} cannot go back"), |stage| {
         stage.fleet.kill(0);
         std::fs::remove_dir_all(stage.fleet.nodes[0].data()).expect("its data can be removed");

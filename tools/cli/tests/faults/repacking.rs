@@ -1,0 +1,66 @@
+//! The formats of a node's files during an upgrade. Nothing may be packed while a node can still go
+//! back, and afterwards all chunks are.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::chats::Caller;
+use crate::fleet::{Fleet, SHARDS};
+use crate::harness::random::noise;
+use crate::harness::wait::until;
+
+/// The formats of chunks.
+const PLAIN: u8 = 1;
+pub(crate) const PACKED: u8 = 2;
+
+/// The finished chunks of a node, with their formats.
+pub(crate) fn chunks(fleet: &Fleet, node: usize) -> BTreeMap<PathBuf, u8> {
+    const MAGIC: &[u8] = b"STARCHNK";
+    let folder = |shard| fs::read_dir(fleet.nodes[node].data().join(format!("shard-{shard:04}")));
+    let files = (0..SHARDS).flat_map(|shard| folder(shard).expect("a shard has a directory"));
+    let is_chunk =
+        |path: &PathBuf| path.extension().is_none() && path.to_string_lossy().contains("/chunk-");
+    let with_format = |path: PathBuf| {
+        let mut head = [0; 32];
+        // The node may remove a chunk meanwhile.
+        File::open(&path).ok()?.read_exact(&mut head).ok()?;
+        let at = memchr::memmem::find(&head, MAGIC).expect("a chunk has a header");
+        Some((path, head[at + MAGIC.len()]))
+    };
+    files.flatten().map(|file| file.path()).filter(is_chunk).filter_map(with_format).collect()
+}
+
+/// Appends events until a node with little memory has written one more chunk.
+pub(crate) fn write_chunk(fleet: &Fleet, node: usize) {
+    let (known, mut caller, mut seed) = (chunks(fleet, node), Caller::new(), 0);
+    caller.post("/v1/sessions", &json!({"id": "ballast"}), &[201, 409]);
+    until("a chunk is written", || {
+        seed += 1;
+        let event = json!({"type": "t", "payload": {"text": noise(seed, 50_000)}});
+        caller.post("/v1/sessions/ballast/append", &event, &[201]);
+        chunks(fleet, node).keys().any(|chunk| !known.contains_key(chunk))
+    });
+}
+
+/// Whether the release reads every entry in the log of a stopped node.
+pub(crate) fn has_plain_log(fleet: &Fleet, node: usize, release: &Path) -> bool {
+    let mut command = Command::new(release);
+    command.args(["inspect", "wal", "--records", "--data-dir"]).arg(fleet.nodes[node].data());
+    let output = command.output().expect("the binary can be started");
+    let records = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(records.contains(" entry term "), "the log has entries");
+    !records.contains("unreadable: ")
+}
+
+/// Checks that a stopped node has written nothing that the release cannot read.
+pub(crate) fn check_plain(fleet: &Fleet, node: usize, release: &Path) {
+    let chunks = chunks(fleet, node);
+    assert!(chunks.values().all(|format| *format == PLAIN), "{chunks:?}");
+    assert!(has_plain_log(fleet, node, release), "the log has a packed command");
+}
