@@ -13,7 +13,8 @@ use tokio::runtime::{Builder, Runtime};
 use crate::any_store::AnyStore;
 use crate::{event::Line, keys};
 
-/// A read-only client of an archive. Its methods block.
+/// A read-only client of an archive. Its methods block, and fail if the archive cannot be read or
+/// its data is damaged.
 pub struct Browser {
     store: AnyStore,
     runtime: Runtime,
@@ -36,26 +37,17 @@ impl Browser {
     }
 
     /// The archive's id; `None` if no server of this version has written to it.
-    ///
-    /// # Errors
-    /// If the archive cannot be read.
     pub fn id(&self) -> Result<Option<ArchiveId>, String> {
         self.wait(self.store.id())
     }
 
     /// A page of sessions. The first page has `after: None`.
-    ///
-    /// # Errors
-    /// If the archive cannot be read.
     pub fn sessions(&self, after: Option<&str>) -> Result<Sessions, String> {
         self.wait(self.store.sessions(after))
     }
 
     /// The session that has an id in the archive, as [`Browser::sessions`] shows it. Events that
     /// were read before this call belong to that life.
-    ///
-    /// # Errors
-    /// If the archive cannot be read, or the session is damaged.
     pub fn session(&self, session: &SessionId) -> Result<Option<SessionRow>, String> {
         let row = self.wait(self.store.session(session))?.map(|document| document.row(Seq(0)));
         row.transpose().map_err(|error| format!("session {session} is damaged: {error}"))
@@ -63,25 +55,16 @@ impl Browser {
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
-    ///
-    /// # Errors
-    /// If the archive cannot be read, or the data is damaged.
     pub fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, String> {
         self.wait(self.store.context(session))
     }
 
     /// The first and the last event of a session; `None` if it has none.
-    ///
-    /// # Errors
-    /// If the archive cannot be read, or an object is damaged.
     pub fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, String> {
         self.wait(self.store.bounds(session))
     }
 
     /// The events from `first` on, up to the end of the 256 that it belongs to.
-    ///
-    /// # Errors
-    /// If the archive cannot be read, or an object is damaged.
     pub fn events(&self, session: &SessionId, first: Seq) -> Result<Vec<Event>, String> {
         let lines = self.wait(self.store.browse(session, first, keys::object_end(first)))?;
         let wanted = lines.into_iter().filter(|line| first <= line.seq);

@@ -28,6 +28,7 @@ pub use objects::context::{ContextDocument, StateDocument};
 pub use objects::copying;
 pub use objects::event::{Members, Recognized};
 pub use objects::keys::object_start;
+pub use objects::session::Origin;
 pub use objects::store::Sessions;
 pub use status::Status;
 

@@ -309,14 +309,10 @@ impl Store for Postgres {
         let mut has_session = false;
         for _ in 0..TRIES {
             let there = self.select_context(&id).await?;
-            if let Some(there) = &there {
-                let there = parse_context(&id, there)?;
-                if !there.is_same_session(&document) {
-                    return Err(Trouble::Conflict(Seq(0)));
-                }
-                if !document.says_more_than(&there) {
-                    return Ok(());
-                }
+            if let Some(there) = &there
+                && !document.replaces(&parse_context(&id, there)?)?
+            {
+                return Ok(());
             }
             if !has_session {
                 self.write_session(row, number).await?;

@@ -8,6 +8,8 @@ use model::ids::Seq;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::store::Trouble;
+
 /// The state of a context or a conversation right after its message `last_seq`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ContextDocument {
@@ -60,15 +62,15 @@ impl ContextDocument {
         serde_json::to_string(self).expect("text and numbers can be written")
     }
 
-    /// Whether both documents belong to the same session. A session with the same id but another
-    /// creation time is a different one.
-    pub fn is_same_session(&self, other: &ContextDocument) -> bool {
-        (&self.id, &self.created_at) == (&other.id, &other.created_at)
-    }
-
     /// Whether it must replace `other`. A document from before some messages is sufficient, because
     /// those messages determine the window. None of the compared values ever decreases.
-    pub fn says_more_than(&self, other: &ContextDocument) -> bool {
+    ///
+    /// # Errors
+    /// A conflict if `other` has another id or creation time, and so belongs to another session.
+    pub fn replaces(&self, other: &ContextDocument) -> Result<bool, Trouble> {
+        if (&self.id, &self.created_at) != (&other.id, &other.created_at) {
+            return Err(Trouble::Conflict(Seq(0)));
+        }
         let is_older = self.last_seq < other.last_seq
             || self.state.version < other.state.version
             || self.updated_at < other.updated_at;
@@ -76,7 +78,7 @@ impl ContextDocument {
             let versions = self.state.version - other.state.version;
             versions == self.last_seq - other.last_seq && self.settings() == other.settings()
         };
-        !is_older && !has_only_more_messages()
+        Ok(!is_older && !has_only_more_messages())
     }
 
     /// The part that messages do not change.
@@ -123,7 +125,7 @@ struct ConfigLine {
 #[serde(rename_all = "snake_case")]
 enum Compaction {
     LastN { limit: u32 },
-    SkipParts { limit: u32, prefixes: Vec<String> },
+    SkipParts { limit: u32, prefixes: Vec<Box<str>> },
     Manual,
 }
 
@@ -142,7 +144,7 @@ struct Entry {
     seq: u64,
     /// The types of its parts, if any is not `text`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    part_types: Option<Vec<String>>,
+    part_types: Option<Vec<Box<str>>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     message: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -196,7 +198,7 @@ impl ConfigLine {
             compaction: match policy {
                 Policy::LastN(limit) => Compaction::LastN { limit },
                 Policy::SkipParts(SkipParts { limit, prefixes }) => {
-                    Compaction::SkipParts { limit, prefixes: strings(prefixes) }
+                    Compaction::SkipParts { limit, prefixes }
                 }
                 Policy::Manual => Compaction::Manual,
             },
@@ -211,7 +213,7 @@ impl ConfigLine {
             policy: match self.compaction {
                 Compaction::LastN { limit } => Policy::LastN(limit),
                 Compaction::SkipParts { limit, prefixes } => {
-                    Policy::SkipParts(SkipParts { limit, prefixes: texts(prefixes) })
+                    Policy::SkipParts(SkipParts { limit, prefixes })
                 }
                 Compaction::Manual => Policy::Manual,
             },
@@ -225,7 +227,7 @@ impl Entry {
         let WindowEntry { tokens, bytes, seq, part_types, replaced } = entry;
         let part_types = match part_types {
             PartTypes::Text => None,
-            PartTypes::Listed(types) => Some(strings(types)),
+            PartTypes::Listed(types) => Some(types),
         };
         let message_seq = replaced.as_ref().and_then(|replaced| replaced.seq);
         let message = replaced.map(|replaced| raw(&replaced.json)).transpose()?;
@@ -234,8 +236,7 @@ impl Entry {
 
     fn into_entry(self) -> WindowEntry {
         let Entry { tokens, bytes, seq, part_types, message, message_seq } = self;
-        let part_types =
-            part_types.map_or(PartTypes::Text, |types| PartTypes::Listed(texts(types)));
+        let part_types = part_types.map_or(PartTypes::Text, PartTypes::Listed);
         let replaced = message.map(|json| Replaced { seq: message_seq, json: json.get().into() });
         WindowEntry { tokens, bytes, seq, part_types, replaced }
     }
@@ -243,12 +244,4 @@ impl Entry {
 
 fn raw(json: &str) -> Result<Box<RawValue>, serde_json::Error> {
     RawValue::from_string(json.to_owned())
-}
-
-fn strings(texts: Vec<Box<str>>) -> Vec<String> {
-    texts.into_iter().map(String::from).collect()
-}
-
-fn texts(strings: Vec<String>) -> Vec<Box<str>> {
-    strings.into_iter().map(Into::into).collect()
 }

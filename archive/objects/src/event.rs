@@ -62,25 +62,15 @@ pub struct Members<'a> {
     seq: u64,
     #[serde(borrow, rename = "type")]
     kind: &'a RawValue,
-    #[serde(borrow)]
     payload: &'a RawValue,
-    #[serde(borrow, default)]
     actor: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     producer_id: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     producer_seq: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     tenant_id: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     source: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     metadata: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     refs: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     idempotency_key: Option<&'a RawValue>,
-    #[serde(borrow)]
     inserted_at: &'a RawValue,
 }
 
@@ -177,14 +167,8 @@ pub fn is_same(one: &[u8], other: &[u8]) -> bool {
     if one == other {
         return true;
     }
-    let members = |json| match serde_json::from_slice::<Value>(json) {
-        Ok(Value::Object(members)) => Some(members),
-        Ok(_) | Err(_) => None,
-    };
-    match (members(one), members(other)) {
-        (Some(one), Some(other)) => same_members(one, other),
-        (None, _) | (_, None) => false,
-    }
+    let members = |json| serde_json::from_slice::<Map<String, Value>>(json).ok();
+    members(one).zip(members(other)).is_some_and(|(one, other)| same_members(one, other))
 }
 
 fn same_members(mut one: Map<String, Value>, mut other: Map<String, Value>) -> bool {

@@ -43,10 +43,27 @@ pub struct SessionDocument {
 
 /// Where a fork begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Origin {
+pub struct Origin {
     session: String,
-    created_at: String,
+    pub created_at: String,
     seq: u64,
+}
+
+impl Origin {
+    pub fn of(origin: &ForkOrigin) -> Origin {
+        let (session, created_at) =
+            (origin.session.as_str().to_owned(), origin.created_at.to_string());
+        Origin { session, created_at, seq: origin.seq.0 }
+    }
+
+    /// Reads the origin; `time` parses its time.
+    pub fn read(
+        &self,
+        time: impl Fn(&str) -> Result<Micros, String>,
+    ) -> Result<ForkOrigin, String> {
+        let session = SessionId::new(self.session.as_str()).ok_or("`forked_from` is empty")?;
+        Ok(ForkOrigin { session, created_at: time(&self.created_at)?, seq: Seq(self.seq) })
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,11 +103,7 @@ impl SessionDocument {
             ttl_seconds: row.ttl_seconds,
             // With `ttl_seconds` it is the earliest expiry: later events move it.
             expires_at: row.expires_at.map(|at| at.to_string()),
-            forked_from: row.forked_from.as_ref().map(|origin| Origin {
-                session: origin.session.as_str().to_owned(),
-                created_at: origin.created_at.to_string(),
-                seq: origin.seq.0,
-            }),
+            forked_from: row.forked_from.as_deref().map(Origin::of),
             content_type: row.stream.as_ref().map(|stream| stream.content_type.to_string()),
         }
     }
@@ -168,13 +181,6 @@ impl SessionDocument {
             part.map_or(default, String::as_str).into()
         };
         let created_at = time(&self.created_at)?;
-        let origin = |from: &Origin| -> Result<Box<ForkOrigin>, String> {
-            Ok(Box::new(ForkOrigin {
-                session: SessionId::new(from.session.as_str()).ok_or("`forked_from` is empty")?,
-                created_at: time(&from.created_at)?,
-                seq: Seq(from.seq),
-            }))
-        };
         Ok(SessionRow {
             id: SessionId::new(self.id.as_str()).ok_or("the id is empty")?,
             title: self.title.as_deref().map(Into::into),
@@ -194,7 +200,11 @@ impl SessionDocument {
             importing: false,
             expires_at: self.expires_at.as_deref().map(time).transpose()?,
             run: None,
-            forked_from: self.forked_from.as_ref().map(origin).transpose()?,
+            forked_from: self
+                .forked_from
+                .as_ref()
+                .map(|it| it.read(time).map(Box::new))
+                .transpose()?,
             ttl_seconds: self.ttl_seconds,
             stream: self.content_type.as_deref().map(|content_type| {
                 Box::new(StreamSettings { content_type: content_type.into(), fork: None })

@@ -50,9 +50,7 @@ struct Event<'a> {
     producer_seq: Option<u64>,
     tenant_id: Option<String>,
     source: Option<String>,
-    #[serde(borrow, default)]
     metadata: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     refs: Option<&'a RawValue>,
     idempotency_key: Option<String>,
     inserted_at: String,

@@ -156,9 +156,7 @@ impl Newest {
 #[derive(Debug, Deserialize)]
 pub(super) struct Stored<'a> {
     pub(super) seq: u64,
-    #[serde(borrow)]
     pub(super) payload: Payload<'a>,
-    #[serde(borrow)]
     pub(super) metadata: &'a RawValue,
     pub(super) inserted_at: &'a str,
 }
@@ -168,7 +166,6 @@ pub(super) struct Stored<'a> {
 pub(super) struct Payload<'a> {
     #[serde(borrow)]
     pub(super) role: &'a RawValue,
-    #[serde(borrow)]
     pub(super) parts: &'a RawValue,
     pub(super) token_count: u64,
     #[serde(default)]

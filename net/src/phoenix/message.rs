@@ -52,13 +52,12 @@ struct Array<'a>(
 struct Object<'a> {
     #[serde(borrow)]
     join_ref: Option<&'a RawValue>,
-    #[serde(borrow, rename = "ref")]
+    #[serde(rename = "ref")]
     reference: Option<&'a RawValue>,
     #[serde(borrow)]
     topic: Cow<'a, str>,
     #[serde(borrow)]
     event: Cow<'a, str>,
-    #[serde(borrow)]
     payload: &'a RawValue,
 }
 

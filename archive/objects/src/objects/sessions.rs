@@ -90,11 +90,7 @@ pub(super) async fn write_context(
         let only = match bucket.get(&key).await? {
             None => Only::IfAbsent,
             Some(object) => {
-                let there = read_context(&key, &object)?;
-                if !there.is_same_session(&document) {
-                    return Err(Trouble::Conflict(Seq(0)));
-                }
-                if !document.says_more_than(&there) {
+                if !document.replaces(&read_context(&key, &object)?)? {
                     return Ok(());
                 }
                 Only::IfUnchanged(object.tag)

@@ -1,5 +1,5 @@
 //! Standard output, for programs to read. If the reader closes a pipe, the command ends without an
-//! error, as other commands do.
+//! error, as other commands do. Each function fails if standard output cannot be written.
 
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::sync::LazyLock;
@@ -16,9 +16,6 @@ use crate::base::text;
 static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
 /// Prints a line at once.
-///
-/// # Errors
-/// If standard output cannot be written.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = write_line(&mut out, text.as_bytes()).and_then(|()| out.flush());
@@ -26,17 +23,11 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
 }
 
 /// Prints one line for people. It may have users' text, whose control characters are escaped.
-///
-/// # Errors
-/// If standard output cannot be written.
 pub(crate) fn escaped_line(text: &str) -> Result<(), Failure> {
     line(&text::escaped(text))
 }
 
 /// Clears the screen, if standard output is a terminal.
-///
-/// # Errors
-/// If it cannot be written.
 pub(crate) fn clear() -> Result<(), Failure> {
     let clear: &[u8] = if *IS_TERMINAL { b"\x1b[H\x1b[J" } else { b"" };
     io::stdout().write_all(clear).map_err(|error| unwritten(&error))
@@ -65,9 +56,6 @@ impl Lines {
     }
 
     /// Flushes the buffer.
-    ///
-    /// # Errors
-    /// If standard output cannot be written.
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
         self.0.flush().map_err(|error| unwritten(&error))
     }

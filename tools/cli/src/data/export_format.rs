@@ -18,11 +18,10 @@ mod tokens;
 
 use std::str::FromStr;
 
-use archive::StateDocument;
+use archive::{Origin, StateDocument};
 use model::command::Principal;
 use model::context::Kind;
 use model::expiry::Expiry;
-use model::fork::ForkOrigin;
 use model::history::{Import, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::json;
@@ -119,17 +118,10 @@ enum KindWord {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Creator {
-    tenant_id: String,
-    id: String,
+    tenant_id: Box<str>,
+    id: Box<str>,
     #[serde(rename = "type")]
-    kind: String,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Origin {
-    session: String,
-    created_at: String,
-    seq: u64,
+    kind: Box<str>,
 }
 
 /// The event that the session appends if its active run is lost.
@@ -205,6 +197,7 @@ impl SessionLine {
         let lost_event =
             |(run, members)| serde_json::from_str(&format!("{{\"run\":{run},{members}}}"));
         let made = state.made.expect("the state includes the session");
+        let Principal { tenant_id, id, kind: creator_kind } = made.creator;
         let last_seq = state.first - 1;
         let window = state.window.map(|window| window.entries).unwrap_or_default();
         let kind = match state.kind {
@@ -217,21 +210,12 @@ impl SessionLine {
             Some(Expiry::After(seconds)) => Some(seconds),
             Some(Expiry::At(_)) | None => None,
         };
-        let origin = |from: ForkOrigin| Origin {
-            session: from.session.as_str().to_owned(),
-            created_at: from.created_at.to_string(),
-            seq: from.seq.0,
-        };
         let mut line = SessionLine {
             id: state.session.as_str().to_owned(),
             kind,
             title: made.title.map(String::from),
             metadata: raw(&made.metadata)?,
-            creator: Creator {
-                tenant_id: made.creator.tenant_id.into(),
-                id: made.creator.id.into(),
-                kind: made.creator.kind.into(),
-            },
+            creator: Creator { tenant_id, id, kind: creator_kind },
             created_at: Micros(made.created_at).to_string(),
             updated_at: Micros(made.updated_at).to_string(),
             last_event_at: Micros(state.last_at).to_string(),
@@ -240,7 +224,7 @@ impl SessionLine {
             closed: extras.closed,
             ttl_seconds,
             expires_at,
-            forked_from: extras.forked_from.map(origin),
+            forked_from: extras.forked_from.as_ref().map(Origin::of),
             stream: extras.stream.map(StreamDocument::new),
             producer_epochs: known(extras.epochs),
             on_lost: on_lost.map(lost_event).transpose()?,
@@ -293,41 +277,24 @@ impl SessionLine {
 
     fn extras(&self, expires_at: Option<Micros>) -> Result<OptionalFields, String> {
         let after = self.ttl_seconds.map(Expiry::After);
-        let origin = |from: &Origin| -> Result<ForkOrigin, String> {
-            Ok(ForkOrigin {
-                session: SessionId::new(from.session.as_str()).ok_or("`forked_from` is empty")?,
-                created_at: time("forked_from.created_at", &from.created_at)?,
-                seq: Seq(from.seq),
-            })
-        };
+        let origin = |from: &Origin| from.read(|text| time("forked_from.created_at", text));
         Ok(OptionalFields {
             closed: self.closed,
             expiry: after.or(expires_at.map(Expiry::At)),
             forked_from: self.forked_from.as_ref().map(origin).transpose()?,
             stream: self.stream.as_ref().map(StreamDocument::settings).transpose()?,
-            epochs: self
-                .producer_epochs
-                .iter()
-                .cloned()
-                .map(Known::into_dedupe)
-                .collect::<Result<_, _>>()?,
+            epochs: dedupes(self.producer_epochs.clone())?,
         })
     }
 
     /// The line as a part that follows the session's events.
     fn into_part(self) -> Result<Import, String> {
-        let known = |table: Vec<Known>| -> Result<Vec<ImportedDedupe>, String> {
-            table.into_iter().map(Known::into_dedupe).collect()
-        };
+        let Creator { tenant_id, id, kind } = self.creator;
         let (context, window) = self.state.map(StateDocument::into_parts).unzip();
         let made = ImportedSession {
             title: self.title.map(Into::into),
             metadata: self.metadata.get().into(),
-            creator: Principal {
-                tenant_id: self.creator.tenant_id.into(),
-                id: self.creator.id.into(),
-                kind: self.creator.kind.into(),
-            },
+            creator: Principal { tenant_id, id, kind },
             created_at: time("created_at", &self.created_at)?.0,
             updated_at: time("updated_at", &self.updated_at)?.0,
             version: self.version,
@@ -346,9 +313,9 @@ impl SessionLine {
             first: self.last_seq.saturating_add(1),
             events: Vec::new(),
             last_at: time("last_event_at", &self.last_event_at)?.0,
-            producers: known(self.producers)?,
-            keys: known(self.idempotency_keys)?,
-            batches: known(self.producer_batches)?,
+            producers: dedupes(self.producers)?,
+            keys: dedupes(self.idempotency_keys)?,
+            batches: dedupes(self.producer_batches)?,
             window: window.map(|entries| ImportedWindow { place: 0, entries }),
             is_last: self.complete,
         })
@@ -370,6 +337,10 @@ impl Known {
         let fingerprint = number.to_be_bytes();
         Ok(ImportedDedupe { name: name.into(), counter, seq, fingerprint })
     }
+}
+
+fn dedupes(table: Vec<Known>) -> Result<Vec<ImportedDedupe>, String> {
+    table.into_iter().map(Known::into_dedupe).collect()
 }
 
 fn time(member: &str, text: &str) -> Result<Micros, String> {

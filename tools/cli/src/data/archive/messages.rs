@@ -40,11 +40,8 @@ pub(crate) struct Reconstructed {
 struct MessageEvent<'a> {
     #[serde(rename = "type")]
     kind: &'a str,
-    #[serde(borrow, default)]
     actor: Option<&'a RawValue>,
-    #[serde(borrow)]
     payload: &'a RawValue,
-    #[serde(borrow)]
     metadata: &'a RawValue,
 }
 
@@ -62,7 +59,7 @@ struct Payload<'a> {
 
 #[derive(Deserialize)]
 struct Part<'a> {
-    #[serde(borrow, default, rename = "type")]
+    #[serde(borrow, rename = "type")]
     kind: Option<&'a RawValue>,
 }
 

@@ -68,6 +68,7 @@ impl Files {
     }
 }
 
+/// The files of one shard. Each method fails if a file or a directory cannot be read.
 #[derive(Debug)]
 pub(super) struct ShardFiles {
     pub(super) identity: LogIdentity,
@@ -79,18 +80,12 @@ pub(super) type Images = BTreeMap<SegmentNumber, Vec<u8>>;
 
 impl ShardFiles {
     /// Reads every segment of the log.
-    ///
-    /// # Errors
-    /// If a file cannot be read.
     pub(super) fn segments(&self) -> Result<Images, Failure> {
         let numbers = list(self.dir.log(), parse_segment)?;
         numbers.into_iter().map(|number| Ok((number, read(&self.dir.segment(number))?))).collect()
     }
 
     /// The checkpoints by number, with their bytes.
-    ///
-    /// # Errors
-    /// If a file cannot be read.
     pub(super) fn checkpoints(&self) -> Result<BTreeMap<u64, Vec<u8>>, Failure> {
         let numbers = list(self.dir.path(), |name| match parse_file(name)? {
             FileName::Checkpoint(number) => Some(number),
@@ -101,9 +96,6 @@ impl ShardFiles {
     }
 
     /// The numbers of the existing chunks, ascending.
-    ///
-    /// # Errors
-    /// If the directory cannot be read.
     pub(super) fn chunks(&self) -> Result<Vec<u64>, Failure> {
         let mut numbers = list(self.dir.path(), |name| match parse_file(name)? {
             FileName::Chunk(number) => Some(number),
