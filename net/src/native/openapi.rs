@@ -10,28 +10,17 @@ use sessions::openapi::{
 };
 
 pub(crate) fn list_parameters() -> Vec<Value> {
+    let cursor =
+        "Sessions after this position: the `next_cursor` of a page in the same order, or an id";
+    let include = "Gives each session its newest event; `limit` is then 100 at most";
+    let order = with(one_of(&["id", "recent"]), "default", "id");
+    let archived = with(one_of(&["false", "true", "all"]), "default", "false");
     vec![
         count("limit", "Sessions at most", 1, LIST_LIMIT_MAX.into(), LIST_LIMIT_DEFAULT),
-        parameter(
-            "cursor",
-            "Sessions after this position: the `next_cursor` of a page in the same order, or an id",
-            &text(),
-        ),
-        parameter(
-            "order",
-            "By id, or the newest activity first",
-            &with(one_of(&["id", "recent"]), "default", "id"),
-        ),
-        parameter(
-            "include",
-            "Gives each session its newest event; `limit` is then 100 at most",
-            &one_of(&["last_event"]),
-        ),
-        parameter(
-            "archived",
-            "Whether hidden sessions are listed",
-            &with(one_of(&["false", "true", "all"]), "default", "false"),
-        ),
+        parameter("cursor", cursor, &text()),
+        parameter("order", "By id, or the newest activity first", &order),
+        parameter("include", include, &one_of(&["last_event"])),
+        parameter("archived", "Whether hidden sessions are listed", &archived),
         parameter("forked_from", "Forks of this session alone", &text()),
         parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),
@@ -39,18 +28,11 @@ pub(crate) fn list_parameters() -> Vec<Value> {
 }
 
 pub(crate) fn deletion_parameters() -> Vec<Value> {
-    vec![
-        parameter(
-            "created_at",
-            "The `created_at` of the session: a repetition never deletes a later one with the same id",
-            &time(),
-        ),
-        parameter(
-            "forks",
-            "Whether its forks and their forks are deleted too, as far as the forks between them exist",
-            &boolean(),
-        ),
-    ]
+    let created_at =
+        "The `created_at` of the session: a repetition never deletes a later one with the same id";
+    let forks =
+        "Whether its forks and their forks are deleted too, as far as the forks between them exist";
+    vec![parameter("created_at", created_at, &time()), parameter("forks", forks, &boolean())]
 }
 
 /// The run in a path. Its worker knows the number; a client that stops it need not.

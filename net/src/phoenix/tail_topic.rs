@@ -44,10 +44,7 @@ impl Params {
     /// `InvalidCursor`, `InvalidTailBatchSize` or `InvalidParameter`.
     pub(super) fn read(payload: &str) -> Result<Params, Code> {
         let payload: Value = serde_json::from_str(payload).unwrap_or_default();
-        let integer = |name: &str, default: u64| match payload.get(name) {
-            None => Some(default),
-            Some(value) => value.as_u64(),
-        };
+        let integer = |name: &str, default| payload.get(name).map_or(Some(default), Value::as_u64);
         let cursor = integer("cursor", 0).ok_or(Code::InvalidCursor)?;
         let batch_size = integer("batch_size", 1)
             .filter(|size| (1..=u64::from(TAIL_BATCH_MAX)).contains(size))
@@ -64,12 +61,9 @@ impl Params {
         };
         let given = |name: &str| payload.get(name).filter(|_| name != "view");
         let view = View::read(given).map_err(|problem| problem.code())?;
-        let created_at = match payload.get("created_at") {
-            None | Some(Value::Null) => None,
-            Some(time) => Some(
-                time.as_str().and_then(|time| time.parse().ok()).ok_or(Code::InvalidParameter)?,
-            ),
-        };
+        let time = |time: &Value| time.as_str()?.parse().ok();
+        let created_at = payload.get("created_at").filter(|time| !time.is_null());
+        let created_at = created_at.map(|it| time(it).ok_or(Code::InvalidParameter)).transpose()?;
         Ok(Params { start, batch_size, view, created_at })
     }
 }

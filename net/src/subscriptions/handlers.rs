@@ -23,7 +23,7 @@ use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::system::now;
 use sessions::{Client, Scope, audit};
 
-use super::refusal::Refusal;
+use super::refusal::{Refusal, invalid_offset};
 use super::settings::{self, invalid, object};
 use super::signing::{self, Signer};
 use super::state::{
@@ -151,9 +151,9 @@ impl<'a> Control<'a> {
                 format!("The cluster has {SUBSCRIPTIONS_MAX} subscriptions, and takes no more");
             return Err(Refusal::new(409, "TOO_MANY_SUBSCRIPTIONS", message));
         }
-        self.make_key(client).await?;
+        self.create_key(client).await?;
         let subscription = self.beginning(settings.clone(), tenant).await?;
-        match self.make(client, &session(id), store::encode(&subscription)).await {
+        match self.create_hidden(client, &session(id), store::encode(&subscription)).await {
             Ok(()) => {}
             // Another request was quicker.
             Err(problem) if problem.code() == Code::SessionExists => {
@@ -166,7 +166,7 @@ impl<'a> Control<'a> {
         Ok(reply::json(StatusCode::CREATED, self.shown(&record).await?))
     }
 
-    /// Answers the request for a subscription that is there; `None` if there is none.
+    /// The response if the subscription exists already.
     async fn confirm(
         &self,
         client: &Client<'_>,
@@ -195,19 +195,19 @@ impl<'a> Control<'a> {
         }
     }
 
-    /// Makes the cluster's key, if there is none.
-    async fn make_key(&self, client: &Client<'_>) -> Result<(), Refusal> {
+    /// Creates the cluster's key, if there is none.
+    async fn create_key(&self, client: &Client<'_>) -> Result<(), Refusal> {
         if self.state.signer(&self.store).await?.is_some() {
             return Ok(());
         }
-        match self.make(client, &signing::session(), signing::new_metadata()?).await {
+        match self.create_hidden(client, &signing::session(), signing::new_metadata()?).await {
             Err(problem) if problem.code() != Code::SessionExists => Err(problem.into()),
             _ => Ok(()),
         }
     }
 
-    /// Makes a session that no client sees.
-    async fn make(
+    /// Creates a session that no client sees.
+    async fn create_hidden(
         &self,
         client: &Client<'_>,
         session: &SessionId,
@@ -404,11 +404,7 @@ fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, Position)>, Refusal>
         let text = ack["offset"].as_str().ok_or_else(wrong)?;
         match parse(text) {
             Ok(Offset::After(position)) => Ok((settings::path(path)?, position)),
-            _ => Err(Refusal::new(
-                409,
-                "INVALID_OFFSET",
-                format!("{text:?} is no offset of a message"),
-            )),
+            _ => Err(invalid_offset(format!("{text:?} is no offset of a message"))),
         }
     };
     list.iter().map(ack).collect()

@@ -5,6 +5,7 @@ use http::{Problem, Reply, reply};
 use model::error::Code;
 use serde_json::{Value, json};
 
+use super::settings::invalid;
 use super::state::Refused;
 use super::store::Failure;
 use crate::streams;
@@ -58,15 +59,10 @@ impl Refusal {
         *reply.body_mut() = Bytes::from(json!({"error": error}).to_string()).into();
         reply
     }
+}
 
-    #[cfg(test)]
-    pub(super) fn message(&self) -> String {
-        match self {
-            Refusal::Own { error, .. } => error["message"].to_string(),
-            Refusal::Problem(problem) => problem.refusal().message.into(),
-            Refusal::Masked { shown, .. } => shown.message(),
-        }
-    }
+pub(super) fn invalid_offset(why: String) -> Refusal {
+    Refusal::new(409, "INVALID_OFFSET", why)
 }
 
 impl From<Problem> for Refusal {
@@ -105,16 +101,10 @@ impl From<Refused> for Refusal {
                 });
                 Refusal::Own { status: 409, error }
             }
-            Refused::NotPull => Refusal::new(
-                400,
-                "INVALID_REQUEST",
-                "Wakes of a webhook subscription cannot be claimed",
-            ),
-            Refused::Offset { stream, why } => Refusal::new(
-                409,
-                "INVALID_OFFSET",
-                format!("{stream:?} cannot be acknowledged: {why}"),
-            ),
+            Refused::NotPull => invalid("Wakes of a webhook subscription cannot be claimed"),
+            Refused::Offset { stream, why } => {
+                invalid_offset(format!("{stream:?} cannot be acknowledged: {why}"))
+            }
             Refused::TooMany => super::too_many_streams(),
         }
     }

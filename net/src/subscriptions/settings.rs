@@ -171,7 +171,8 @@ mod tests {
             ),
         ] {
             let refusal = read(&body).expect_err("it is not valid");
-            assert!(refusal.message().contains(named), "{body}: {refusal:?}");
+            let Refusal::Own { error, .. } = &refusal else { panic!("{body}: {refusal:?}") };
+            assert!(error["message"].to_string().contains(named), "{body}: {refusal:?}");
         }
     }
 }
