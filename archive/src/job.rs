@@ -88,10 +88,7 @@ pub enum JobOutcome {
     Forgotten,
     /// The archive holds another event, another session, or nothing at this seq. No event of the
     /// session may be marked as archived or evicted. `seq` is 0 for the session itself.
-    Conflict {
-        /// The event's seq.
-        seq: Seq,
-    },
+    Conflict { seq: Seq },
     /// The job failed for now, with the reason for the log.
     Unavailable(String),
 }

@@ -64,7 +64,6 @@ enum TopicOutput {
 
 #[derive(Debug)]
 enum Payload {
-    /// The events of an `events` message.
     Events(Vec<Event>),
     /// Any other payload, as JSON.
     Text(Bytes),

@@ -189,7 +189,6 @@ impl Stream<'_> {
     }
 }
 
-/// The content type of a session.
 fn content_type(row: &SessionRow) -> &str {
     row.stream.as_ref().map_or(JSON, |stream| &stream.content_type)
 }

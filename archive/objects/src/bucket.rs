@@ -36,7 +36,6 @@ pub trait Bucket {
     /// The time since a fixed moment in the life of the process.
     fn clock(&self) -> Duration;
 
-    /// A random number.
     fn random(&self) -> u64;
 }
 
@@ -45,7 +44,6 @@ pub trait Bucket {
 pub struct Place {
     /// `http(s)://HOST[:PORT]` of the store.
     pub endpoint: String,
-    /// The bucket's name.
     pub bucket: String,
     /// The prefix of all object names.
     pub prefix: String,

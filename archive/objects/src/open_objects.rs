@@ -21,7 +21,6 @@ pub(crate) struct OpenObject {
     /// Its last event.
     pub(crate) last: Seq,
     pub(crate) bytes: usize,
-    /// The hash of its content.
     pub(crate) hash: blake3::Hash,
     pub(crate) tag: Tag,
     /// The time of the last write, by the bucket's clock.

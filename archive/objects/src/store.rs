@@ -65,7 +65,6 @@ pub trait Store {
         last: Seq,
     ) -> Result<Vec<Line>, Trouble>;
 
-    /// A page of sessions.
     async fn sessions(&self, after: Option<&str>) -> Result<Sessions, Trouble>;
 
     /// The seqs of a session's first and last event.
@@ -122,7 +121,6 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// A page of sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Sessions {
     /// The sessions, in the archive's own order. Their `last_seq` is 0: see [`Store::bounds`].

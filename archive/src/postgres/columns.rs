@@ -21,7 +21,6 @@ const DIGITS_MAX: usize = 8_000;
 /// A parameter of a statement, with its type.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
-/// One vector for each column.
 #[derive(Default)]
 pub(super) struct Columns {
     seq: Vec<i64>,

@@ -285,7 +285,6 @@ impl TlsConnect<Socket> for Handshake {
     }
 }
 
-/// A TLS connection.
 pub(super) struct Stream(tokio_rustls::client::TlsStream<Socket>);
 
 impl TlsStream for Stream {

@@ -83,7 +83,6 @@ impl<'a> Actor<'a> {
     }
 }
 
-/// The outcome of a handler.
 pub fn outcome<T>(result: &Result<T, Problem>) -> Outcome {
     result.as_ref().map(drop).map_err(Problem::code)
 }
@@ -123,7 +122,6 @@ pub struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Logs the change.
     pub fn end(mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }

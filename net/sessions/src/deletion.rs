@@ -26,7 +26,6 @@ pub enum Reach {
     All,
 }
 
-/// Deletes the forks of a session.
 pub async fn delete_forks(
     client: &Client<'_>,
     session: &SessionId,

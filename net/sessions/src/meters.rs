@@ -80,7 +80,6 @@ impl Meters {
         }
     }
 
-    /// The handles of a caller's tenant.
     pub fn of(&self, caller: &Caller) -> Rc<TenantMeters> {
         self.tenants.of(&caller.identity.principal.tenant_id)
     }

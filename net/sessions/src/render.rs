@@ -21,7 +21,6 @@ use crate::session::write_place;
 /// Room for a row's names and short values.
 const ROW_BYTES: usize = 512;
 
-/// A session's row.
 pub fn session(row: &SessionRow) -> Bytes {
     let mut out = Vec::with_capacity(ROW_BYTES + row.metadata.len());
     write_session(&mut out, row, None);
@@ -252,7 +251,6 @@ pub fn run_renewed(run: &RunRecord) -> Bytes {
     out.into()
 }
 
-/// An active run.
 pub fn run(run: &RunRecord) -> Bytes {
     let mut out = Vec::with_capacity(256);
     write_run(&mut out, run);

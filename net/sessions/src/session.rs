@@ -336,7 +336,6 @@ fn one_place(params: &Params, places: &[&str]) -> Result<(), Problem> {
 /// Where a tail begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// After this seq.
     After(Seq),
     /// So many events before the end.
     Last(u32),

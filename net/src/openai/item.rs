@@ -109,7 +109,6 @@ impl Item {
         Item::read(event.seq, payload, fields.refs.unwrap_or("{}")).map(Some)
     }
 
-    /// Whether an id is that of this item.
     pub(super) fn is(&self, id: &str) -> bool {
         // Its place may have another beginning: lists name items by it that have an id of their
         // own.

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 /// The most refused sessions that are listed by id; the others are counted.
 const NAMED_MAX: usize = 10;
 
-/// The state of a node's archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveState {
     /// Its type and location, without credentials.

@@ -17,7 +17,6 @@ use super::{Operator, name_of};
 pub(crate) struct Share {
     /// Groups in which it votes.
     pub(crate) votes: u32,
-    /// Groups that it leads.
     pub(crate) leads: u32,
     /// Groups in which it is a learner.
     pub(crate) learns: u32,

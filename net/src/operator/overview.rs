@@ -97,7 +97,6 @@ pub(crate) fn says_ready(report: &[u8]) -> bool {
     report.get("reason") == Some(&Value::Null)
 }
 
-/// The overview, as JSON.
 pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
     let rows = gateway.groups(gateway.doublings().complete).await;
     let reports: BTreeMap<NameTag, Value> = gateway

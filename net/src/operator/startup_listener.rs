@@ -30,7 +30,6 @@ use crate::operator::{mode, start, starting_overview};
 const CONNECTIONS_MAX: usize = 16;
 /// How long a client may take to send its request, and to read the response.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The most bytes of one read.
 const READ_BYTES: usize = 2048;
 /// Polling interval of [`StartupListener::close`].
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -56,7 +55,6 @@ pub struct StartingNode {
     pub is_router: bool,
     /// The number of Raft groups in the cluster.
     pub groups: u32,
-    /// The operators' token.
     pub token: Secret,
     pub progress: StartProgress,
 }

@@ -40,7 +40,6 @@ impl MessageTopic {
         Ok(MessageTopic { kind, live, is_joined: false, pushes: VecDeque::new() })
     }
 
-    /// The topic's next output.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TopicOutput> {
         loop {
             if let Some((event, payload)) = self.pushes.pop_front() {

@@ -55,7 +55,6 @@ impl LifecycleTopic {
         })
     }
 
-    /// The topic's next output.
     pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<TopicOutput> {
         if self.answer_by.is_some() && self.listener.is_open(cx) {
             self.answer_by = None;

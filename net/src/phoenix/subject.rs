@@ -17,7 +17,6 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// The topic's next output.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TopicOutput> {
         match self {
             Subject::Session(topic) => topic.poll(cx),

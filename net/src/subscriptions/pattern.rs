@@ -1,6 +1,5 @@
 //! Patterns of paths: `*` stands for one segment, `**` for any number of them.
 
-/// Whether a path matches a pattern.
 pub(super) fn matches(pattern: &str, path: &str) -> bool {
     // Most paths differ in the first segment.
     let first = pattern.split('/').next();

@@ -49,7 +49,6 @@ pub(super) struct Settings {
     pub(super) description: Option<Box<str>>,
 }
 
-/// A subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscription {
     pub(super) settings: Settings,
@@ -506,7 +505,6 @@ impl Subscription {
         1_000 * self.settings.lease_ms
     }
 
-    /// The name of the present wake.
     pub(super) fn wake_name(&self) -> Option<WakeName> {
         let id = self.wake.as_ref()?.id.clone();
         Some(WakeName { id, generation: self.generation })

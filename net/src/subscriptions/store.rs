@@ -356,7 +356,6 @@ impl Store {
     }
 }
 
-/// The list of all subscriptions.
 fn all() -> List {
     List {
         cursor: Some([SUBSCRIPTION_STATE, FOLDER].concat().into()),

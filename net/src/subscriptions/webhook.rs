@@ -131,7 +131,6 @@ impl Resolver for GuardedResolver {
     }
 }
 
-/// The call of a webhook.
 #[derive(Debug, Clone)]
 pub(super) struct Call {
     pub(super) url: Box<str>,

@@ -27,7 +27,6 @@ const HARMLESS: [&[u8]; 5] =
 /// A certificate that has not been verified yet.
 #[derive(Debug)]
 pub struct Certificate<'a> {
-    /// The signed part.
     signed: &'a [u8],
     /// The algorithm of the signature.
     algorithm: &'a [u8],

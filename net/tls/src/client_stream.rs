@@ -8,14 +8,11 @@ use crate::client::ClientTlsStream;
 /// A connection to a server.
 #[derive(Debug)]
 pub enum ClientStream {
-    /// Plain TCP.
     Plain(TcpStream),
-    /// TLS.
     Tls(Box<ClientTlsStream<TcpStream>>),
 }
 
 impl ClientStream {
-    /// The TCP socket.
     pub fn socket(&self) -> &TcpStream {
         match self {
             ClientStream::Plain(socket) => socket,

@@ -39,7 +39,6 @@ pub struct Auth {
     rates: Option<Arc<Rates>>,
 }
 
-/// Which tokens are accepted.
 #[derive(Clone)]
 struct Tokens {
     settings: Arc<JwtSettings>,

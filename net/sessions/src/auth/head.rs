@@ -138,7 +138,6 @@ fn parameter(params: &mut Params, name: &str) -> Result<Option<String>, Challeng
     }
 }
 
-/// Whether a text is one token.
 fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
 }

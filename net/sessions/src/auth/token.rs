@@ -15,7 +15,6 @@ pub(super) struct Jwt<'a> {
     pub(super) kid: Box<str>,
     /// The algorithm, according to its header.
     pub(super) algorithm: &'static Algorithm,
-    /// The signed bytes.
     pub(super) signed: &'a [u8],
     pub(super) signature: Vec<u8>,
     /// The claims, as JSON. Not to be trusted before the signature is verified.

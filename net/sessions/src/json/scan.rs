@@ -55,7 +55,6 @@ impl<'a> Scanner<'a> {
         self.text.get(start..self.text.len() - self.rest.len())
     }
 
-    /// Reads a value.
     pub fn value(&mut self) -> Option<()> {
         match self.next()? {
             b'"' => self.string(),

@@ -17,7 +17,6 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 /// Schedules the lists of a core.
 #[derive(Debug)]
 pub struct ListTurns {
-    /// Writes in progress.
     writes: Cell<usize>,
     /// When the next list may begin while there are writes.
     next: Cell<Instant>,

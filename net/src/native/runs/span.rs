@@ -30,7 +30,6 @@ pub(super) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// The active run.
     pub(super) fn active(&self) -> Option<Span> {
         let active = self.row.run.as_deref()?;
         let (runs, until) = (Runs::One(active.run), Until::EndOf(active.run));

@@ -128,7 +128,6 @@ impl Delete {
     }
 }
 
-/// The sessions of a file.
 fn read(file: &str) -> Result<Vec<Target>, Failure> {
     let cannot = |why: &dyn std::fmt::Display| {
         Failure::new(Fatal::Configuration, format!("cannot read {file}: {why}"))

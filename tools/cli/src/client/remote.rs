@@ -31,7 +31,6 @@ use crate::base::{output, tls};
 pub(crate) use append::Append;
 pub(crate) use proxy::{pass_on, proxy};
 
-/// The timeout of a request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 const URL_DEFAULT: &str = "http://127.0.0.1:4000";
@@ -52,7 +51,6 @@ fn url(text: &str) -> Result<String, Infallible> {
 }
 
 impl Server {
-    /// The server at this address.
     pub(crate) fn at(url: String) -> Server {
         Server { url }
     }

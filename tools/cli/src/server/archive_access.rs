@@ -7,7 +7,6 @@ use model::limits::ARCHIVE_OBJECT_EVENTS;
 use node::storage::archive::{Archive, OnAnswer};
 use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared};
 
-/// The configured archive.
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 

@@ -24,7 +24,6 @@ pub(crate) struct DiskBudget(Arc<Mutex<Measured>>);
 /// The result of the last measurement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Measured {
-    /// The number of the measurement.
     pub(crate) number: u64,
     /// The number of bytes to free.
     pub(crate) excess: u64,

@@ -347,7 +347,6 @@ impl Writer<'_> {
     }
 }
 
-/// Ends the process by the signal.
 fn end_by(signal: i32) -> Result<(), Stopped> {
     let ended = emulate_default_handler(signal);
     ended.map_err(|error| Failure::failed(format!("cannot end: {error}")).into())

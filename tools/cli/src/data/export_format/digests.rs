@@ -51,7 +51,6 @@ impl Pieces {
         self.last += 1;
     }
 
-    /// The digests of all parts.
     pub(super) fn finish(mut self) -> Vec<Digest> {
         self.close();
         self.whole

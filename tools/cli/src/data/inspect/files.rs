@@ -156,7 +156,6 @@ impl ShardFiles {
         recover(recovery, images, sink).map_err(|corruption| corrupt(&corruption))
     }
 
-    /// The failure for a damaged checkpoint.
     pub(super) fn damaged(&self, number: u64, what: &str) -> Failure {
         let path = self.dir.file(FileName::Checkpoint(number));
         corrupt(&format!("{}: {what}", path.display()))

@@ -24,7 +24,6 @@ const ADDRESS_FILE: &str = "ops-address";
 const CERTIFICATE_FILE: &str = "ops-certificate";
 const TOKEN_HEADER: &str = "x-starcite-ops-token";
 const TOKEN_BYTES: usize = 32;
-/// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a starting server may take to accept a command.
 const STARTS: Duration = Duration::from_secs(30);
@@ -119,7 +118,6 @@ impl From<Trouble> for Failure {
     }
 }
 
-/// A condition to wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wait {
     /// The node accepts requests.
@@ -242,8 +240,8 @@ impl Console {
         Ok(words(&group["replicas"]))
     }
 
-    /// Waits for a condition; returns false after the timeout. A server that does not respond may be
-    /// starting.
+    /// Waits for a condition; returns false after the timeout. A server that does not respond may
+    /// be starting.
     pub(crate) fn wait(&self, wait: Wait, milliseconds: u64) -> bool {
         let state = || if wait == Wait::Settled { self.members() } else { self.status() };
         self.wait_until(milliseconds, || state().is_ok_and(|state| state[wait.key()] == true))

@@ -58,7 +58,6 @@ impl Class {
         matches!(self, Class::Audit(AuditClass::Refusal | AuditClass::Unauthenticated))
     }
 
-    /// The counter of its dropped lines.
     pub(super) fn dropped(self) -> Counter {
         match self {
             Class::General | Class::Notice => counter!(Metric::LogLinesDropped.name()),

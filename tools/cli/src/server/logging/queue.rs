@@ -42,7 +42,6 @@ struct State {
 struct Batch {
     /// Complete lines with their line endings.
     text: Vec<u8>,
-    /// The class of each line.
     classes: Vec<Class>,
 }
 
