@@ -1,0 +1,46 @@
+use serde_json::json;
+
+use super::*;
+
+fn read(body: &Value) -> Result<Settings, Refusal> {
+    Settings::read(body.as_object().expect("an object"))
+}
+
+#[test]
+fn order_and_slashes_make_no_difference() {
+    let one = json!({"type": "pull-wake", "streams": ["b", "/a/", "b"], "wake_stream": "/w"});
+    let other = json!({"type": "pull-wake", "streams": ["a", "b"], "wake_stream": "w", "lease_ttl_ms": 30000});
+    assert_eq!(read(&one).expect("it is valid"), read(&other).expect("it is valid"));
+}
+
+#[test]
+fn a_refusal_names_the_member() {
+    let webhook = json!({"url": "https://worker.example/"});
+    for (body, named) in [
+        (json!({"type": "webhook", "webhook": webhook}), "`pattern` or `streams`"),
+        (json!({"pattern": "a/*"}), "`type`"),
+        (json!({"type": "push", "pattern": "a/*"}), "`type`"),
+        (json!({"type": "webhook", "pattern": "a/*"}), "`webhook.url`"),
+        (json!({"type": "webhook", "pattern": "a/*", "webhook": {"url": 1}}), "`url`"),
+        (json!({"type": "pull-wake", "pattern": "a/*"}), "`wake_stream`"),
+        (json!({"type": "pull-wake", "pattern": 1, "wake_stream": "w"}), "`pattern`"),
+        (
+            json!({"type": "pull-wake", "pattern": "**/".repeat(33) + "a", "wake_stream": "w"}),
+            "`pattern`",
+        ),
+        (json!({"type": "pull-wake", "streams": "a", "wake_stream": "w"}), "`streams`"),
+        (json!({"type": "pull-wake", "streams": ["__ds/a"], "wake_stream": "w"}), "__ds/a"),
+        (
+            json!({"type": "pull-wake", "pattern": "a", "wake_stream": "w", "lease_ttl_ms": 999}),
+            "`lease_ttl_ms`",
+        ),
+        (
+            json!({"type": "pull-wake", "pattern": "a", "wake_stream": "w", "lease_ttl_ms": 600001}),
+            "`lease_ttl_ms`",
+        ),
+    ] {
+        let refusal = read(&body).expect_err("it is not valid");
+        let Refusal::Own { error, .. } = &refusal else { panic!("{body}: {refusal:?}") };
+        assert!(error["message"].to_string().contains(named), "{body}: {refusal:?}");
+    }
+}
