@@ -5,8 +5,8 @@
 //! In reading order: `ground` has the requirements on the machine; `switch` and `throttle` simulate
 //! faults; `fleet` puts the cluster of `harness` behind the switch; `client` and `balancer` connect
 //! to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
-//! `stage` combines all of them; `repacking` checks the formats of a node's files. The other modules
-//! are tests.
+//! `stage` combines all of them; `repacking` checks the formats of a node's files. The other
+//! modules are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
 
