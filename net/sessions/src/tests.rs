@@ -6,5 +6,6 @@ mod json_error;
 mod json_scan;
 mod list_turns;
 mod render;
+mod scan;
 mod session;
 mod view;

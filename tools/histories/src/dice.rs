@@ -56,6 +56,23 @@ impl Dice {
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.index(choices.len())]
     }
+
+    /// Letters and digits. Unlike a repeated character, they take space when they are packed.
+    pub fn text(&mut self, bytes: usize) -> String {
+        const LETTERS: &[u8; 64] =
+            b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789et";
+        let mut text = Vec::with_capacity(bytes + 8);
+        while text.len() < bytes {
+            text.extend(self.bits().to_le_bytes().map(|byte| LETTERS[usize::from(byte % 64)]));
+        }
+        text.truncate(bytes);
+        String::from_utf8(text).expect("the letters are ASCII")
+    }
+}
+
+/// A [text](Dice::text) that depends only on the seed.
+pub fn noise(seed: u64, bytes: usize) -> String {
+    Dice::new(seed, Salt(0)).text(bytes)
 }
 
 fn mix(bits: u64) -> u64 {

@@ -1,7 +1,7 @@
 //! The operations of clients with their responses and exact times. Apart from the final log, this
 //! is all the checkers know.
 
-use crate::dice::Digest;
+use crate::dice::{Digest, noise};
 use crate::time::Time;
 
 /// Identifies an append. All its attempts have the same content.
@@ -118,7 +118,7 @@ impl History {
 
 /// The content of an append: it contains the append's id, and padding of different lengths.
 pub fn fragment(op: Op, padding: usize) -> String {
-    let pad = "x".repeat(padding);
+    let pad = noise(op.0.into(), padding);
     format!(r#""type":"t","payload":{{"op":{},"pad":"{pad}"}}"#, op.0)
 }
 

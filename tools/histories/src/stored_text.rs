@@ -19,3 +19,18 @@ pub fn find(file: &[u8], text: &str) -> Option<Vec<u8>> {
     };
     from_text(file).or_else(|| memmem::find_iter(file, &ZSTD_MAGIC).find_map(in_frame))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::find;
+
+    #[test]
+    fn text_is_found_in_any_frame_of_a_file() {
+        let frame = |text: &str| zstd::bulk::compress(text.repeat(50).as_bytes(), 1).unwrap();
+        let file = [&b"plain"[..], &frame("other"), b"\0\0", &frame("ret, sec")].concat();
+        assert!(!file.windows(9).any(|part| part == b"secret, s"), "compression hides the text");
+        assert!(find(&file, "secret, s").is_some_and(|rest| rest.starts_with(b"secret, s")));
+        assert_eq!(find(&file, "plain").as_ref(), Some(&file));
+        assert_eq!(find(&file, "absent"), None);
+    }
+}

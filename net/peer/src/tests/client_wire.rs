@@ -1,8 +1,8 @@
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
-    Appended, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Reply, SessionChange,
-    SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
+    Appended, BlocksPage, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Place,
+    Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
 };
 use model::ask::{Ask, Query, What};
 use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
@@ -18,8 +18,8 @@ use model::fork::{Fork, ForkOrigin};
 use model::history::OptionalFields;
 use model::ids::{GroupId, Micros, Seq, SessionId};
 use model::limits::{
-    GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX,
-    PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
+    BLOCKS_PER_REPLY, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
+    PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use model::stream::{StreamOutcome, StreamReply};
 use node::ClientMessage;
@@ -27,6 +27,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
+use super::wire::{packed_block, plain_block};
 use crate::keys::SEAL_BYTES;
 use crate::wire::requests::{asked, closed, credited, decode, delivered, encode, opened, replied};
 
@@ -187,7 +188,23 @@ fn fork(metadata: &str) -> Ask {
 
 /// The samples that fuzz tests damage.
 pub(super) fn fuzz_samples() -> Vec<ClientMessage> {
-    samples().into_iter().chain([asked(1, fork("{}"))]).collect()
+    samples().into_iter().chain([asked(1, fork("{}"))]).chain(block_samples()).collect()
+}
+
+fn blocks_at(place: Place, limit: u32) -> ClientMessage {
+    asked(2, Query::Blocks(BlocksPage { session: session("ses_1"), place, limit }).into())
+}
+
+/// Requests for stored blocks and their replies, which were added with protocol 5.
+fn block_samples() -> Vec<ClientMessage> {
+    let reply = |blocks| replied(2, Reply::Blocks { blocks, last_seq: Seq(9) });
+    vec![
+        blocks_at(Place::After(Seq(7)), 1),
+        blocks_at(Place::Before(Seq(7)), 2),
+        blocks_at(Place::Newest, BLOCKS_PER_REPLY),
+        reply(vec![plain_block(), packed_block()]),
+        reply(Vec::new()),
+    ]
 }
 
 /// Messages that were added with protocol 3.
@@ -463,6 +480,30 @@ fn the_layout_does_not_change() {
     expect!["7365735f3100050000000000000000000000000100ebffffff050000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(asked(5, request)));
     let message = TailMessage::Events { events: events(7, &["{}"]), replay: false };
     expect!["7b7dfeffffff02000000050600000000000000030700000000000000e6ffffff01000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000a4ffffff01000000"].assert_eq(&hex(delivered(6, message)));
+}
+
+#[test]
+fn blocks_and_packed_appends_keep_their_layout() {
+    let append = Ask::from(Command::Append(append(Dedupe::Key("key".into()))));
+    let appends = [asked(3, append.clone().of_life(Micros(4))), fenced(append)];
+    let messages: Vec<ClientMessage> = block_samples().into_iter().chain(appends).collect();
+    let archive = encoded_as(PROTOCOL_5, &messages);
+    assert_eq!(decoded(&archive), Ok(messages));
+    expect!["6929c17f2d70411e"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+}
+
+#[test]
+fn blocks_that_make_no_sense_are_refused() {
+    let reply = |blocks, last| replied(2, Reply::Blocks { blocks, last_seq: Seq(last) });
+    for message in [
+        blocks_at(Place::Newest, 0),
+        blocks_at(Place::Newest, BLOCKS_PER_REPLY + 1),
+        reply(vec![packed_block(), plain_block()], 9),
+        reply(vec![packed_block()], 3),
+    ] {
+        let archive = encoded_as(PROTOCOL_5, std::slice::from_ref(&message));
+        assert!(decoded(&archive).is_err(), "{message:?}");
+    }
 }
 
 #[test]

@@ -2,8 +2,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use expect_test::expect;
-use model::cluster::MemberId;
-use model::ids::{GroupId, Seq, SessionId, ShardId};
+use model::api::Event;
+use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
+use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use shard::peer::{PeerMessage, Pulse, Run, SnapshotStep, Want};
@@ -46,6 +48,7 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     let mut samples = samples_before_lives();
     samples.push(snapshot(SnapshotStep::PullEvents { number: 12, wants: vec![want] }));
     samples.push(snapshot(SnapshotStep::Request));
+    samples.push(events_of(packed_block()));
     samples.push(PeerMessage::Erased { group: GroupId(255), index: Index(17) });
     let (shard, ready, draining) = (ShardId(1), true, false);
     let slow = Pulse { shard, shards: 2, intent: 99, ready, draining, rounds: 13 };
@@ -112,11 +115,7 @@ fn samples_before_lives() -> Vec<PeerMessage> {
             },
             SnapshotStep::Events {
                 number,
-                runs: vec![Run {
-                    session,
-                    first: Seq(1),
-                    events: vec![Bytes::from_static(b"{}"), Bytes::new()],
-                }],
+                runs: vec![Run { session, first: Seq(1), block: Some(plain_block()) }],
             },
             SnapshotStep::Events { number, runs: Vec::new() },
             SnapshotStep::End { number, installed: true },
@@ -127,9 +126,35 @@ fn samples_before_lives() -> Vec<PeerMessage> {
     samples
 }
 
+pub(super) fn plain_block() -> Block {
+    let event = |seq, json: &'static str| Event { seq: Seq(seq), json: json.into() };
+    Block::Plain(vec![event(1, "{}"), event(2, "")])
+}
+
+/// The events 3 and 4 of a pack that has 2 to 5.
+pub(super) fn packed_block() -> Block {
+    let mut packing = Packing::new(Seq(2));
+    for word in ["a", "b", "c", "d"] {
+        let fragment = format!(r#""type":"t","payload":"{word}""#);
+        packing.push(fragment.as_bytes(), Micros(7), &mut Stamps::default());
+    }
+    packing.block_of(Seq(2)).within(Seq(3)..=Seq(4)).unwrap()
+}
+
+/// Events of two sessions, and a session that was deleted.
+fn events_of(block: Block) -> PeerMessage {
+    let run = |first, block| Run { session: SessionId::new("ses_1").unwrap(), first, block };
+    let runs = vec![run(Seq(1), Some(plain_block())), run(Seq(3), Some(block)), run(Seq(5), None)];
+    snapshot(SnapshotStep::Events { number: 12, runs })
+}
+
 pub(super) fn encoded(messages: &[PeerMessage]) -> Vec<u8> {
+    encoded_as(PROTOCOL_5, messages)
+}
+
+fn encoded_as(protocol: u16, messages: &[PeerMessage]) -> Vec<u8> {
     let mut out = Vec::new();
-    encode(messages, &mut out);
+    encode(protocol, messages, &mut out);
     out
 }
 
@@ -156,7 +181,7 @@ fn messages_come_back_as_they_were() {
 fn an_archive_is_read_wherever_it_lies() {
     for place in 0..16 {
         let mut out = vec![0xee; place];
-        encode(&samples(), &mut out);
+        encode(PROTOCOL_5, &samples(), &mut out);
         assert_eq!(out[..place], vec![0xee; place]);
         assert_eq!(decoded(&out[place..]), Ok(samples()), "at {place}");
     }
@@ -207,7 +232,7 @@ fn a_session_has_a_name() {
 /// Nodes of neighbouring versions depend on it.
 #[test]
 fn the_layout_does_not_change() {
-    let digest = blake3::hash(&encoded(&samples_before_lives())).to_hex();
+    let digest = blake3::hash(&encoded_as(PROTOCOL_4, &samples_before_lives())).to_hex();
     expect!["e9054f12dc21a6ed1207d40ab4f93576989246cc3b0dfbdeb5f0dfa9eceb98b0"].assert_eq(&digest);
     let hex = |message: PeerMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
@@ -217,6 +242,30 @@ fn the_layout_does_not_change() {
     let append =
         Body::Append { previous: (Term(1), Index(0)), entries, committed: Index(0), round: 3 };
     expect!["636f6d6d616e640400000000000000010000000000000001e8ffffff070000000000000000000000000000000000000000ff00000005000000000000000401000000000000000000000000000000b9ffffff01000000000000000000000003000000000000000000000000000000c2ffffff01000000"].assert_eq(&hex(raft(5, append)));
+}
+
+#[test]
+fn an_older_node_gets_the_events_of_a_pack_as_json() {
+    let sent = encoded_as(PROTOCOL_4, &[events_of(packed_block())]);
+    let as_json = [events_of(Block::Plain(packed_block().to_events()))];
+    assert_eq!(sent, encoded_as(PROTOCOL_4, &as_json));
+    assert_eq!(decoded(&sent).as_deref(), Ok(&as_json[..]));
+}
+
+#[test]
+fn the_layout_of_blocks_does_not_change() {
+    let digest = blake3::hash(&encoded(&[events_of(packed_block())])).to_hex();
+    expect!["5a5abb4d179480d5"].assert_eq(&digest[..16]);
+}
+
+#[test]
+fn a_block_with_seqs_outside_its_pack_is_refused() {
+    let Block::Packed { pack, .. } = packed_block() else { panic!("it is packed") };
+    for (first, start, end) in [(2, 1, 4), (2, 3, 6), (2, 4, 3), (0, 1, 2), (u64::MAX - 2, 3, 4)] {
+        let (pack, first, seqs) = (pack.clone(), Seq(first), Seq(start)..=Seq(end));
+        let archive = encoded(&[events_of(Block::Packed { pack, first, seqs })]);
+        assert!(decoded(&archive).is_err(), "{start} to {end} of a pack from {first}");
+    }
 }
 
 #[test]

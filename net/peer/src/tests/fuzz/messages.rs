@@ -1,8 +1,9 @@
 //! Fuzz tests of batches of messages with valid seals, as a faulty node could send them.
 
 use model::limits::PEER_FRAME_BYTES_MAX;
+use model::packed::Block;
 use node::{ClientMessage, Message};
-use shard::peer::PeerMessage;
+use shard::peer::{PeerMessage, Run, SnapshotStep};
 
 use super::super::{client_wire, wire};
 use super::{Dice, cases};
@@ -28,6 +29,18 @@ fn is_bounded(archive: &[u8], held: impl Iterator<Item = usize>) {
     assert!(held <= 32 * (archive.len() + 32), "{held} bytes of {}", archive.len());
 }
 
+/// The memory of a received message. [`PeerMessage::bytes`] also counts the JSON that a pack
+/// declares, which is not allocated before the pack is checked.
+fn held_bytes(message: &PeerMessage) -> usize {
+    match message {
+        PeerMessage::Snapshot { step: SnapshotStep::Events { runs, .. }, .. } => {
+            let block = |run: &Run| run.block.as_ref().map_or(0, Block::held_bytes);
+            runs.iter().map(|run| size_of::<Run>() + block(run)).sum()
+        }
+        _ => message.bytes(),
+    }
+}
+
 /// Damaged messages for shards that can still be read.
 pub(super) fn of_shards(samples: &[PeerMessage], dice: &mut Dice) -> Vec<PeerMessage> {
     wire::decoded(&bent(samples, wire::encoded, dice)).unwrap_or_default()
@@ -45,7 +58,7 @@ fn what_shards_hear_can_be_said() {
         let archive = bent(&samples, wire::encoded, dice);
 
         if let Ok(messages) = wire::decoded(&archive) {
-            is_bounded(&archive, messages.iter().map(PeerMessage::bytes));
+            is_bounded(&archive, messages.iter().map(held_bytes));
             assert_eq!(wire::decoded(&wire::encoded(&messages)), Ok(messages));
         }
     });

@@ -1,0 +1,89 @@
+//! A scan of packed blocks shows the same as a selection of their events, one by one.
+
+use http::params;
+use model::api::Event;
+use model::ids::{Micros, Seq};
+use model::packed::{Block, Packing, Stamps};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::view::{End, Scan, Selection, View};
+
+const QUERIES: [&str; 6] = [
+    "types=message",
+    "types=delta,tool.*",
+    "join=text",
+    "join=text&types=delta",
+    "join=text&join_ignore=id",
+    "join=id&view=payload",
+];
+const TEXTS: [&str; 7] = [" a", " a", "", "é", r#"\""#, r"\ud83d", r"\ude00"];
+
+/// Similar events: their type, actor, number and length, and which of their members change.
+type Burst = (&'static str, u8, usize, usize, u8, Vec<&'static str>);
+
+fn burst() -> impl Strategy<Value = Burst> {
+    let kind = select(&["delta", "delta", "delta", "message", "tool.call"][..]);
+    let count = prop_oneof![3 => 1..6_usize, 1 => 30..300_usize];
+    // Long texts reach the bound of a joined event.
+    let padding = prop_oneof![2 => Just(0_usize), 1 => 200..700_usize];
+    (kind, 0..2_u8, count, padding, 0..8_u8, vec(select(&TEXTS[..]), 1..5))
+}
+
+fn events(bursts: &[Burst]) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (kind, actor, count, padding, changing, texts) in bursts {
+        for (place, text) in texts.iter().cycle().take(*count).enumerate() {
+            let seq = events.len() as u64 + 1;
+            let id = if *changing == 0 { place / 2 } else { 0 };
+            let noise = if changing % 2 == 1 { seq % 5 } else { 0 };
+            let padding = if text.starts_with(r"\ud83d") { 0 } else { *padding };
+            let fragment = format!(
+                r#""type":"{kind}","payload":{{"id":"{id}","text":"{text}{:padding$}","obfuscation":"{noise}"}},"actor":"a{actor}","producer_id":"p","producer_seq":{seq}"#,
+                ""
+            );
+            events.push(Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_bytes()));
+        }
+    }
+    events
+}
+
+fn page(mut selection: Selection<'_>, wanted: usize, end: End) -> Vec<Event> {
+    selection.truncate(wanted, end);
+    selection.into_events()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn packed_blocks_give_the_pages_of_plain_events(
+        bursts in vec(burst(), 1..8),
+        query in select(&QUERIES[..]),
+        (block_events, skipped) in (40..600_usize, 0..3_u64),
+        wanted in prop_oneof![1..6_usize, Just(10_000)],
+    ) {
+        let params = params::decode(query).unwrap();
+        let view = View::read(|name| params.get(name)).ok().unwrap();
+        let events = events(&bursts);
+        let seqs = Seq(1 + skipped)..=Seq((events.len() as u64).saturating_sub(skipped));
+        let packs = events.chunks(block_events).map(|some| Block::Plain(some.to_vec()));
+        let packs = packs.flat_map(|plain| Packing::repack([&plain]));
+        let blocks: Vec<Block> = packs.filter_map(|block| block.within(seqs.clone())).collect();
+        for end in [End::Front, End::Back] {
+            let (mut scan, mut plain) = (Scan::new(&view, end, wanted), Selection::new(&view));
+            for block in end.in_order(blocks.clone()) {
+                if !scan.is_over() {
+                    scan.add(block).unwrap();
+                }
+            }
+            for event in end.in_order(events.clone()) {
+                if seqs.contains(&event.seq) {
+                    plain.push(event, end);
+                }
+            }
+            prop_assert!(page(scan.selection, wanted, end) == page(plain, wanted, end), "{end:?}");
+        }
+    }
+}
