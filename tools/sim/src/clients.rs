@@ -1,6 +1,7 @@
 //! The simulated clients. Each one turns responses into its next requests, and `world` delivers
 //! both.
 
+mod blocks;
 pub(crate) mod client;
 pub(crate) mod eraser;
 pub(crate) mod forker;

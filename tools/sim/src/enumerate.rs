@@ -126,7 +126,10 @@ fn crashes_of(script: Script, share: Share) -> Report {
     let (seed, mut report) = (script.seed, Report::default());
     let played = caught(|| {
         let mut player = play(script, NoWatch);
-        let findings = player.verdict();
+        let mut findings = player.verdict();
+        if findings.is_empty() && player.trio.repacked() == 0 {
+            findings.push("the script repacks no chunk".to_owned());
+        }
         let truth = findings.is_empty().then(|| player.truth());
         (player.summary(), findings, truth)
     });

@@ -62,6 +62,9 @@ pub(crate) struct Options {
     pub(crate) reuse: bool,
     /// How often an operator doubles the groups, at most.
     pub(crate) doublings: u8,
+    /// After how many thousandths of the safety phase the nodes learn that all of them speak
+    /// protocol 5, unless a doubling comes first. `None` for the first order of an operator.
+    pub(crate) upgrade: Option<u64>,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -116,6 +119,9 @@ pub(crate) struct Archiving {
 pub(crate) const TICK: u64 = 25 * MILLI;
 /// The most nodes that a seed chooses.
 const NODES_MAX: usize = 7;
+/// The latest upgrade that a seed chooses, in thousandths of the safety phase. Restores need the
+/// upgrade, and should still meet faults.
+const UPGRADE_LATEST: u64 = 600;
 
 impl Options {
     pub(crate) fn of(seed: u64) -> Options {
@@ -144,6 +150,8 @@ impl Options {
         options.contexts = dice.permille(300);
         options.imports = dice.permille(300);
         options.reuse = dice.permille(300);
+        let mut dice = Dice::new(seed, Concern::Upgrade);
+        options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
         options
     }
 
@@ -177,7 +185,13 @@ impl Options {
         self.workers = self.workers.max(dice.pick(&[2, 4]));
         self.zones = self.zones.max(dice.pick(&[2, 3]));
         self.doublings = self.doublings.max(1);
+        self.upgrade.get_or_insert(dice.below(UPGRADE_LATEST));
         (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
+    }
+
+    /// Microseconds from the start until the planned upgrade; 0 if there is none.
+    pub(crate) fn upgrade_micros(&self) -> u64 {
+        self.safety * self.upgrade.unwrap_or(0) / 1_000
     }
 
     /// Whether any client deletes sessions.
@@ -198,6 +212,7 @@ impl Options {
             ("contexts", |options| options.contexts = false),
             ("imports", |options| options.imports = false),
             ("reuse", |options| options.reuse = false),
+            ("upgrade", |options| options.upgrade = None),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -283,6 +298,7 @@ impl Options {
             workers: 0,
             zones: 0,
             doublings: 0,
+            upgrade: None,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -336,7 +352,7 @@ impl Options {
             "archive" if value == "none" => *self = Options::without_archive(self.seed),
             "archive" if value == "on" => self.archive(),
             "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse"
+            | "reuse" | "upgrade"
                 if value == "none" =>
             {
                 self.leave_out(name)
@@ -350,6 +366,7 @@ impl Options {
             "runs" if value == "on" => self.workers = 4,
             "zones" if value == "on" => self.zones = 3,
             "doublings" if value == "on" => self.doublings = 2,
+            "upgrade" => self.upgrade = Some(number()?.min(1_000)),
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);
                 let theme = *found.ok_or(format!("{text}: no such theme"))?;

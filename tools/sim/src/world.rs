@@ -255,6 +255,7 @@ impl World {
             }
             Event::Nemesis => self.strike(),
             Event::Double => self.double(),
+            Event::Upgrade => self.spread_intent(),
             Event::Operation(operation) => self.operation(&operation),
             Event::FaultEnd(end) => self.end_fault(end),
             Event::Intent { node } => self.tell_intent(node),

@@ -49,6 +49,8 @@ pub enum Concern {
     /// Which scripts a run has, and the behaviour of each.
     Scripts,
     Script(usize),
+    /// When the nodes learn that all of them speak the newest protocol.
+    Upgrade,
     /// What `features=all` adds.
     Features,
     /// The options of a scene, and its requests and faults.
@@ -85,6 +87,7 @@ impl From<Concern> for Salt {
             Concern::Scripts => (22, 0),
             Concern::Script(script) => (23, script),
             Concern::Features => (24, 0),
+            Concern::Upgrade => (25, 0),
             Concern::Scene => (30, 0),
             Concern::Load => (31, 0),
             Concern::Doublings => (32, 0),

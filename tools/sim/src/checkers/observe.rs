@@ -32,6 +32,7 @@ pub(crate) fn said(
                     match decode(payload) {
                         Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
                         Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
+                        Ok(C::Append(_)) => counters.reach(Reached::PlainCommand),
                         Err(_) if unpack(payload).is_ok() => counters.reach(Reached::PackedCommand),
                         Ok(_) | Err(_) => {}
                     }

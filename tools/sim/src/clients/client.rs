@@ -2,16 +2,18 @@
 //! safe to retry, and records its requests and their answers.
 
 use histories::history::{AttemptOutcome, Page, Read, Stored, stored};
-use model::api::{Appended, EventsPage, Reply, TailOpen, Visibility};
+use model::api::{Appended, BlocksPage, EventsPage, Place, Reply, TailOpen, Visibility};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
 use model::error::{CarriedOut, Code, Refusal};
 use model::ids::Seq;
+use model::limits::BLOCKS_PER_REPLY;
 
 use crate::base::count::Reached;
 use crate::base::dice::Dice;
 use crate::base::queue::{MILLI, SECOND, Time};
 use crate::checkers::admin::Change;
+use crate::clients::blocks;
 use crate::clients::ground::Ground;
 
 /// The behaviour of a client.
@@ -62,6 +64,10 @@ pub(crate) enum What {
     /// Get events after a cursor.
     Page {
         cursor: u64,
+    },
+    /// Get the stored blocks at a place.
+    Blocks {
+        place: Place,
     },
     /// Change title and metadata; the index of the patch in the history.
     Patch {
@@ -197,6 +203,12 @@ impl Client {
                 limit: 50,
             })
             .into(),
+            What::Blocks { place } => Query::Blocks(BlocksPage {
+                session: ground.names[self.session].clone(),
+                place: *place,
+                limit: if self.number.is_multiple_of(8) { BLOCKS_PER_REPLY } else { 2 },
+            })
+            .into(),
             admin => self.admin_request(admin, ground, now),
         };
         let timeout = self.timeout();
@@ -249,7 +261,14 @@ impl Client {
             let head = ground.heads[self.session];
             let near = head.saturating_sub(self.dice.below(20));
             let far = self.dice.below(head + 1);
-            return Some(What::Page { cursor: self.dice.pick(&[near, far]) });
+            let cursor = self.dice.pick(&[near, far]);
+            // No draw chooses the kind of read, so the draws of earlier seeds stay the same.
+            return Some(match self.number % 7 {
+                0 => What::Blocks { place: Place::After(Seq(cursor)) },
+                1 => What::Blocks { place: Place::Before(Seq(cursor + 1)) },
+                2 => What::Blocks { place: Place::Newest },
+                _ => What::Page { cursor },
+            });
         }
         let is_keyed = self.role == Role::Keyed;
         if is_keyed && !ground.keys[self.session].has_room() {
@@ -361,6 +380,15 @@ impl Client {
                     events.iter().map(|event| stored(event.seq.0, &event.json)).collect();
                 let (cursor, read) = (*cursor, read(Some(last_seq.0)));
                 history.pages.push(Page { read, cursor, events });
+                ground.saw_head(self.session, last_seq.0);
+            }
+            (What::Blocks { place }, Reply::Blocks { blocks, last_seq }) => {
+                let read = read(Some(last_seq.0));
+                match blocks::page(*place, blocks, read, &mut ground.counters) {
+                    Ok(Some(page)) => history.pages.push(page),
+                    Ok(None) => history.reads.push(read),
+                    Err(what) => history.wrong.push(format!("blocks at {place:?}: {what}")),
+                }
                 ground.saw_head(self.session, last_seq.0);
             }
             (_, Reply::Refused(refusal)) if refusal.code == Code::SessionNotFound => {

@@ -1,6 +1,7 @@
 //! Clients that fill sessions, delete them and create them anew under the same ids. Nothing of a
 //! deleted session may ever be shown again.
 
+use histories::dice::noise;
 use model::api::{Event, EventsPage, Reply, SessionRow};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
@@ -187,7 +188,7 @@ impl Eraser {
     fn append(&self) -> Append {
         let number = self.appended + 1;
         let mark = self.mark();
-        let padding = "x".repeat(self.padding);
+        let padding = noise(self.lives << 32 | number, self.padding);
         let mut fingerprint = [0; 16];
         fingerprint[..8].copy_from_slice(&number.to_le_bytes());
         fingerprint[8..].copy_from_slice(&self.lives.to_le_bytes());

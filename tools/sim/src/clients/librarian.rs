@@ -68,7 +68,11 @@ impl Client {
                 ..List::default()
             })
             .into(),
-            What::Create | What::Append { .. } | What::Get | What::Page { .. } => {
+            What::Create
+            | What::Append { .. }
+            | What::Get
+            | What::Page { .. }
+            | What::Blocks { .. } => {
                 unreachable!("no librarian's")
             }
         }

@@ -18,7 +18,7 @@ use crate::enumerate::caught;
 use crate::enumerate::ledger::Ledger;
 use crate::enumerate::opening::{self, Opened};
 use crate::enumerate::puppet::Puppet;
-use crate::enumerate::trio::{Member, Moment, Watch, dawn};
+use crate::enumerate::trio::{Member, Moment, Watch, dawn, founders};
 use crate::enumerate::truth::{Chain, Truth};
 use crate::machines::files::{Files, SECTOR_BYTES};
 
@@ -263,7 +263,9 @@ impl<'a> Crasher<'a> {
         let mut puppet = Puppet::with(opened.shard, image, &member.options, now);
         puppet.rest();
         let asks = puppet.said.iter().any(|(_, said)| matches!(said.body, Body::Rejoin { .. }));
-        if !asks {
+        // A new node that has never written knows no group, and so no node to ask.
+        let knows_groups = 0 < ledger.durable() || founders().contains(&member.options.cluster.own);
+        if knows_groups && !asks {
             return Err("it asks no other node what its log may lack".to_owned());
         }
         for (group, chain) in &self.truth.chains {

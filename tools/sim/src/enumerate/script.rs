@@ -80,10 +80,12 @@ enum Operation {
     Replace,
     /// Wait until the new node is a full member.
     Join,
+    /// Record that all nodes speak protocol 5: they pack commands, and repack their chunks.
+    Upgrade,
 }
 
 /// The operations, each after this many thousandths of the appends.
-const OPERATIONS: [(u32, Operation); 19] = [
+const OPERATIONS: [(u32, Operation); 20] = [
     (40, Operation::Wait),
     (60, Operation::CutLeader),
     (64, Operation::Heal),
@@ -93,6 +95,7 @@ const OPERATIONS: [(u32, Operation); 19] = [
     (220, Operation::CutLast),
     (400, Operation::Heal),
     (450, Operation::Kill(0)),
+    (480, Operation::Upgrade),
     (500, Operation::Kill(1)),
     (540, Operation::KillAll),
     (600, Operation::Replace),
@@ -294,6 +297,7 @@ impl<W: Watch> Player<W> {
         match operation {
             Operation::Wait => self.trio.pass(600),
             Operation::Join => self.wait(Player::has_members),
+            Operation::Upgrade => self.trio.upgrade(),
             Operation::Heal => self.trio.cut.clear(),
             Operation::CutLast => drop(self.trio.cut.insert(self.last_node())),
             Operation::CutLeader => self.cut_leader(),
@@ -399,9 +403,11 @@ impl<W: Watch> Player<W> {
         let checkpoints = named(|name| matches!(name, FileName::Checkpoint(_)));
         let segments = self.trio.nodes.values().map(|member| &member.store.files.segments);
         let segments: u64 = segments.filter_map(|all| all.keys().max()).map(|n| n.0).sum();
+        let repacked = self.trio.repacked();
         format!(
             "{batches} batches in {segments} segments, {checkpoints} files of state; {replaced} \
-             entries replaced, {again} written again, {taken} states taken over"
+             entries replaced, {again} written again, {taken} states taken over, \
+             {repacked} chunks repacked"
         )
     }
 

@@ -9,6 +9,7 @@ use model::ids::{Micros, Now, Placement, ShardId};
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
 use shard::effect::{Completion, DiskOp, Effect, FromShard, Input, TailId, Ticket, ToShard};
+use shard::operator_targets::OperatorTargets;
 use shard::peer::PeerMessage;
 use shard::shard::{Options, Shard};
 use shard::timing::Timing;
@@ -104,6 +105,10 @@ pub(crate) struct Trio<W> {
     pub(crate) cut: BTreeSet<NodeId>,
     /// Nodes whose process ends at their next log write, and how many sectors of it land.
     pub(crate) doomed: BTreeMap<NodeId, usize>,
+    /// Whether the cluster has recorded that all nodes speak protocol 5.
+    is_upgraded: bool,
+    /// Chunks that were repacked by processes which have ended.
+    repacked: u64,
     pub(crate) now: Now,
     next: u64,
     dice: Dice,
@@ -171,6 +176,8 @@ impl<W: Watch> Trio<W> {
             wire: VecDeque::new(),
             cut: BTreeSet::new(),
             doomed: BTreeMap::new(),
+            is_upgraded: false,
+            repacked: 0,
             now: at,
             next: 1,
             dice,
@@ -216,14 +223,33 @@ impl<W: Watch> Trio<W> {
             self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
             self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
         }
+        self.tell_upgrade(own);
+    }
+
+    /// Lets all nodes pack their commands and chunks from now on, and repack their plain chunks.
+    pub(crate) fn upgrade(&mut self) {
+        self.is_upgraded = true;
+        self.alive().into_iter().for_each(|own| self.tell_upgrade(own));
+    }
+
+    fn tell_upgrade(&mut self, own: NodeId) {
+        if self.is_upgraded {
+            let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
+            self.give(own, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
+        }
+    }
+
+    /// Number of plain chunks that were rewritten.
+    pub(crate) fn repacked(&self) -> u64 {
+        let shards = self.nodes.values().filter_map(|member| member.shard.as_ref());
+        self.repacked + shards.map(|shard| shard.facts().chunks_repacked).sum::<u64>()
     }
 
     /// Ends a node's process. Of a log write in flight, `landed` sectors land.
     pub(crate) fn end(&mut self, own: NodeId, landed: usize) {
         let member = self.nodes.get_mut(&own).expect("a known node");
-        if member.shard.take().is_none() {
-            return;
-        }
+        let Some(shard) = member.shard.take() else { return };
+        self.repacked += shard.facts().chunks_repacked;
         if let Some(write) = &member.store.log {
             member.store.files.land(write, |sector| sector < landed);
         }

@@ -12,6 +12,8 @@ fn every_feature_happens_under_faults() {
     let places = [
         Reached::EvictedBytes,
         Reached::CreatedInFormat4,
+        Reached::PackedCommand,
+        Reached::BlocksRead,
         Reached::SessionDeleted,
         Reached::SessionForked,
         Reached::RunBegun,
@@ -33,7 +35,26 @@ fn every_feature_happens_under_faults() {
     }
 }
 
-/// The nodes learn the cluster's protocol with the first doubling, one after the other.
+#[test]
+fn chunks_are_repacked_under_faults() {
+    let counters = counts_of(
+        "--seeds 1..3 extras=none archive=on deletions=on upgrade=400 faults=kill,power-cut,disk-full \
+         calm=1000 seconds=8",
+    );
+    let places = [
+        Reached::PlainCommand,
+        Reached::PackedCommand,
+        Reached::ChunkRepacked,
+        Reached::CompressedBlockRead,
+        Reached::LaneApartRead,
+        Reached::ErasureAudited,
+    ];
+    for place in places {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}
+
+/// The nodes learn the cluster's protocol one after the other.
 #[test]
 fn sessions_are_created_before_and_after_an_upgrade() {
     let counters = counts_of(

@@ -147,6 +147,7 @@ impl World {
         for running in &process.shards {
             let facts = running.shard.facts();
             self.counters.reach_times(Reached::EvictedBytes, facts.evicted_bytes);
+            self.counters.reach_times(Reached::ChunkRepacked, facts.chunks_repacked);
             self.counters.reach_times(Reached::ErasedBytes, facts.erased_bytes);
             self.counters.reach_times(Reached::EvictionRefused, facts.evictions_refused);
         }

@@ -90,6 +90,8 @@ pub(crate) enum Event {
     FaultEnd(FaultEnd),
     /// An operator doubles the groups, or a node checks whether all have divided.
     Double,
+    /// The cluster records that all nodes speak protocol 5.
+    Upgrade,
     /// A node receives the operators' targets.
     Intent {
         node: usize,
@@ -161,6 +163,7 @@ impl Event {
             Event::Task { node, .. } => (22, *node),
             Event::Store { node, .. } => (23, *node),
             Event::Double => (24, 0),
+            Event::Upgrade => (25, 0),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

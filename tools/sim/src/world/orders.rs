@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use histories::verdict::Kind;
-use model::cluster::{DataNode, NameTag, ZoneTag, replicas};
+use model::cluster::{DataNode, NameTag, PROTOCOL_5, ZoneTag, replicas};
 use model::ids::GroupId;
 use raft::NodeId;
 use shard::effect::Input;
@@ -125,6 +125,8 @@ impl World {
 
     /// Sends the operators' current targets to a node.
     pub(crate) fn tell_intent(&mut self, node: usize) {
+        let is_upgraded =
+            self.options.upgrade_micros() <= self.now().0 || 0 < self.doubler.doublings.ordered;
         let targets = OperatorTargets {
             number: self.intent,
             seq: self.intent,
@@ -133,7 +135,7 @@ impl World {
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
             doublings: self.doubler.doublings,
-            protocol: model::cluster::PROTOCOL_5,
+            protocol: if is_upgraded { PROTOCOL_5 } else { 0 },
         };
         for shard in 0..self.nodes[node].shards {
             self.input(node, shard, Input::Targets(targets.clone()));

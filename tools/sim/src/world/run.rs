@@ -111,6 +111,9 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.start_scripts();
     let safety = world.plan_faults();
     world.plan_doubling();
+    if world.options.upgrade.is_some() {
+        world.queue.plan(Time(world.options.upgrade_micros()), Event::Upgrade);
+    }
     if let Some(hush) = world.options.hush {
         world.run_until(Time(safety.saturating_sub(hush)));
         world.hush();
