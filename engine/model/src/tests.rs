@@ -6,3 +6,4 @@ mod doubling;
 mod history;
 mod intent;
 mod json;
+mod packed;
