@@ -656,7 +656,11 @@ class AsyncRun:
         return parts.finish()
 
     async def _stored(self, pending: Pending) -> list[t.Receipt]:
-        receipts = await wrap_future(pending)
+        # Async only: awaiting a finished future would cost each token a system call and turns of the event loop.
+        if not pending.done():
+            await wrap_future(pending)
+
+        receipts = pending.result()
         if self.is_stopped:
             # Async only
             self._block.is_told = True

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable
+from collections.abc import AsyncIterator, Awaitable
 from typing import Callable
 
 import pytest
@@ -85,5 +85,25 @@ def test_a_cancelled_append_that_was_not_sent_is_not_stored(shared_server: Serve
         second.cancel()
         assert [(await first)["seq"], (await third)["seq"]] == [1, 2]
         assert [event["payload"]["n"] for event in (await chat.events())["events"]] == [0, 2]
+
+    with_session(shared_server.url, test)
+
+
+def test_a_pipe_does_not_wait_for_tokens_that_are_stored(shared_server: Server) -> None:
+    async def test(chat: AsyncSession) -> None:
+        has_waited: list[bool] = []
+        async with chat.run() as run:
+
+            async def model() -> AsyncIterator[str]:
+                for _ in range(100):
+                    yield "a"
+                # Its receipt follows those of the tokens.
+                await run.append("note", {})
+                waiting = asyncio.ensure_future(asyncio.sleep(0))
+                yield "b"
+                has_waited.append(waiting.done())
+
+            assert await run.pipe(model()) == 100 * "a" + "b"
+        assert has_waited == [False]
 
     with_session(shared_server.url, test)
