@@ -29,7 +29,7 @@ WORDS = [
     (r"\bimport asyncio\b", "import threading\nimport time"),
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\ba(close|read|iter_bytes)\b", r"\1"),
-    (r"\basync_", ""),
+    (r"\basync(_|(?=contextmanager))", ""),
     (r"\b(_?)Async", r"\1"),
     (r"\b(async|await) ", ""),
 ]

@@ -8,7 +8,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Generator, Iterable, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast
 
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 #: The server's default and limit for the events of a page.
 PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
+#: How many connections stay open for the next appends of runs.
+IDLE_POOLS_MAX = 100
 
 
 class Starcite:
@@ -42,10 +44,35 @@ class Starcite:
         self._has_token = token is not None
         self._url, self._tls = url, httpx.create_ssl_context()
         self._http = self._connect()
+        #: The pools that no run is appending through. The main pool is used first, because it has a warm connection.
+        self._idle = deque([self._http])
 
     def _connect(self) -> httpx.Client:
         headers = {"user-agent": f"starcite-python/{core.VERSION}"}
         return httpx.Client(base_url=self._url, headers=headers, verify=self._tls)
+
+    @contextmanager
+    def _pool(self, is_for_run: bool) -> Generator[httpx.Client, None, None]:
+        """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
+        connections for each waiting request, and reuses none once it has more than 20."""
+        if not is_for_run or self._http.is_closed:
+            yield self._http
+            return
+        try:
+            http = self._idle.pop()
+        except IndexError:
+            http = self._connect()
+            # A load balancer may choose the node by a cookie.
+            http.cookies = self._http.cookies.jar
+        try:
+            yield http
+        finally:
+            if http is self._http:
+                self._idle.append(http)
+            elif len(self._idle) < IDLE_POOLS_MAX and not self._http.is_closed:
+                self._idle.appendleft(http)
+            else:
+                http.close()
 
     def __enter__(self) -> Starcite:
         return self
@@ -56,6 +83,9 @@ class Starcite:
     def close(self) -> None:
         """Ends the connections."""
         self._http.close()
+        with suppress(IndexError):
+            while True:
+                self._idle.pop().close()
 
     def session(self, id: str) -> Session:
         """A session that is there. Sends nothing."""
@@ -151,6 +181,7 @@ class Starcite:
         query: dict[str, str] | None = None,
         is_repeatable: bool = True,
         seconds: float | None = None,
+        is_for_run: bool = False,
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -159,9 +190,10 @@ class Starcite:
             token = self._ask_token()
             headers, timeout = core.headers(token), seconds or core.ANSWER_SECONDS
             try:
-                response = self._http.request(
-                    method, path, content=content, params=query, headers=headers, timeout=timeout
-                )
+                with self._pool(is_for_run) as http:
+                    response = http.request(
+                        method, path, content=content, params=query, headers=headers, timeout=timeout
+                    )
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
             else:
@@ -235,7 +267,7 @@ class _Writer:
 
     def __init__(self, client: Starcite, session: str, run: int | None = None) -> None:
         self._client, self._session = client, session
-        self._outbox = Outbox(run)
+        self._outbox, self._is_for_run = Outbox(run), run is not None
         self._sending: threading.Thread | None = None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
@@ -282,7 +314,7 @@ class _Writer:
     def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
         try:
-            return self._client._request("POST", path, request.guarded_body())
+            return self._client._request("POST", path, request.guarded_body(), is_for_run=self._is_for_run)
         except StarciteError as error:
             if error.code != "expected_seq_conflict" or not error.may_be_done:
                 raise

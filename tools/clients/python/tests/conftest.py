@@ -107,6 +107,7 @@ class Network:
         self.answers_to_lose = 0
         #: Whether connections stay open and nothing comes through.
         self.is_silent = False
+        self.connection_count = 0
         self._sockets: list[socket.socket] = []
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -135,6 +136,7 @@ class Network:
                 continue
             for one in (client, server):
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.connection_count += 1
             self._sockets += [client, server]
             _Connection(self, client, server)
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable
+from contextlib import AsyncExitStack
 from typing import Callable
 
 import pytest
-from conftest import Server
+from conftest import Network, Server
 
 from starcite import AsyncSession, AsyncStarcite, StarciteError
 
@@ -107,3 +108,16 @@ def test_a_pipe_does_not_wait_for_tokens_that_are_stored(shared_server: Server) 
         assert has_waited == [False]
 
     with_session(shared_server.url, test)
+
+
+def test_many_runs_reuse_their_connections(network: Network) -> None:
+    async def test() -> None:
+        async with AsyncStarcite(network.url) as starcite, AsyncExitStack() as stack:
+            runs = [await stack.enter_async_context((await starcite.create()).run()) for _ in range(30)]
+            for n in range(12):
+                receipts = await asyncio.gather(*(run.append("n", {"n": n}) for run in runs))
+                assert {receipt["seq"] for receipt in receipts} == {n + 2}
+            # Each run needs one to watch and one to append. On a slow machine, some expire.
+            assert network.connection_count < 150
+
+    asyncio.run(test())
