@@ -186,9 +186,11 @@ fn text(question: &str) -> String {
     let question: String = question.chars().take(200).collect();
     format!(
         "You wrote \u{201c}{question}\u{201d}. I am a stand-in for a model, and I append my answer \
-         to this session word by word. Each word is on disk before you see it. Reload the page or \
-         open a second window, and the answer continues. Press Stop to end it, or edit your \
-         message to fork the chat. Replace me with a real model, and you have a chat that \
+         to this session word by word. **Each word is on disk before you see it.**\n\n\
+         - **Reload** the page or open a second window, and the answer continues.\n\
+         - **Stop** ends the answer in every window.\n\
+         - **Edit** your message to fork the chat, and switch branches with the arrows.\n\n\
+         Replace me with a real model that appends `token` events, and you have a chat that \
          survives its servers."
     )
 }

@@ -8,7 +8,7 @@ use crate::harness::session::Api;
 use crate::harness::wait::until;
 
 /// What the page shows of the last message.
-const LAST: &str = "[...document.querySelectorAll('#messages li')].at(-1)?.textContent ?? ''";
+const LAST: &str = "[...document.querySelectorAll('#messages > li')].at(-1)?.textContent ?? ''";
 
 fn write(page: &mut Browser, text: &str) {
     // The script may still load.
@@ -25,8 +25,10 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     let url = format!("http://127.0.0.1:{port}/demo/");
     let api = Api::new(([127, 0, 0, 1], port).into());
     let mut page = Browser::open(&url);
-    write(&mut page, "Hello");
-    page.await_true(&format!("({LAST}).startsWith('You wrote \u{201c}Hello\u{201d}. I')"));
+    page.await_true("document.querySelector('#welcome')?.checkVisibility()");
+    page.value("document.querySelector('#welcome button').click()");
+    page.await_true(&format!("({LAST}).startsWith('You wrote \u{201c}What if I reload')"));
+    assert_eq!(page.value("document.querySelector('#welcome').checkVisibility()"), false);
     page.picture("demo");
     // The answer goes on after a reload, and in a second page.
     let address = page.value("location.href");
@@ -34,7 +36,7 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     let mut second = Browser::open(address.as_str().expect("a text"));
     for page in [&mut page, &mut second] {
         page.await_true(&format!("({LAST}).trim().endsWith('survives its servers.')"));
-        assert_eq!(page.value("document.querySelectorAll('#messages li').length"), 2);
+        assert_eq!(page.value("document.querySelectorAll('#messages > li').length"), 2);
     }
     drop(second);
 
@@ -47,14 +49,24 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     page.value("[...document.querySelectorAll('.user button')].at(-1).click()");
     write(&mut page, "Other");
     page.await_true(&format!("({LAST}).includes('Other\u{201d}. I am')"));
-    assert_eq!(page.value("document.querySelectorAll('#messages li').length"), 4);
+    assert_eq!(page.value("document.querySelectorAll('#messages > li').length"), 4);
     page.await_true("document.querySelectorAll('#chats li').length === 2");
     assert_eq!(page.value("document.querySelector('#chats a').textContent"), "Other");
     page.picture("demo-edited");
 
-    page.value("document.querySelector('#chats button').click()");
+    // The arrows under the edited message switch between its versions.
+    for (shown, arrow) in [("Other", "Previous"), ("More", "Next")] {
+        let question = "document.querySelector('.user:has(.branches)')";
+        page.await_true(&format!("{question}?.firstChild.data === '{shown}'"));
+        assert_eq!(page.value("document.querySelectorAll('.branches').length"), 1);
+        page.value(&format!("document.querySelector('[aria-label^={arrow}]').click()"));
+    }
+    page.await_true("document.querySelector('.branches')?.textContent.includes('2 / 2')");
+    page.await_true("document.querySelector('#chats [aria-current]')?.textContent === 'Other'");
+
+    page.value("document.querySelector('#chats [aria-current] + button').click()");
     page.await_true("document.querySelectorAll('#chats li').length === 1");
-    page.await_true("document.querySelectorAll('#messages li').length === 0");
+    page.await_true("document.querySelectorAll('#messages > li').length === 0");
     until("one chat is left", || {
         let left = api.get("/v1/sessions").expect(200);
         left["sessions"].as_array().map(Vec::len) == Some(1)
@@ -85,4 +97,34 @@ fn only_the_server_and_a_fork_end_a_run_on_the_page() {
     page.value(&format!("location.hash = {}", fork["id"]));
     page.await_true(&format!("({LAST}) === 'a'"));
     assert_eq!(page.value(IS_OVER), true);
+}
+
+#[test]
+fn answers_are_markdown_and_leave_a_reader_in_place() {
+    const IS_AT_END: &str =
+        "messages.scrollHeight - messages.scrollTop - messages.clientHeight < 4";
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    let chat = api.session("markdown");
+    let append = |text: &str| {
+        api.append(&chat, &json!({"type": "token", "payload": {"text": text}})).expect(201);
+    };
+    append(&"**Line**\n\n".repeat(100));
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/#{chat}", demo.port));
+    page.await_true("document.querySelectorAll('.answer strong').length === 100");
+    page.await_true(&format!("messages.scrollTop > 0 && {IS_AT_END}"));
+
+    // New text does not move a reader who has scrolled up. Neither does a return to the tab.
+    page.value("messages.scrollTop = 50; document.dispatchEvent(new Event('visibilitychange'))");
+    append("One\n\n");
+    page.await_true(&format!("({LAST}).endsWith('LineOne') && !latest.hidden"));
+    assert_eq!(page.value("messages.scrollTop"), 50);
+    assert_eq!(page.value("document.querySelectorAll('.answer strong').length"), 100);
+    page.value("latest.click()");
+    append("Two\n\n");
+    page.await_true(&format!("({LAST}).endsWith('Two') && {IS_AT_END} && latest.hidden"));
+
+    page.value(include_str!("demo/markdown.js"));
+    page.await_true("window.failures !== undefined");
+    assert_eq!(page.value("window.failures"), json!([]));
 }

@@ -1,45 +1,71 @@
 import { Starcite, isRunEvent } from "http://127.0.0.1:4000/starcite.js"
+import { Markdown } from "./markdown.js"
 
 const starcite = new Starcite("http://127.0.0.1:4000")
 const find = id => document.getElementById(id)
-let chat, edited
+const messages = find("messages")
+let chat, edited, view, frame
 
-/** Shows the chat in the URL: first its recent history, then new events. */
+/** Shows the chat in the URL: first its history, then new events. */
 async function show(signal) {
   const id = decodeURIComponent(location.hash.slice(1))
-  chat = id && starcite.session(id)
-  find("messages").replaceChildren()
-  find("stop").hidden = true
-  if (!chat) return
-  const { created_at: createdAt, forked_from } = await chat.get({ signal })
-  const types = ["message", "token", "run.*"]
-  let answer
-  for await (const event of chat.follow({ last: 100, types, join: "text", createdAt, signal })) {
-    const { type, payload, seq } = event
-    if (type === "message") add("user", payload.text, seq)
-    if (type === "token") (answer ??= add("answer", "")).append(payload.text)
-    if (isRunEvent(event)) {
-      if (type === "run.started") answer = add("answer", "")
-      if (type === "run.ended" && payload.status !== "done") answer?.append(` (${payload.status})`)
-      // A run that a fork cuts through has ended, although it has no `run.ended` event.
-      find("stop").hidden = type === "run.ended" || seq <= (forked_from?.seq ?? 0)
-    }
-    find("messages").lastChild?.scrollIntoView({ block: "end" })
+  // A tab that was hidden keeps its messages, and resumes at its cursor.
+  if (view?.id !== id) {
+    view = { id, cursor: 0 }
+    chat = id && starcite.session(id)
+    messages.replaceChildren()
+    find("stop").hidden = find("latest").hidden = true
+    find("welcome").hidden = Boolean(id)
+  }
+  if (!id) return
+  const session = view.session ?? (await chat.get({ signal }))
+  view.session = session
+  const options = { cursor: view.cursor, createdAt: session.created_at, join: "text", signal }
+  for await (const event of chat.follow({ types: ["message", "token", "run.*"], ...options })) {
+    if (signal.aborted) return
+    keepAtEnd()
+    render(event)
+    view.cursor = event.seq
   }
 }
 
-function add(kind, text, seq) {
-  const message = document.createElement("li")
-  message.className = kind
-  message.append(text)
-  if (seq) message.append(button("✎", "Edit and send again", () => edit(text, seq)))
-  find("messages").append(message)
-  return message
+function render(event) {
+  const { type, payload, seq } = event
+  if (type === "message") {
+    const question = add("user")
+    question.dataset.seq = seq
+    question.append(payload.text)
+    question.append(button("✎", "Edit and send again", () => edit(payload.text, seq)))
+  }
+  if (type === "token") (view.answer ??= new Markdown(add("answer"))).write(payload.text)
+  if (!isRunEvent(event)) return
+  if (type === "run.started") view.answer = new Markdown(add("answer"))
+  if (type === "run.ended") view.answer?.end(payload.status === "done" ? "" : `(${payload.status})`)
+  // A run that a fork cuts through has ended, although it has no `run.ended` event.
+  find("stop").hidden = type === "run.ended" || seq <= (view.session.forked_from?.seq ?? 0)
+}
+
+function add(className) {
+  return messages.appendChild(Object.assign(document.createElement("li"), { className }))
+}
+
+const isAtEnd = () => messages.scrollHeight - messages.scrollTop - messages.clientHeight < 4
+const scrollToEnd = () => messages.scrollTo(0, messages.scrollHeight)
+
+/** Call before a change. Scrolls after the change, unless the reader has scrolled up. */
+function keepAtEnd() {
+  if (frame) return
+  const [wasAtEnd, top] = [isAtEnd(), messages.scrollTop]
+  frame = requestAnimationFrame(() => {
+    frame = undefined
+    if (wasAtEnd && messages.scrollTop >= top) scrollToEnd()
+    find("latest").hidden = isAtEnd()
+  })
 }
 
 function button(text, label, work) {
-  const onclick = () => attempt(work)
-  return Object.assign(document.createElement("button"), { textContent: text, ariaLabel: label, onclick })
+  const properties = { textContent: text, ariaLabel: label, onclick: () => attempt(work) }
+  return Object.assign(document.createElement("button"), properties)
 }
 
 function edit(text, seq) {
@@ -53,6 +79,7 @@ async function send() {
   const title = text.slice(0, 60)
   // The form rejects an empty field, so a double click sends only one message.
   find("text").value = find("trouble").textContent = ""
+  scrollToEnd()
   try {
     // Editing a message forks the chat just before that message.
     if (edited) chat = await chat.fork({ seq: edited - 1, title })
@@ -72,7 +99,10 @@ async function attempt(work) {
     await work()
   } catch (error) {
     // The chat was deleted, and a new chat has reused its id.
-    if (error.code === "resume_invalidated") return start()
+    if (error.code === "resume_invalidated") {
+      view = undefined
+      return start()
+    }
     if (error.name !== "AbortError") find("trouble").textContent = error.message
     if (["session_deleted", "session_not_found"].includes(error.code)) location.hash = ""
   }
@@ -92,6 +122,16 @@ find("write").onsubmit = event => {
   event.preventDefault()
   attempt(send)
 }
+for (const suggestion of find("welcome").querySelectorAll("button")) {
+  suggestion.onclick = event => {
+    // The second click of a double click would send the question again.
+    if (event.detail > 1) return
+    find("text").value = suggestion.textContent
+    find("write").requestSubmit()
+  }
+}
+messages.onscroll = () => (find("latest").hidden ||= isAtEnd())
+find("latest").onclick = scrollToEnd
 find("text").oninput = () => (edited &&= find("text").value && edited)
 find("stop").onclick = () => attempt(() => chat.stop())
 document.addEventListener("visibilitychange", start)
@@ -101,19 +141,61 @@ addEventListener("hashchange", () => {
 })
 start()
 
+let chats = new Map()
+
 /** Lists the chats, most recently active first, and refreshes the list after each change. */
 async function list(signal) {
+  const query = { order: "recent", limit: 50, metadata: { app: "chat" }, signal }
   for await (const _ of starcite.changes({ signal })) {
-    const rows = []
-    for await (const { id, title } of starcite.list({ order: "recent", limit: 50, metadata: { app: "chat" }, signal })) {
-      const [row, link] = [document.createElement("li"), document.createElement("a")]
-      Object.assign(link, { href: `#${encodeURIComponent(id)}`, textContent: title })
-      if (id === chat?.id) link.ariaCurrent = "page"
-      row.append(link, button("×", `Delete ${title}`, () => remove(id)))
-      if (rows.push(row) === 50) break
+    const recent = new Map()
+    for await (const session of starcite.list(query)) {
+      if (recent.set(session.id, session).size === query.limit) break
     }
-    find("chats").replaceChildren(...rows)
+    chats = recent
+    find("chats").replaceChildren(...[...chats.values()].map(row))
+    messages.querySelectorAll(".user").forEach(showBranches)
   }
+}
+
+function row({ id, title }) {
+  const [item, link] = [document.createElement("li"), document.createElement("a")]
+  Object.assign(link, { href: `#${encodeURIComponent(id)}`, textContent: title })
+  if (id === chat?.id) link.ariaCurrent = "page"
+  item.append(link, button("×", `Delete ${title}`, () => remove(id)))
+  return item
+}
+
+/** The chat in which an event was appended. A fork inherits the events up to its fork point. */
+function origin(id, seq) {
+  // The bound ends a cycle, which a reused id can form.
+  for (let depth = 0; depth < chats.size && seq <= chats.get(id)?.forked_from?.seq; depth++) {
+    id = chats.get(id).forked_from.session
+  }
+  return id
+}
+
+/** Adds arrows to a question that has other versions: chats that diverge just before it. */
+function showBranches(question) {
+  if (!question.dataset.seq) return
+  const seq = Number(question.dataset.seq)
+  const trunk = origin(view.id, seq - 1)
+  const ids = [...chats.values()]
+    .filter(({ id, forked_from }) => id === trunk || forked_from?.seq === seq - 1)
+    .filter(({ id, last_seq }) => last_seq >= seq && origin(id, seq - 1) === trunk)
+    .sort((a, b) => new Date(a.created_at) - new Date(b.created_at))
+    .map(({ id }) => id)
+  if (question.dataset.branches === ids.join()) return
+  question.dataset.branches = ids.join()
+  keepAtEnd()
+  question.querySelector(".branches")?.remove()
+  const index = ids.indexOf(origin(view.id, seq))
+  if (ids.length < 2 || index < 0) return
+  const open = id => () => (location.hash = encodeURIComponent(id))
+  const arrow = (text, label, id) => Object.assign(button(text, label, open(id)), { disabled: !id })
+  const arrows = Object.assign(document.createElement("span"), { className: "branches" })
+  arrows.append(arrow("‹", "Previous branch", ids[index - 1]), `${index + 1} / ${ids.length}`)
+  arrows.append(arrow("›", "Next branch", ids[index + 1]))
+  question.append(arrows)
 }
 
 async function remove(id) {
@@ -125,5 +207,8 @@ find("new").onclick = () => {
   location.hash = ""
   find("text").focus()
 }
+new MutationObserver(changes => {
+  for (const { addedNodes } of changes) addedNodes.forEach(showBranches)
+}).observe(messages, { childList: true })
 streams.push(list)
 start()
