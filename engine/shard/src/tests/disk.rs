@@ -6,5 +6,6 @@ mod eviction;
 mod log_end;
 mod log_reads;
 mod opening;
+mod packing;
 mod restart;
 mod start;

@@ -1,5 +1,6 @@
 //! Tails and pages: replay, live, windows, and what is on disk.
 
+use histories::dice::noise;
 use model::api::{EventsPage, Gap, GapReason, Reply, TailEnd, TailMessage};
 use model::ask::Query;
 use model::error::Code;
@@ -14,7 +15,7 @@ fn filled(count: u64, bytes: usize, hot_bytes_max: u64) -> World {
     let mut world = World::new(2, hot_bytes_max);
     world.create("s");
     for number in 1..=count {
-        let text = format!("{number:0bytes$}");
+        let text = noise(number, bytes);
         world.append(append("s", Some(("p", number)), &text)).unwrap();
     }
     world
@@ -111,7 +112,7 @@ fn a_full_window_waits_and_a_stalled_tail_is_closed() {
         .map(|event| event.json.len() as u64)
         .sum();
     assert!(sent <= TAIL_WINDOW_BYTES, "{sent}");
-    assert!(TAIL_WINDOW_BYTES < sent + 40_000, "{sent}");
+    assert!(TAIL_WINDOW_BYTES / 2 < sent, "a replay fills half of its window: {sent}");
     world.pass((TAIL_STALL_SECONDS - 1) * 1_000_000);
     assert_eq!(seqs(&mut world, tail), (1..=20).collect::<Vec<_>>(), "credit moves it on");
 

@@ -1,5 +1,6 @@
 //! Groups that leave a node, and come back.
 
+use histories::stored_text;
 use model::api::Reply;
 use model::ask::Query;
 use model::cluster::{NameTag, PROTOCOL_3, replicas};
@@ -34,8 +35,8 @@ fn moved_with(hot_bytes: u64) -> (Net, NodeId) {
     }
     net.pass(1_500);
     net.call(&create("s"));
-    for _ in 0..EVENTS {
-        net.append("s", &SECRET.repeat(20));
+    for number in 0..EVENTS {
+        net.append("s", &format!("{number} {}", SECRET.repeat(20)));
     }
     net.tell_all(&targets(1, &[2, 3, 4]));
     let left = founders()[0];
@@ -49,7 +50,7 @@ fn moved_with(hot_bytes: u64) -> (Net, NodeId) {
 fn holds_secret(net: &Net, at: NodeId) -> bool {
     let disk = &net.nodes[&at].disk;
     let mut files = disk.files.values().chain(disk.segments.values());
-    files.any(|bytes| bytes.windows(SECRET.len()).any(|text| text == SECRET.as_bytes()))
+    files.any(|bytes| stored_text::find(bytes, SECRET).is_some())
 }
 
 fn restart(net: &mut Net, at: NodeId, seq: u64, write: &[u32]) {

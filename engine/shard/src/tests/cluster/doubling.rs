@@ -1,6 +1,7 @@
 //! Groups that divide: on a node that is alone, in a cluster, and with members that miss the
 //! moment.
 
+use histories::stored_text;
 use model::api::{List, Reply, SentAppend, TailMessage};
 use model::ask::Query;
 use model::cluster::{NameTag, replicas};
@@ -45,6 +46,8 @@ impl World {
 
     fn count_events(&mut self, name: &str) -> usize {
         let tail = self.tail(name, 0);
+        let first = self.clients.tails.get(&tail).and_then(|messages| messages.first());
+        assert_eq!(first, Some(&TailMessage::Opened), "{name}");
         self.drain(tail).len()
     }
 }
@@ -116,6 +119,9 @@ fn a_crash_at_any_step_of_two_doublings_keeps_what_was_acknowledged() {
         }
         let replies = std::mem::take(&mut world.clients.replies);
         let mut world = world.restart();
+        // A group that begins while the log is replayed may wait for an election timeout.
+        let timing = world.options.cluster.timing;
+        (0..3 * timing.election_ticks).for_each(|_| world.pass(timing.tick_micros));
         for (name, ticket) in tickets {
             if let Some(Reply::Appended(appended)) = replies.get(&ticket) {
                 assert!(appended.seq.0 <= world.count_events(name) as u64, "after {steps} steps");
@@ -184,7 +190,7 @@ fn a_deletion_goes_along_with_its_id() {
     };
     assert_eq!(deletion.waiting_for, []);
     let mut files = world.disk.files.values().chain(world.disk.segments.values());
-    assert!(!files.any(|bytes| bytes.windows(6).any(|text| text == b"secret")));
+    assert!(!files.any(|bytes| stored_text::find(bytes, "secret").is_some()));
 }
 
 #[test]

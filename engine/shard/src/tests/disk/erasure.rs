@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use histories::stored_text;
 use model::api::{EventsPage, Reply};
 use model::ask::Query;
 use model::ids::Seq;
@@ -34,7 +35,7 @@ fn files_with(world: &World, name: &str) -> Vec<FileName> {
     let segments = world.disk.segments.iter().map(|(it, bytes)| (FileName::Segment(*it), bytes));
     let files = world.disk.files.iter().map(|(file, bytes)| (*file, bytes)).chain(segments);
     let text = format!("<{name}>");
-    let has_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(&text);
+    let has_text = |bytes: &[u8]| stored_text::find(bytes, &text).is_some();
     files.filter(|(_, bytes)| has_text(bytes)).map(|(file, _)| file).collect()
 }
 
@@ -91,7 +92,8 @@ fn a_damaged_directory_or_trailer_does_not_stop_erasure() {
 fn a_block_of_an_unknown_session_delays_only_the_receipt() {
     let (mut world, file) = with_chunks();
     let (directory, blocks) = places(&world, file);
-    let damage = [directory.start + 12, blocks[0] + 100];
+    // The block is damaged before its pack, so that its text can still be decompressed.
+    let damage = [directory.start + 12, blocks[0] + 12];
     damage.into_iter().for_each(|place| flip(&mut world, file, place));
     world.answer(delete("a"));
     world.answer(delete("b"));

@@ -79,6 +79,8 @@ fn archived_events_leave_the_disk_and_replay_without_a_seam() {
     let before = chunk_bytes(&world.disk);
     evict(&mut world);
     assert_eq!(evicted(&world.shard, "s"), 768, "of complete objects, all");
+    let json_bytes = whole[..768].iter().map(|event| event.json.len() as u64).sum::<u64>();
+    assert_eq!(world.shard.facts().evicted_bytes, json_bytes, "not the bytes of their packs");
     assert_eq!(evicted(&world.shard, "short"), 0, "its object is not complete");
     assert!(chunk_bytes(&world.disk) < before / 2, "{} of {before}", chunk_bytes(&world.disk));
     assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use histories::dice::noise;
 use model::api::{Reply, SessionRow};
 use model::ask::Query;
 use model::command::Command;
@@ -90,12 +91,11 @@ fn all_requests_of_a_turn_share_one_write() {
 fn what_a_late_batch_may_name_stays_until_one_of_this_life_is_durable() {
     let mut world = World::new(1, 40_000);
     world.create("s");
-    let text = "x".repeat(1_000);
     let mut number = 0;
     let mut fill = |world: &mut World| {
         for _ in 0..60 {
             number += 1;
-            world.append(append("s", Some(("p", number)), &text)).unwrap();
+            world.append(append("s", Some(("p", number)), &noise(number, 1_000))).unwrap();
         }
     };
     fill(&mut world);

@@ -1,6 +1,7 @@
 //! Commands that the first release does not know: what they do, when they may be proposed, and that
 //! a restart finds their effect.
 
+use histories::dice::noise;
 use model::api::{Appended, Reply, TailEnd, TailMessage};
 use model::ask::{Ask, Query};
 use model::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
@@ -84,7 +85,7 @@ fn a_restart_recognizes_a_batch_by_log_and_by_checkpoint() {
     let again = receipts(world.answer(batch(two(1, ["a", "b"]), None)));
     assert_eq!(again, Ok(vec![(1, true), (2, true)]), "from the log");
     for seq in 1..=64 {
-        world.append(append("s", Some(("other", seq)), &"x".repeat(200))).unwrap();
+        world.append(append("s", Some(("other", seq)), &noise(seq, 200))).unwrap();
     }
     assert!(0 < world.shard.facts().checkpoints);
     let mut world = world.restart();

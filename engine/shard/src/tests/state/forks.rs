@@ -1,5 +1,7 @@
 //! Forks that share events, and the deletion of the sessions that store them.
 
+use histories::dice::noise;
+use histories::stored_text;
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};
 use model::command::{Command, Principal};
@@ -54,7 +56,7 @@ impl World {
 
     fn has_on_disk(&self, text: &str) -> bool {
         let mut files = self.disk.files.values().chain(self.disk.segments.values());
-        files.any(|file| String::from_utf8_lossy(file).contains(text))
+        files.any(|file| stored_text::find(file, text).is_some())
     }
 
     /// Deletes a session, and waits until its receipt says that it is erased.
@@ -166,7 +168,8 @@ fn a_session_and_its_fork_are_deleted_on_a_full_disk() {
     let (mut world, _) = with_chat();
     world.fork("chat", "fork", 100);
     world.disk.full = true;
-    while world.append(append("chat", None, &"x".repeat(500))).is_ok() {}
+    let mut texts = (0..).map(|seed| noise(seed, 500));
+    while world.append(append("chat", None, &texts.next().unwrap())).is_ok() {}
     world.answer(delete("chat"));
     world.answer(delete("fork"));
     world.pass(1_000_000);
