@@ -55,7 +55,7 @@ class AsyncStarcite:
     @asynccontextmanager
     async def _pool(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
         """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
-        connections for each waiting request, and reuses none once it has more than 20."""
+        connections for each waiting request, and assigns the same idle one to all of them."""
         if not is_for_run or self._http.is_closed:
             yield self._http
             return
