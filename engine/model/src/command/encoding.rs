@@ -102,8 +102,8 @@ pub fn unpack(bytes: &[u8]) -> Result<Option<Command>, String> {
     command.map(Some).ok_or_else(|| "a packed command is malformed".to_owned())
 }
 
-/// Decodes a command that is not packed, in place. The bytes have passed their checksum already, so an error means that
-/// another program or another version has written them.
+/// Decodes a command that is not packed, in place. The bytes have passed their checksum already, so
+/// an error means that another program or another version has written them.
 ///
 /// # Errors
 /// A text that names which of the two it is.

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! A block holds consecutive events of one session: a [pack](model::packed), or up to
-//! 64 KiB of JSON, or a single larger event. It names its shard, chunk, session and first seq, so a read notices a
-//! block that was written to the wrong place.
+//! 64 KiB of JSON, or a single larger event. It names its shard, chunk, session and first seq, so a
+//! read notices a block that was written to the wrong place.
 
 mod encoder;
 mod erase;

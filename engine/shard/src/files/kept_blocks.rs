@@ -1,5 +1,5 @@
-//! Blocks within which a reader has stopped. A block has more events than a page or a tail's window,
-//! so its reader would otherwise read and decompress it many times.
+//! Blocks within which a reader has stopped. A block has more events than a page or a tail's
+//! window, so its reader would otherwise read and decompress it many times.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;

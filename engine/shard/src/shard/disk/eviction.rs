@@ -381,8 +381,8 @@ fn visit(
     cursor.is_none()
 }
 
-/// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found were
-/// replaced meanwhile, by a repair.
+/// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found
+/// were replaced meanwhile, by a repair.
 fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
     let mut moves = moves.iter().peekable();
     let before = std::mem::take(extents);
