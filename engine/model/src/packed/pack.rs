@@ -14,7 +14,7 @@ use super::varint::{Input, put_number};
 use super::{Damage, MALFORMED, TOO_LARGE};
 use crate::limits::{PACK_BYTES_MAX, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX};
 
-/// Level 3 takes half as long again, and saves about 2 % of a block of tokens.
+/// For 1,500 tokens, level 3 takes half as long again and saves at most 2 %.
 const LEVEL: i32 = 1;
 /// A call of zstd takes microseconds, which a flush of a million short sessions would notice.
 const COMPRESSED_PACK_BYTES_MIN: usize = 512;

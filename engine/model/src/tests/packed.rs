@@ -200,7 +200,8 @@ proptest! {
         for (first, count) in ranges {
             let seqs = Seq(first)..=Seq(first + count);
             let found = blocks.iter().flat_map(|block| block.events(seqs.clone(), usize::MAX));
-            prop_assert!(found.eq(events.iter().filter(|event| seqs.contains(&event.seq)).cloned()));
+            let wanted = events.iter().filter(|event| seqs.contains(&event.seq));
+            prop_assert!(found.eq(wanted.cloned()));
         }
     }
 

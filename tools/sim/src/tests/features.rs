@@ -38,8 +38,8 @@ fn every_feature_happens_under_faults() {
 #[test]
 fn chunks_are_repacked_under_faults() {
     let counters = counts_of(
-        "--seeds 1..3 extras=none archive=on deletions=on upgrade=400 faults=kill,power-cut,disk-full \
-         calm=1000 seconds=8",
+        "--seeds 1..3 extras=none archive=on deletions=on upgrade=400 \
+         faults=kill,power-cut,disk-full calm=1000 seconds=8",
     );
     let places = [
         Reached::PlainCommand,
