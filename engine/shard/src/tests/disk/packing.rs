@@ -3,13 +3,15 @@
 use expect_test::expect;
 use histories::dice::noise;
 use histories::stored_text;
-use model::api::{BlocksPage, Event, Place, Reply};
+use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
 use model::ask::Query;
 use model::cluster::{PROTOCOL_4, PROTOCOL_5};
+use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE_MS};
 use model::packed::{Block, Decompressor};
 
+use crate::base::codec::{Take, put_frame};
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::files::chunk::{Format, read_header};
@@ -206,4 +208,40 @@ fn the_layout_of_a_packed_chunk_does_not_change() {
     let (_, bytes) = chunks(&world).next().unwrap();
     let hex: String = bytes[..192].iter().map(|byte| format!("{byte:02x}")).collect();
     expect!["1e0000006bb458135354415243484e4b020007000000000000000000000001000000000000004e0000006eca1cc6000000000100000000000000010000007301000000000000000000000001215c8080f9c0c1c4820300010040212274797065223a2274222c227061796c6f6164223a7b2274657874223a2261227d1d000000352cb311010000007301000000000000000100000026000000000000005600000000000000000000000000000000000000000000000000000000000000000000"].assert_eq(&hex);
+}
+
+fn first_event(world: &mut World, name: &str) -> Reply {
+    world.answer(Query::Events(EventsPage { session: id(name), cursor: Seq(0), limit: 1 }))
+}
+
+#[test]
+fn a_malformed_pack_with_a_valid_checksum_is_refused() {
+    /// Where the first block begins, and where its content declares the pack's text bytes.
+    const BLOCK_AT: usize = 38;
+    const TEXT_BYTES_AT: usize = 30;
+    let mut world = World::new(1, 256);
+    world.create("s");
+    world.append(append("s", None, "a")).unwrap();
+    assert!(matches!(first_event(&mut world, "s"), Reply::Events { .. }));
+    let chunk = FileName::Chunk(chunks(&world).next().unwrap().0);
+    let bytes = &mut world.disk.files.get_mut(&chunk).unwrap()[BLOCK_AT..];
+    let (mut content, mut frame) = (Take(bytes).frame().unwrap().to_vec(), Vec::new());
+    content[TEXT_BYTES_AT] -= 1;
+    put_frame(&mut frame, |out| out.extend_from_slice(&content));
+    bytes[..frame.len()].copy_from_slice(&frame);
+    let Reply::Refused(refusal) = first_event(&mut world, "s") else { panic!("it is read") };
+    assert_eq!(refusal.code, Code::ArchiveReadUnavailable);
+}
+
+#[test]
+fn a_block_that_was_kept_for_a_reader_leaves_memory_with_its_session() {
+    let mut world = filled(PROTOCOL_5);
+    let is_in_memory = |world: &World| format!("{:?}", world.shard).contains("<text of a>");
+    first_event(&mut world, "a");
+    let reads = world.shard.facts().chunk_reads;
+    first_event(&mut world, "a");
+    assert!(world.shard.facts().chunk_reads == reads && is_in_memory(&world));
+    world.answer(delete("a"));
+    (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+    assert!(!is_in_memory(&world));
 }
