@@ -5,7 +5,7 @@
 //!  body:    kind | the kind's fields | fragments
 //!  kind:    0 `Append`, 1 `AppendBatch`, or `AppendWith` with 2 + (0 one, 1 batch, 2 lines, 3 stream)
 //!           and then: run | closes | epoch
-//!  fragments:  one shortened fragment after the flag 0, or a pack after the flag 1
+//!  fragments:  count | shortened fragment x count, or: 0 | pack
 //! ```
 //!
 //! Numbers and lengths are varints. An optional value follows a flag.
@@ -20,6 +20,9 @@ use crate::packed::varint::{Input, put_bytes, put_number};
 use crate::packed::{Decompressor, Pack, Packer, Shortened, shorten};
 use crate::run::{AppendWith, Appends, Line, Lines, RunId};
 use crate::stream::{StreamAppend, Turn};
+
+/// Fewer fragments are shortened one by one: finding their form would take longer.
+const PACKED_FRAGMENTS_MIN: usize = 8;
 
 const APPEND: u64 = 0;
 const APPEND_BATCH: u64 = 1;
@@ -130,13 +133,14 @@ impl Writer<'_> {
 
     fn fragments<'f>(
         &mut self,
-        mut fragments: impl ExactSizeIterator<Item = &'f str> + Clone,
+        fragments: impl ExactSizeIterator<Item = &'f str> + Clone,
     ) -> Option<()> {
         fits(fragments.clone().map(str::len)).then_some(())?;
-        self.number((1 < fragments.len()).into());
-        if fragments.len() == 1 {
-            shorten(fragments.next()?.as_bytes(), self.0);
+        if fragments.len() < PACKED_FRAGMENTS_MIN {
+            self.number(fragments.len() as u64);
+            fragments.for_each(|fragment| shorten(fragment.as_bytes(), self.0));
         } else {
+            self.number(0);
             let mut packer = Packer::default();
             fragments.for_each(|fragment| packer.push(fragment.as_bytes(), Micros(0)));
             self.0.extend_from_slice(packer.pack().as_bytes());
@@ -265,8 +269,13 @@ impl Reader<'_> {
 
     fn fragments(&mut self, mut each: impl FnMut(&str) -> Option<()>) -> Option<()> {
         let mut visit = |fragment: &[u8]| each(std::str::from_utf8(fragment).ok()?);
-        if !self.flag()? {
-            return visit(&Shortened::take(&mut self.0)?.to_fragment());
+        if let count @ 1.. = self.count()? {
+            let mut fragment = Vec::new();
+            return (0..count).try_for_each(|_| {
+                fragment.clear();
+                Shortened::take(&mut self.0)?.write(&mut fragment);
+                visit(&fragment)
+            });
         }
         let pack = Pack::read(Bytes::copy_from_slice(self.0.0)).ok()?;
         pack.open(&mut Decompressor::default(), |_| true).ok()?.fragments(visit)
