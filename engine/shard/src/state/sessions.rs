@@ -1,6 +1,7 @@
 //! All sessions of a shard: an index by id, an index for the filters of lists, and slots that never
 //! move.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
@@ -21,6 +22,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     index: BTreeMap<SessionId, Entry>,
+    recent: Recent,
     slab: Slab<Session>,
     names: Slab<Name>,
     keys: KeyIndex,
@@ -30,6 +32,27 @@ pub(crate) struct Sessions {
     gone: BTreeSet<Slot>,
     /// Sessions that were ever inserted.
     born: u64,
+}
+
+/// The slots of sessions that were found lately, by a hash of their ids. A search of the index
+/// compares the id with others all over the memory, and each append needs several searches.
+#[derive(Debug)]
+struct Recent(Box<[Cell<Option<Slot>>]>);
+
+impl Default for Recent {
+    fn default() -> Recent {
+        const PLACES: usize = 8 * 1024;
+        Recent(vec![Cell::new(None); PLACES].into())
+    }
+}
+
+impl Recent {
+    fn place(&self, id: &str) -> &Cell<Option<Slot>> {
+        let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        // Ids mostly differ at their ends. A collision only costs a search.
+        let hash = id.bytes().rev().take(24).fold(0x811c_9dc5, mix);
+        &self.0[(hash ^ hash >> 16) as usize % self.0.len()]
+    }
 }
 
 /// Which sessions are in the index for lists.
@@ -66,7 +89,11 @@ impl Sessions {
     }
 
     pub(crate) fn find(&self, id: &str) -> Option<Slot> {
-        self.index.get(id).map(|entry| entry.slot)
+        let place = self.recent.place(id);
+        if place.get().is_none_or(|slot| self.id(slot).as_str() != id) {
+            place.set(Some(self.index.get(id)?.slot));
+        }
+        place.get()
     }
 
     /// Prepares for many new sessions: they are added to the index by [`Sessions::index_some`].
@@ -117,6 +144,7 @@ impl Sessions {
     /// Removes a session by its id. It keeps its slot until [`Sessions::free`].
     pub(crate) fn unlink(&mut self, id: &str) -> Slot {
         let Entry { slot, .. } = self.index.remove(id).expect("the session is there");
+        self.recent.place(id).set(None);
         if self.indexed.has(id) {
             let keys: Vec<Key> = self.names.get(slot).keys.indexed().collect();
             keys.into_iter().for_each(|key| self.keys.remove((key, slot), &self.names));
