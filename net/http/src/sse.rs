@@ -113,9 +113,15 @@ pub fn comment(out: &mut Vec<u8>, id: Option<u64>, text: &str) {
 /// Writes an event whose data is JSON, on one line.
 #[inline]
 pub fn json(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>, json: &[u8]) {
+    /// The names of the fields, and an id.
+    const AROUND_BYTES: usize = 48;
+    out.reserve(json.len() + AROUND_BYTES);
     fields(out, name, id);
     out.extend_from_slice(b"data: ");
-    out.extend(json.iter().map(|byte| on_one_line(*byte)));
+    match memchr::memchr2(b'\n', b'\r', json) {
+        None => out.extend_from_slice(json),
+        Some(_) => out.extend(json.iter().map(|byte| on_one_line(*byte))),
+    }
     out.extend_from_slice(b"\n\n");
 }
 

@@ -117,21 +117,33 @@ fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
     out.push(b'}');
 }
 
-/// A page of events, in pieces that share the events' bytes.
+/// A page of events, in pieces. Those of long events share the events' bytes.
 pub fn events(page: &Page) -> VecDeque<Bytes> {
+    /// Short events are copied into pieces of this size: hyper takes longer for a piece than a copy.
+    const PIECE_BYTES: usize = 32 * 1024;
     let Page { events, last_seq, next_cursor, previous_cursor } = page;
-    let mut pieces = VecDeque::with_capacity(2 * events.len() + 1);
-    let mut before: &'static [u8] = b"{\"events\":[";
-    for event in events {
-        pieces.push_back(Bytes::from_static(before));
-        pieces.push_back(event.json.clone());
-        before = b",";
+    let mut pieces = VecDeque::new();
+    let mut left: usize = events.iter().map(|event| event.json.len() + 1).sum();
+    let mut joined = b"{\"events\":[".to_vec();
+    for (place, event) in events.iter().enumerate() {
+        joined.extend((0 < place).then_some(b','));
+        let is_shared = PIECE_BYTES / 4 < event.json.len();
+        if is_shared || PIECE_BYTES <= joined.len() + event.json.len() {
+            pieces.push_back(std::mem::take(&mut joined).into());
+        }
+        if is_shared {
+            pieces.push_back(event.json.clone());
+        } else {
+            joined.reserve_exact(left.min(PIECE_BYTES - joined.len()));
+            joined.extend_from_slice(&event.json);
+        }
+        left -= event.json.len() + 1;
     }
-    let start = if events.is_empty() { "{\"events\":[" } else { "" };
     let cursor = |seq: &Option<Seq>| seq.map_or_else(|| "null".to_owned(), |seq| seq.to_string());
     let (next, previous) = (cursor(next_cursor), cursor(previous_cursor));
     let cursors = format!("\"next_cursor\":{next},\"previous_cursor\":{previous}");
-    pieces.push_back(format!("{start}],{cursors},\"last_seq\":{last_seq}}}").into());
+    joined.extend_from_slice(format!("],{cursors},\"last_seq\":{last_seq}}}").as_bytes());
+    pieces.push_back(joined.into());
     pieces
 }
 

@@ -60,6 +60,9 @@ impl EventStream {
 
     fn encode(&mut self, out: &mut Vec<u8>) {
         let mut bytes = 0;
+        if self.follower.is_replay() {
+            out.reserve(2 * TAIL_OUT_BYTES);
+        }
         while out.len() < TAIL_OUT_BYTES
             && let Some(event) = self.follower.take_event()
         {

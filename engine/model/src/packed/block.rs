@@ -130,7 +130,6 @@ pub(super) fn fitting(events: &[Event], seqs: RangeInclusive<Seq>, room: usize) 
     events[skipped..].iter().take_while(fits).cloned().collect()
 }
 
-/// The events share one allocation.
 fn render(
     pack: &Pack,
     first: Seq,
@@ -139,27 +138,20 @@ fn render(
 ) -> Result<Vec<Event>, Damage> {
     let count = usize::try_from(seqs.end().0 - seqs.start().0 + 1).expect("a pack is bounded");
     let usual = pack.text_bytes() / pack.events() + Stamps::BYTES_MAX;
-    let mut json = Vec::with_capacity((count * usual).min(room.saturating_add(2 * usual)));
-    let (mut ends, mut stamps) = (Vec::with_capacity(count), Stamps::default());
-    let mut keep = |json: &[u8]| {
-        let fits = json.len() <= room || ends.is_empty();
-        ends.extend(fits.then_some(json.len()));
-        fits
-    };
+    let mut out = Rendered::new(*seqs.start(), (count, usual), room);
+    let mut stamps = Stamps::default();
     let open = pack.open(&mut Decompressor::default(), |_| true)?;
-    let mut pieces = open.pieces(first, seqs.clone());
+    let mut pieces = open.pieces(first, seqs);
     'pieces: while let Some(piece) = pieces.next().transpose()? {
         match piece {
             Piece::Loose(loose) => {
-                loose.write(&mut stamps, &mut json);
-                if !keep(&json) {
+                if !out.add(|json| loose.write(&mut stamps, json)) {
                     break;
                 }
             }
             Piece::Rows(mut rows) => {
                 while rows.advance()? {
-                    rows.write(&mut stamps, &mut json);
-                    if !keep(&json) {
+                    if !out.add(|json| rows.write(&mut stamps, json)) {
                         break 'pieces;
                     }
                 }
@@ -167,10 +159,62 @@ fn render(
             }
         }
     }
-    let (json, mut start) = (Bytes::from(json), 0);
-    let event = |(end, seq): (usize, u64)| Event {
-        seq: Seq(seq),
-        json: json.slice(std::mem::replace(&mut start, end)..end),
-    };
-    Ok(ends.into_iter().zip(seqs.start().0..).map(event).collect())
+    out.end_buffer();
+    Ok(out.events)
+}
+
+/// Events as JSON. Neighbours share a buffer.
+struct Rendered {
+    events: Vec<Event>,
+    /// The seq of the buffer's first event.
+    next: Seq,
+    buffer: Vec<u8>,
+    ends: Vec<usize>,
+    buffer_bytes: usize,
+    usual_bytes: usize,
+    room: usize,
+}
+
+impl Rendered {
+    /// The allocator returns larger buffers to the kernel, and each use would fault their pages in.
+    const BUFFER_BYTES: usize = 32 * 1024;
+
+    fn new(next: Seq, (count, usual_bytes): (usize, usize), room: usize) -> Rendered {
+        let count = count.min(room / usual_bytes + 2);
+        Rendered {
+            events: Vec::with_capacity(count),
+            next,
+            buffer: Vec::new(),
+            ends: Vec::new(),
+            buffer_bytes: (count * usual_bytes).min(Rendered::BUFFER_BYTES),
+            usual_bytes,
+            room,
+        }
+    }
+
+    /// Adds the event that `write` appends, unless it exceeds the room and is not the first.
+    #[inline]
+    fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+        if self.buffer.capacity() - self.buffer.len() < self.usual_bytes {
+            self.end_buffer();
+            self.buffer.reserve_exact(self.buffer_bytes.max(self.usual_bytes));
+        }
+        let start = self.buffer.len();
+        write(&mut self.buffer);
+        let bytes = self.buffer.len() - start;
+        let fits = bytes <= self.room || (self.events.is_empty() && self.ends.is_empty());
+        if fits {
+            self.room = self.room.saturating_sub(bytes);
+            self.ends.push(self.buffer.len());
+        }
+        fits
+    }
+
+    fn end_buffer(&mut self) {
+        let (json, mut start) = (Bytes::from(std::mem::take(&mut self.buffer)), 0);
+        for end in self.ends.drain(..) {
+            self.events.push(Event { seq: self.next, json: json.slice(start..end) });
+            (start, self.next) = (end, self.next.next());
+        }
+    }
 }
