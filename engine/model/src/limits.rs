@@ -470,6 +470,9 @@ pub const TAIL_BATCH_MAX: u32 = 1_000;
 /// write them. A single event that is larger is sent alone, and a block read from disk is sent
 /// whole.
 pub const TAIL_WINDOW_BYTES: u64 = 256 * 1024;
+/// Bytes that a tail writes before it returns them to the window of a shard on its own node. Credit
+/// for each token would cost the shard as much as the token.
+pub const TAIL_CREDIT_BYTES: u64 = 16 * 1024;
 /// Seconds that a tail's window may stay full before the tail is closed as too slow.
 pub const TAIL_STALL_SECONDS: u64 = 30;
 /// Milliseconds without a leader after which the tails of a group end: several elections. Other

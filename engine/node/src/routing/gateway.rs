@@ -10,7 +10,7 @@ use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS, PROTOCOL_5};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
-use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS};
+use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS, TAIL_CREDIT_BYTES};
 use runtime::rt;
 use shard::cluster::tag;
 use shard::effect::{TailId, Ticket, ToShard};
@@ -349,8 +349,9 @@ impl Gateway {
         let shard = hub.placement.shard(self.group_of(&what));
         let (id, queue) = hub.new_tail();
         let cursor = cursor_of(&what);
+        let uncredited = matches!(what, Follow::Events(_)).then_some(0);
         hub.ask(shard, ToShard::Open { tail: id, what });
-        Tail { hub, id, home: Home::Shard(shard), cursor, queue }
+        Tail { hub, id, home: Home::Shard(shard), cursor, uncredited, queue }
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
@@ -370,7 +371,14 @@ impl Gateway {
         }
         let (id, queue) = hub.new_tail();
         hub.note_remote_tail(id, member);
-        let tail = Tail { hub, id, home: Home::Node(member), cursor: cursor_of(&what), queue };
+        let tail = Tail {
+            hub,
+            id,
+            home: Home::Node(member),
+            cursor: cursor_of(&what),
+            uncredited: None,
+            queue,
+        };
         let asked = ToShard::Open { tail: id, what };
         if tail.hub.clients.push(member, ClientMessage::ToShard(asked)) {
             return Ok(Some(tail));
@@ -522,6 +530,9 @@ pub struct Tail {
     pub(crate) home: Home,
     /// The last event that was received, or the cursor that the tail was opened with.
     cursor: Seq,
+    /// Bytes that were written and not yet credited. `None` if the serving side needs all credit at
+    /// once: a watch does, and so may another node, which can run an earlier release.
+    uncredited: Option<u64>,
     pub(crate) queue: Rc<TailQueue>,
 }
 
@@ -551,7 +562,11 @@ impl Tail {
 
     /// Reports that events or changes were written to the connection. This frees as many bytes of
     /// the tail's window. `bytes` is the sum of their [`TailMessage::window_bytes`].
-    pub fn written(&mut self, bytes: u64) {
+    pub fn written(&mut self, mut bytes: u64) {
+        if let Some(uncredited) = &mut self.uncredited {
+            *uncredited += bytes;
+            bytes = if *uncredited < TAIL_CREDIT_BYTES { 0 } else { std::mem::take(uncredited) };
+        }
         if bytes == 0 || self.queue.ended() {
             return;
         }

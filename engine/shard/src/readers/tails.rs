@@ -8,7 +8,7 @@ use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
-use model::limits::{TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
+use model::limits::{TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
 use model::packed::Block;
 
 use crate::effect::TailId;
@@ -223,7 +223,7 @@ impl Tails {
                     tail.caught_up = false;
                     reads.request(read);
                 }
-                Some(Some(events)) if tail.owed == 0 || events[0].json.len() <= tail.room() => {
+                Some(Some(events)) if tail.takes(&events[0]) => {
                     self.events_sent += events.len() as u64;
                     tail.caught_up &= source.session.hot_first() <= next;
                     let message = tail.hand_out(events, session.last_seq);
@@ -294,6 +294,11 @@ impl Tails {
 }
 
 impl Tail {
+    /// An event beyond the window's size goes to a connection that may have written everything.
+    fn takes(&self, event: &Event) -> bool {
+        self.owed < TAIL_CREDIT_BYTES || event.json.len() <= self.room()
+    }
+
     /// Bytes that the window has left.
     fn room(&self) -> usize {
         usize::try_from(TAIL_WINDOW_BYTES.saturating_sub(self.owed)).expect("the window is small")
