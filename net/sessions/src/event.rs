@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use http::Problem;
-use model::canonical::{Fingerprinter, Part, fingerprint_of};
+use model::canonical::{Fingerprinter, Part, fingerprint_of, write_form};
 use model::command::{Append, AppendBatch, BatchEvent, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::SessionId;
@@ -48,6 +48,8 @@ struct Fields<'a> {
     source: Option<Text<'a>>,
     /// Borrowed from the identity if the client sent none.
     metadata: Cow<'a, str>,
+    /// The canonical form of borrowed metadata.
+    bare_form: &'a str,
     /// Whether readers would take it for the server's event about a run, unless it is marked.
     needs_client_mark: bool,
     refs: &'a str,
@@ -105,36 +107,63 @@ impl StreamProducer {
     }
 }
 
-/// The stored fields of an event of a stream, its fingerprint, and the size of its payload. The
-/// fingerprint has a meaning only with a producer.
-///
-/// # Errors
-/// Those of [`append`].
-pub fn line(
-    members: &JsonFields<'_>,
-    identity: &Identity,
+/// Builds the events of one stream, and keeps what they have in common.
+#[derive(Debug)]
+pub struct StreamWriter<'a> {
+    identity: &'a Identity,
     run: Option<RunId>,
-    producer: Option<(&StreamProducer, u64)>,
-) -> Result<(Box<str>, [u8; 16], usize), Problem> {
-    let own = [
-        ("producer_id", members.producer_id),
-        ("producer_seq", members.producer_seq),
-        ("expected_seq", members.expected_seq),
-        ("run", members.run),
-        ("close", members.close),
-    ];
-    if let Some((name, _)) = own.into_iter().find(|(_, member)| given(*member).is_some()) {
-        let cause = format_args!("`{name}`: no event of a stream has one of its own");
-        return Err(Problem::because(Code::InvalidEvent, cause));
+    producer: Option<&'a StreamProducer>,
+    /// The metadata of the run's events that have none, and its canonical form.
+    run_metadata: Option<(String, String)>,
+    fingerprinter: Fingerprinter,
+}
+
+impl<'a> StreamWriter<'a> {
+    pub fn new(
+        identity: &'a Identity,
+        run: Option<RunId>,
+        producer: Option<&'a StreamProducer>,
+    ) -> StreamWriter<'a> {
+        let run_metadata = run.and_then(|_| {
+            let (metadata, mut form) = (identity.stamped("{}", run).ok()?, Vec::new());
+            write_form(&metadata, &mut form)?;
+            Some((metadata, String::from_utf8(form).ok()?))
+        });
+        StreamWriter { identity, run, producer, run_metadata, fingerprinter: Default::default() }
     }
-    let producer = producer.map(|(StreamProducer { id, json }, seq)| ProducerText {
-        id: Text { json, decoded: Cow::Borrowed(id) },
-        seq,
-    });
-    let fields = Fields::check_with(members, identity, run, || Ok(producer))?;
-    let is_recognized = fields.producer.is_some();
-    let fingerprint = fields.fingerprint(identity, is_recognized, &mut Fingerprinter::default())?;
-    Ok((fields.fragment(identity), fingerprint, fields.payload.len()))
+
+    /// The stored fields of the event with this number, its fingerprint, and the size of its
+    /// payload. The fingerprint has a meaning only with a producer.
+    ///
+    /// # Errors
+    /// Those of [`append`].
+    pub fn line(
+        &mut self,
+        members: &JsonFields<'_>,
+        seq: u64,
+    ) -> Result<(Box<str>, [u8; 16], usize), Problem> {
+        let own = [
+            ("producer_id", members.producer_id),
+            ("producer_seq", members.producer_seq),
+            ("expected_seq", members.expected_seq),
+            ("run", members.run),
+            ("close", members.close),
+        ];
+        if let Some((name, _)) = own.into_iter().find(|(_, member)| given(*member).is_some()) {
+            let cause = format_args!("`{name}`: no event of a stream has one of its own");
+            return Err(Problem::because(Code::InvalidEvent, cause));
+        }
+        let producer = self.producer.map(|StreamProducer { id, json }| ProducerText {
+            id: Text { json, decoded: Cow::Borrowed(id) },
+            seq,
+        });
+        let identity = self.identity;
+        let bare = self.run_metadata.as_ref().map(|(json, form)| (&**json, &**form));
+        let fields = Fields::check_with(members, identity, (self.run, bare), || Ok(producer))?;
+        let is_recognized = fields.producer.is_some();
+        let fingerprint = fields.fingerprint(identity, is_recognized, &mut self.fingerprinter)?;
+        Ok((fields.fragment(identity), fingerprint, fields.payload.len()))
+    }
 }
 
 /// Several appends, and the size of each payload.
@@ -258,7 +287,7 @@ pub fn of_payloads(
     for payload in payloads {
         let (kind, payload, refs) = (Some(&*kind), Some(*payload), Some(refs));
         let members = JsonFields { kind, payload, refs, ..JsonFields::default() };
-        let fields = Fields::check_with(&members, identity, None, || Ok(None))?;
+        let fields = Fields::check_with(&members, identity, (None, None), || Ok(None))?;
         let fingerprint = fields.fingerprint(identity, false, &mut prints)?;
         let fragment = fields.fragment(identity);
         events.push(BatchEvent { fragment, fingerprint, dedupe: Dedupe::Nothing });
@@ -306,7 +335,7 @@ impl<'a> Fields<'a> {
         run: Option<RunId>,
     ) -> Result<Fields<'a>, Problem> {
         let has_key = given(members.idempotency_key).is_some();
-        Fields::check_with(members, identity, run, || match producer(members)? {
+        Fields::check_with(members, identity, (run, None), || match producer(members)? {
             None if identity.is_proven && !has_key => {
                 let rule = "given with a token, unless there is an `idempotency_key`";
                 Err(wrong("producer_id", None, rule))
@@ -315,11 +344,12 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// The same with another way to find the producer.
+    /// The same with another way to find the producer. `bare` is the metadata of the run's events
+    /// that have none, with its canonical form, if the caller has it.
     fn check_with(
         members: &JsonFields<'a>,
         identity: &'a Identity,
-        run: Option<RunId>,
+        (run, bare): (Option<RunId>, Option<(&'a str, &'a str)>),
         producer: impl FnOnce() -> Result<Option<ProducerText<'a>>, Problem>,
     ) -> Result<Fields<'a>, Problem> {
         let kind = text("type", members.kind)?.ok_or_else(|| wrong("type", members.kind, TEXT))?;
@@ -327,6 +357,8 @@ impl<'a> Fields<'a> {
             // Readers of earlier releases would take it for the end.
             return Err(wrong("type", members.kind, "another one: the server ends runs"));
         }
+        let bare = bare
+            .or(run.is_none().then_some((&identity.bare_metadata, &identity.bare_metadata_form)));
         Ok(Fields {
             needs_client_mark: run.is_some() && RUN_TYPES.contains(&&*kind.decoded),
             kind,
@@ -334,7 +366,11 @@ impl<'a> Fields<'a> {
             producer: producer()?,
             actor: actor(members.actor, identity)?,
             source: text("source", members.source)?,
-            metadata: metadata(members.metadata, identity, run)?,
+            metadata: match bare.filter(|_| given(members.metadata).is_none()) {
+                Some((json, _)) => Cow::Borrowed(json),
+                None => Cow::Owned(metadata(members.metadata, identity, run)?),
+            },
+            bare_form: bare.map_or("", |(_, form)| form),
             refs: refs(members.refs)?,
             idempotency_key: text("idempotency_key", members.idempotency_key)?,
             expected_seq: expected_seq(members)?,
@@ -415,7 +451,7 @@ impl<'a> Fields<'a> {
             self.actor.as_ref().map_or(Part::Form(&identity.actor_json), Text::part),
             part(&self.source),
             match &self.metadata {
-                Cow::Borrowed(_) => Part::Form(&identity.bare_metadata_form),
+                Cow::Borrowed(_) => Part::Form(self.bare_form),
                 Cow::Owned(metadata) => Part::Text(metadata),
             },
             Part::Text(self.refs),
@@ -489,15 +525,14 @@ fn producer<'a>(members: &JsonFields<'a>) -> Result<Option<ProducerText<'a>>, Pr
     }
 }
 
-fn metadata<'a>(
-    member: Option<&'a str>,
-    identity: &'a Identity,
+fn metadata(
+    member: Option<&str>,
+    identity: &Identity,
     run: Option<RunId>,
-) -> Result<Cow<'a, str>, Problem> {
+) -> Result<String, Problem> {
     match given(member) {
-        None if run.is_none() => Ok(Cow::Borrowed(&identity.bare_metadata)),
-        None => Ok(Cow::Owned(identity.stamped("{}", run)?)),
-        Some(json) if is_object(json) => Ok(Cow::Owned(identity.stamped(json, run)?)),
+        None => identity.stamped("{}", run),
+        Some(json) if is_object(json) => identity.stamped(json, run),
         Some(_) => Err(Problem::field(Code::InvalidMetadata, "metadata", member, "an object")),
     }
 }

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 
 use http::Problem;
 use http::body::unmarked;
-use memchr::memchr;
+use memchr::{memchr, memchr2_iter};
 use model::error::Code;
 use model::json::lossy_text;
 use model::limits::JSON_DEPTH_MAX;
@@ -138,6 +138,25 @@ impl<'a> JsonFields<'a> {
         })?;
         Some(objects)
     }
+}
+
+/// The payload of a stored event. The envelope after it is not parsed, unless a second member of
+/// that name could be there.
+pub(crate) fn payload_of(event: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(event).ok()?;
+    let mut payload = None;
+    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+        scanner.object(|name, value| {
+            payload = (name == "\"payload\"").then_some(value);
+            payload.is_none().then_some(())
+        })
+    });
+    let is_last = |payload: &&str| {
+        let rest = &event[payload.as_ptr().addr() - event.as_ptr().addr() + payload.len()..];
+        let may_be_name = |at: usize| rest[at] == b'\\' || rest[at..].starts_with(b"load\"");
+        !memchr2_iter(b'l', b'\\', rest).any(may_be_name)
+    };
+    payload.filter(is_last).or_else(|| JsonFields::read(text)?.payload)
 }
 
 /// The elements of a list that has passed [`JsonFields::parse`]. `None` for any other text, and if

@@ -23,7 +23,7 @@ use model::json::surrogates::begins_with_low;
 use model::run::RunId;
 use serde_json::Value;
 
-use crate::json::JsonFields;
+use crate::json::{JsonFields, payload_of};
 
 /// Bytes that a joined event may have, unless one of its parts has more.
 const JOINED_BYTES_MAX: usize = 64 * 1024;
@@ -159,9 +159,7 @@ impl View {
         if !self.is_payload {
             return event;
         }
-        let text = std::str::from_utf8(&event.json).expect("an event is JSON");
-        let payload = JsonFields::read(text).and_then(|it| it.payload);
-        let json = match payload {
+        let json = match payload_of(&event.json) {
             Some(payload) => event.json.slice_ref(payload.as_bytes()),
             None => Bytes::from_static(b"null"),
         };

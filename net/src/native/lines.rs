@@ -86,16 +86,20 @@ impl Splitter {
                 bytes = &bytes[1..];
                 continue;
             }
-            let ends =
-                |byte: &u8| *byte == b'\n' || (*byte == b'\r' && self.format == Format::Events);
-            let Some(end) = bytes.iter().position(ends) else {
-                return self.line.extend_from_slice(bytes);
+            let end = match self.format {
+                Format::Json => memchr::memchr(b'\n', bytes),
+                Format::Events => memchr::memchr2(b'\n', b'\r', bytes),
             };
-            self.line.extend_from_slice(&bytes[..end]);
+            let Some(end) = end else { return self.line.extend_from_slice(bytes) };
             self.after_return = bytes[end] == b'\r';
+            if self.line.is_empty() {
+                self.take_line(&bytes[..end], pieces);
+            } else {
+                let mut line = std::mem::take(&mut self.line);
+                line.extend_from_slice(&bytes[..end]);
+                self.take_line(&line, pieces);
+            }
             bytes = &bytes[end + 1..];
-            let line = std::mem::take(&mut self.line);
-            self.take_line(&line, pieces);
         }
     }
 

@@ -1,5 +1,5 @@
-//! Appends events from a body that goes on, as soon as they have arrived. Those that arrive
-//! together, or within a millisecond where there are many, are appended together.
+//! Appends events from a body that goes on, as soon as they have arrived. One command
+//! appends all events that have arrived, so a busy core pays once for each upload and round.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -23,10 +23,10 @@ use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX, PIPE_SILENCE_SECONDS};
 use model::run::{AppendWith, Appends, Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
 use serde_json::Value;
-use sessions::event::StreamProducer;
+use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{JsonFields, string};
 use sessions::view::RunEvent;
-use sessions::{Client, event, input, life, render, session, unexpected};
+use sessions::{Client, input, life, render, session, unexpected};
 
 use crate::native::lines::{Format, Piece, Splitter, with_quote};
 
@@ -52,8 +52,6 @@ pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
 
 /// The most bytes of parts that are appended together, beside the bound on events.
 const JOINED_BYTES: usize = 64 * 1024;
-/// How long a part waits for those that follow it: on a busy core each takes a turn.
-const JOINED_WITHIN: Duration = Duration::from_millis(1);
 
 /// What the query says about all events.
 struct Options {
@@ -107,7 +105,8 @@ struct Upload<'a> {
     client: &'a Client<'a>,
     /// The session that the upload began with. It does not go on in a later one with that id.
     life: Life,
-    options: Options,
+    options: &'a Options,
+    writer: StreamWriter<'a>,
     format: Format,
     /// Events that are complete and not appended yet.
     pieces: VecDeque<Piece>,
@@ -141,8 +140,8 @@ fn poll_next(body: &mut RequestBody, cx: &mut Context<'_>) -> Poll<Next> {
     })
 }
 
-/// What the connection has read already. hyper hands over one part in each turn of the connection's
-/// task, so this waits for one turn.
+/// What the connection has read already. hyper hands over one part in each poll of the
+/// connection, so this waits for one poll.
 async fn waiting(body: &mut RequestBody) -> Option<Next> {
     let mut has_waited = false;
     poll_fn(|cx| match poll_next(body, cx) {
@@ -180,7 +179,8 @@ pub(super) async fn append(
     let mut upload = Upload {
         client,
         life,
-        options,
+        options: &options,
+        writer: StreamWriter::new(&client.caller.identity, options.run, options.producer.as_ref()),
         format,
         pieces: VecDeque::new(),
         count: 0,
@@ -216,7 +216,8 @@ impl Upload<'_> {
         let client = self.client.connection.link.client();
         let mut share = bodies.share(client);
         let mut watch = None;
-        let (mut arrived, mut joined_bytes, mut joined_since) = (None, 0, None);
+        self.client.connection.link.upload_begins();
+        let (mut arrived, mut joined_bytes) = (None, 0);
         loop {
             let next = match arrived.take() {
                 Some(next) => Ok(next),
@@ -240,18 +241,13 @@ impl Upload<'_> {
                         return (Err(refusal.into()), false);
                     }
                     joined_bytes += part.len();
-                    // Not the link's clock, which stands still for half a second.
-                    let now = Instant::now();
-                    if joined_bytes < JOINED_BYTES
-                        && self.pieces.len() < BATCH_EVENTS_MAX
-                        && now < *joined_since.get_or_insert(now) + JOINED_WITHIN
-                    {
+                    if joined_bytes < JOINED_BYTES && self.pieces.len() < BATCH_EVENTS_MAX {
                         arrived = waiting(&mut body).await;
                         if let Some(Next::Part(_)) = arrived {
                             continue;
                         }
                     }
-                    (joined_bytes, joined_since) = (0, None);
+                    joined_bytes = 0;
                     if let Err(problem) = self.flush().await {
                         return (Err(problem), false);
                     }
@@ -371,14 +367,15 @@ impl Upload<'_> {
             let (mut lines, mut bytes, mut payload_bytes) = (Vec::new(), 0, 0);
             let mut wrong = None;
             while lines.len() < BATCH_EVENTS_MAX
-                && let Some(piece) = self.pieces.front()
-                && (bytes == 0 || bytes + piece.data.len() <= BODY_BYTES_MAX)
+                && let Some(piece) = self
+                    .pieces
+                    .pop_front_if(|piece| bytes == 0 || bytes + piece.data.len() <= BODY_BYTES_MAX)
             {
-                if let Some(refusal) = &piece.refusal {
-                    wrong = Some(refusal.clone());
+                if let Some(refusal) = piece.refusal {
+                    wrong = Some(refusal);
                     break;
                 }
-                match self.line(piece, self.count + 1) {
+                match self.line(&piece) {
                     Ok((line, payload)) => {
                         self.digest = line.fingerprint;
                         (bytes, payload_bytes) =
@@ -390,7 +387,6 @@ impl Upload<'_> {
                         break;
                     }
                 }
-                self.pieces.pop_front();
                 self.count += 1;
             }
             if !lines.is_empty() {
@@ -421,9 +417,9 @@ impl Upload<'_> {
         Ok(())
     }
 
-    /// An event as the session takes it, and the size of its payload.
-    fn line(&self, piece: &Piece, number: u64) -> Result<(Line, usize), Problem> {
-        let Options { kind, source, producer, run, .. } = &self.options;
+    /// The next event as the session takes it, and the size of its payload.
+    fn line(&mut self, piece: &Piece) -> Result<(Line, usize), Problem> {
+        let Options { kind, source, producer, .. } = self.options;
         let text = piece.data.as_slice();
         let own = JsonFields::parse(text)?;
         let whole = std::str::from_utf8(text).map_err(|_| Code::InvalidJson)?.trim_ascii();
@@ -440,10 +436,7 @@ impl Upload<'_> {
             own
         };
         members.source = members.source.or(source.as_deref());
-        let identity = &self.client.caller.identity;
-        let parsed =
-            event::line(&members, identity, *run, producer.as_ref().map(|it| (it, number)));
-        let (fragment, fingerprint, payload_bytes) = parsed?;
+        let (fragment, fingerprint, payload_bytes) = self.writer.line(&members, self.count + 1)?;
         let fingerprint = match producer {
             Some(_) => fingerprint_of([self.digest, fingerprint].into_iter()),
             // Such a stream is never recognized.
