@@ -18,6 +18,7 @@ use glommio::{
 };
 use rustix::thread::{CpuSet, sched_setaffinity};
 
+pub use crate::run_queue::Priority;
 pub use crate::sockets::{TcpListener, TcpStream, listen_blocking, send_to_many, try_bind};
 
 use crate::io_path::{self, IoPath};
@@ -50,6 +51,12 @@ pub async fn yield_now() {
     futures_lite::future::yield_now().await;
 }
 
+/// Whether the calling task has woken itself during its present poll. The wake-up is then spent:
+/// the caller must poll its futures again, which spares a trip through the run queue.
+pub fn take_own_wake() -> bool {
+    run_queue::take_own_wake()
+}
+
 /// Lets low-priority tasks run too, unless the caller's turn among them comes first.
 pub async fn yield_to_all() {
     give_way();
@@ -60,7 +67,12 @@ pub async fn yield_to_all() {
 /// while has passed. Tasks that carry events to readers call this in each poll. There may be
 /// thousands of them, and appends must not wait for them.
 pub fn give_way() {
-    run_queue::give_way();
+    set_priority(Priority::Low);
+}
+
+/// Sets the priority of the calling task's next poll.
+pub fn set_priority(priority: Priority) {
+    run_queue::set_priority(priority);
 }
 
 /// When the present poll of the calling task began. Cheaper than a look at the clock.

@@ -23,13 +23,17 @@
 //! - `low-priority`: a task of low priority runs when no other can. In addition, one of
 //!   [`LOW_PRIORITY_SHARE`] polls goes to such tasks in any case. So thousands of tails of one
 //!   session do not delay appends to other sessions.
+//! - `intake`: tasks that only bring new work wait until the core has finished the work that it has
+//!   begun, and are then admitted in their order, [`INTAKE_TASKS`] at a time. That happens at least
+//!   every [`INTAKE_WITHIN`]. On a full core their input piles up in the kernel meanwhile, so each
+//!   brings more at once, and then passes the later stages without another long wait.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -46,8 +50,12 @@ const SLICE: Duration = Duration::from_micros(500);
 const LOW_PRIORITY_SLICE: Duration = Duration::from_micros(100);
 /// One of this many polls goes to such tasks.
 const LOW_PRIORITY_SHARE: u32 = 3;
-/// The place of no task.
-const NOWHERE: usize = usize::MAX;
+/// Intake tasks that are admitted together. They share a turn of the shard and a write of the log.
+const INTAKE_TASKS: usize = 64;
+/// The longest time between two admissions, while other tasks keep the core busy.
+const INTAKE_WITHIN: Duration = Duration::from_millis(4);
+/// The address of no ticket.
+const NOWHERE: usize = 0;
 
 thread_local! {
     static HERE: RefCell<Option<Rc<RunQueue>>> = const { RefCell::new(None) };
@@ -75,7 +83,7 @@ pub(crate) fn sleep_until(due: Instant) -> Sleep {
 /// Outside of [`run`].
 pub(crate) fn runnable() -> usize {
     let here = here();
-    here.ready.borrow().len() + here.low_priority.borrow().len()
+    here.queues.iter().map(|queue| queue.borrow().len()).sum()
 }
 
 /// When the present poll of the calling task began.
@@ -86,13 +94,35 @@ pub(crate) fn poll_began() -> Instant {
     here().poll_began.get()
 }
 
-/// Gives the caller low priority for its next poll only: that one waits until no other task can
-/// run.
+/// When a task runs, in relation to others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Priority {
+    #[default]
+    Normal,
+    /// It runs when no other task can, and in a share of the polls.
+    Low,
+    /// It brings new work, and runs when the core has finished its present work.
+    Intake,
+}
+
+/// Sets the caller's priority for its next poll only.
 ///
 /// # Panics
 /// Outside of [`run`].
-pub(crate) fn give_way() {
-    here().gives_way.set(true);
+pub(crate) fn set_priority(priority: Priority) {
+    here().priority.set(priority);
+}
+
+/// Whether the calling task has set the priority [`Priority::Intake`].
+pub(crate) fn is_intake() -> bool {
+    HERE.with_borrow(|here| here.as_ref().is_some_and(|it| it.priority.get() == Priority::Intake))
+}
+
+/// Whether the calling task has been woken during its present poll. If it has, it is not queued for
+/// that wake-up: the caller must poll its futures again.
+pub(crate) fn take_own_wake() -> bool {
+    let woken = HERE.with_borrow(|here| here.as_ref().and_then(|here| here.own_wake.take()));
+    woken.is_some_and(|ticket| ticket.queued.swap(false, Ordering::AcqRel))
 }
 
 fn here() -> Rc<RunQueue> {
@@ -129,11 +159,12 @@ where
     Reactor::set_here(Some(Rc::clone(&reactor)));
     let queue = Rc::new(RunQueue {
         home: parts.home,
-        ready: RefCell::default(),
-        low_priority: RefCell::default(),
+        queues: Default::default(),
+        admitted_at: Cell::new(Instant::now()),
         polls: Cell::new(0),
         running: Cell::new(NOWHERE),
-        gives_way: Cell::new(false),
+        priority: Cell::default(),
+        own_wake: Cell::new(None),
         poll_began: Cell::new(Instant::now()),
         tasks: RefCell::default(),
         free: RefCell::default(),
@@ -170,13 +201,16 @@ struct Task {
 
 struct RunQueue {
     home: Arc<Home>,
-    ready: RefCell<VecDeque<Arc<Ticket>>>,
-    low_priority: RefCell<VecDeque<Arc<Ticket>>>,
+    /// The woken tasks of each priority.
+    queues: [RefCell<VecDeque<Arc<Ticket>>>; 3],
+    admitted_at: Cell<Instant>,
     polls: Cell<u32>,
-    /// The place of the task that is polled.
+    /// The address of the ticket of the task that is polled.
     running: Cell<usize>,
-    /// Whether that task asked for low priority.
-    gives_way: Cell<bool>,
+    /// The priority that this task has set.
+    priority: Cell<Priority>,
+    /// That task, if it has woken itself. It is queued after its poll.
+    own_wake: Cell<Option<Arc<Ticket>>>,
     poll_began: Cell<Instant>,
     /// By place; `None` while a task is polled, and for free places.
     tasks: RefCell<Vec<Option<Task>>>,
@@ -189,8 +223,7 @@ struct RunQueue {
 impl fmt::Debug for RunQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RunQueue")
-            .field("ready", &self.ready.borrow().len())
-            .field("low_priority", &self.low_priority.borrow().len())
+            .field("woken", &self.queues.each_ref().map(|queue| queue.borrow().len()))
             .finish_non_exhaustive()
     }
 }
@@ -206,7 +239,7 @@ impl RunQueue {
         let ticket = Arc::new(Ticket {
             place,
             queued: AtomicBool::new(true),
-            is_low_priority: AtomicBool::new(false),
+            priority: AtomicU8::new(Priority::Normal as u8),
             home,
         });
         let waker = Arc::clone(&ticket).into();
@@ -216,25 +249,37 @@ impl RunQueue {
     }
 
     fn push(&self, ticket: Arc<Ticket>) {
-        let is_low_priority = match self.running.get() == ticket.place {
-            true => self.gives_way.get(),
-            false => ticket.is_low_priority.load(Ordering::Relaxed),
-        };
-        let queue = if is_low_priority { &self.low_priority } else { &self.ready };
-        queue.borrow_mut().push_back(ticket);
+        if self.running.get() == Arc::as_ptr(&ticket).addr() {
+            return self.own_wake.set(Some(ticket));
+        }
+        let priority = usize::from(ticket.priority.load(Ordering::Relaxed));
+        self.queues[priority].borrow_mut().push_back(ticket);
     }
 
     /// Takes the next task.
     fn pop(&self) -> Option<Arc<Ticket>> {
+        let [mut ready, mut low, mut intake] = self.queues.each_ref().map(RefCell::borrow_mut);
+        let now = self.poll_began.get();
+        if intake.is_empty() {
+            self.admitted_at.set(now);
+        } else if (ready.is_empty() && low.is_empty())
+            || self.admitted_at.get() + INTAKE_WITHIN <= now
+        {
+            self.admitted_at.set(now);
+            let count = intake.len().min(INTAKE_TASKS);
+            ready.extend(intake.drain(..count));
+        }
         let polls = self.polls.get().wrapping_add(1);
         self.polls.set(polls);
-        let ready = || self.ready.borrow_mut().pop_front();
-        let low_priority = || self.low_priority.borrow_mut().pop_front();
         if polls.is_multiple_of(LOW_PRIORITY_SHARE) {
-            low_priority().or_else(ready)
+            low.pop_front().or_else(|| ready.pop_front())
         } else {
-            ready().or_else(low_priority)
+            ready.pop_front().or_else(|| low.pop_front())
         }
+    }
+
+    fn has_woken(&self, priority: Priority) -> bool {
+        !self.queues[priority as usize].borrow().is_empty()
     }
 
     /// Runs tasks until none is left or the slice is over.
@@ -242,11 +287,13 @@ impl RunQueue {
         let began = Instant::now();
         self.poll_began.set(began);
         while let Some(ticket) = self.pop() {
-            self.running.set(ticket.place);
+            self.running.set(Arc::as_ptr(&ticket).addr());
             self.poll(&ticket);
             self.running.set(NOWHERE);
-            ticket.is_low_priority.store(self.gives_way.take(), Ordering::Relaxed);
-            let slice = if self.ready.borrow().is_empty() { LOW_PRIORITY_SLICE } else { SLICE };
+            ticket.priority.store(self.priority.take() as u8, Ordering::Relaxed);
+            self.own_wake.take().into_iter().for_each(|ticket| self.push(ticket));
+            let is_busy = self.has_woken(Priority::Normal) || self.has_woken(Priority::Intake);
+            let slice = if is_busy { SLICE } else { LOW_PRIORITY_SLICE };
             self.poll_began.set(Instant::now());
             if began + slice <= self.poll_began.get() {
                 return;
@@ -276,7 +323,7 @@ impl RunQueue {
         self.timers.fire(now);
         self.home.is_asleep.store(true, Ordering::SeqCst);
         self.take_woken();
-        let is_empty = self.ready.borrow().is_empty() && self.low_priority.borrow().is_empty();
+        let is_empty = self.queues.iter().all(|queue| queue.borrow().is_empty());
         let until = if is_empty { self.timers.next() } else { Some(now) };
         self.reactor.wait(until.map(|until| until.saturating_duration_since(now)));
         self.home.is_asleep.store(false, Ordering::SeqCst);
@@ -319,8 +366,8 @@ struct Ticket {
     place: usize,
     /// Whether it is in the queue, or on its way there.
     queued: AtomicBool,
-    /// Whether it asked for low priority when it was last polled.
-    is_low_priority: AtomicBool,
+    /// The [`Priority`] that it set when it was last polled.
+    priority: AtomicU8,
     home: Arc<Home>,
 }
 

@@ -18,6 +18,7 @@ use rustix::net::{
 use socket2::SockRef;
 
 use crate::reactor::{Reactor, Registration};
+use crate::run_queue;
 
 /// Length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
@@ -228,7 +229,8 @@ impl AsyncRead for &TcpStream {
         }
         let read = &source.read;
         let outcome = read.poll(cx, || (&self.stream).read(&mut *into));
-        let is_awaited = self.reads_ahead && outcome.is_pending();
+        // An intake task may wait long for its turn, and should then get all that has arrived.
+        let is_awaited = self.reads_ahead && outcome.is_pending() && !run_queue::is_intake();
         source.awaited.set(is_awaited.then(|| self.stream.as_raw_fd()));
         if let Poll::Ready(Ok(bytes)) = &outcome
             && 0 < *bytes

@@ -14,7 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use model::error::Code;
 use model::limits::{HEAD_BYTES_MAX, HEAD_SECONDS, HEADERS_MAX, LINGER_BYTES_MAX, LINGER_SECONDS};
-use runtime::rt::{TcpListener, TcpStream};
+use runtime::rt::{Priority, TcpListener, TcpStream};
 use rustls::ServerConnection;
 
 use crate::connection::{Connection, CountedConnection, Ended, Handler, Upgraded};
@@ -43,6 +43,9 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Pause of an accept loop after `accept` failed.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
+/// Polls of an upload in one turn of its task. Each takes one chunk, in less than a microsecond.
+const UPLOAD_POLLS_MAX: usize = 256;
+
 /// The most connections that get a 503 at the same time because the core is full; others are closed
 /// without a response.
 const REFUSING_MAX: usize = 64;
@@ -57,7 +60,9 @@ pub async fn serve(
 ) {
     runtime::rt::spawn_local(sweep(Rc::clone(handler.server())));
     let sender = Rc::clone(handler.server());
-    runtime::rt::spawn_local(async move { sender.outbox.run().await });
+    runtime::rt::spawn_local(async move { sender.outbox.run(Priority::Normal).await });
+    let sender = Rc::clone(handler.server());
+    runtime::rt::spawn_local(async move { sender.tail_outbox.run(Priority::Low).await });
     let operators = async {
         match &ops {
             Some(ops) => accept(handler, ops, Listener::Ops).await,
@@ -370,6 +375,7 @@ async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: 
         {
             return Poll::Ready(Err(Ended::Late(late)));
         }
+        let mut polls = 0;
         loop {
             if !is_done && let Poll::Ready(outcome) = protocol.poll_without_shutdown(cx) {
                 is_done = true;
@@ -378,10 +384,14 @@ async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: 
                     tracing::debug!(%error, "a connection broke");
                 }
             }
-            if !is_done
-                && !connection.must_end()
-                && connection.server.outbox.takes(socket, cx.waker())
-            {
+            // hyper hands over one chunk in each poll, and wakes this task for the next one.
+            polls += 1;
+            if link.is_upload() && polls < UPLOAD_POLLS_MAX && runtime::rt::take_own_wake() {
+                continue;
+            }
+            let server = &connection.server;
+            let outbox = if link.is_tail() { &server.tail_outbox } else { &server.outbox };
+            if !is_done && !connection.must_end() && outbox.takes(socket, cx.waker()) {
                 return Poll::Pending;
             }
             match socket.poll_flush_gathered(cx) {

@@ -13,6 +13,7 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
+use runtime::rt::{self, Priority};
 
 #[derive(Debug, Clone, Copy)]
 enum Phase {
@@ -63,6 +64,8 @@ pub struct Link {
     is_used: Cell<bool>,
     /// Whether the response is a tail.
     is_tail: Cell<bool>,
+    /// Whether the handler takes its request's body as it arrives.
+    is_upload: Cell<bool>,
     /// Whether the client has closed its sending half.
     has_finished: Cell<bool>,
     client: Cell<Option<IpAddr>>,
@@ -116,6 +119,9 @@ impl Link {
     #[inline]
     pub fn watch(&self, waker: &Waker) {
         self.has_worked.set(false);
+        if self.is_upload.get() {
+            rt::set_priority(Priority::Intake);
+        }
         let mut kept = self.waker.borrow_mut();
         if !kept.as_ref().is_some_and(|kept| kept.will_wake(waker)) {
             *kept = Some(waker.clone());
@@ -193,9 +199,27 @@ impl Link {
         self.phase.set(Phase::Handler(None));
     }
 
+    /// The handler takes the request's body as it arrives. Until its response, the connection's
+    /// task has the priority of intake.
+    pub fn upload_begins(&self) {
+        self.is_upload.set(true);
+    }
+
+    pub(crate) fn is_upload(&self) -> bool {
+        self.is_upload.get()
+    }
+
+    /// Whether the socket has refused bytes that still wait for it.
+    pub(crate) fn waits_for_room(&self) -> bool {
+        self.blocked.get().is_some()
+    }
+
     /// The handler has its response ready.
     pub fn request_ends(&self) {
         self.is_tail.set(false);
+        if self.is_upload.take() {
+            rt::set_priority(Priority::Normal);
+        }
         self.phase.set(Phase::Idle(self.now()));
     }
 
@@ -278,6 +302,7 @@ impl Links {
             write_seconds: Cell::new(WRITE_SECONDS),
             is_used: Cell::new(false),
             is_tail: Cell::new(false),
+            is_upload: Cell::new(false),
             has_finished: Cell::new(false),
             client: Cell::new(None),
             has_worked: Cell::new(false),

@@ -42,6 +42,8 @@ pub struct Server {
     pub bodies: Bodies,
     pub compressors: Compressors,
     pub outbox: Outbox,
+    /// The same for server-sent events.
+    pub(crate) tail_outbox: Outbox,
     pub links: Links,
     scratch: Scratch,
     pub connections_max: usize,
@@ -74,6 +76,7 @@ impl Server {
             links: Links::new(Instant::now(), idle),
             scratch: Scratch::default(),
             outbox: Outbox::default(),
+            tail_outbox: Outbox::default(),
             connections_max,
             operators: Cell::new(0),
             refusing: Cell::new(0),

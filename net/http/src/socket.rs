@@ -16,6 +16,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use futures_lite::AsyncWrite;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use runtime::rt::send_to_many;
 
@@ -204,11 +205,12 @@ impl Socket {
         self.0.flusher.get() == Flusher::Either && self.has_short_response()
     }
 
-    /// Whether a short response is buffered, and the connection waits for nothing else.
+    /// Whether a short response or a few events of a tail are buffered, and the connection waits for
+    /// nothing else.
     fn has_short_response(&self) -> bool {
+        let link = &self.0.link;
         (1..=KEEP_BYTES).contains(&self.0.gathered.borrow().len())
-            && self.0.link.is_idle()
-            && !self.0.link.is_tail()
+            && (link.is_idle() || (link.is_tail() && !link.waits_for_room()))
             && !self.0.is_full.get()
     }
 
@@ -320,6 +322,16 @@ impl Write for Socket {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        // Gathering would only copy them. Errors and a full socket are left to the flush.
+        if GATHER_BYTES / 2 <= bytes
+            && self.0.gathered.borrow().is_empty()
+            && let Some(mut stream) = self.0.wire.borrow().plain()
+            && let Poll::Ready(Ok(written @ 1..)) =
+                Pin::new(&mut stream).poll_write_vectored(cx, pieces)
+        {
+            return Poll::Ready(Ok(written));
+        }
         self.gather(cx, pieces.iter().map(|piece| &**piece))
     }
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-use runtime::rt;
+use runtime::rt::{self, Priority};
 
 use crate::socket::Socket;
 
@@ -40,9 +40,11 @@ impl Outbox {
         true
     }
 
-    /// Flushes the sockets, forever.
-    pub async fn run(&self) {
+    /// Flushes the sockets, forever. With the priority of the sockets' own tasks, it runs after
+    /// those that are runnable.
+    pub async fn run(&self, priority: Priority) {
         poll_fn(|cx| {
+            rt::set_priority(priority);
             let mut sockets = self.sockets.borrow_mut();
             let count = sockets.len().min(SENDS_PER_TURN);
             Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
