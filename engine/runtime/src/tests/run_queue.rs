@@ -210,3 +210,71 @@ fn what_still_waits_is_dropped_at_the_end() {
     .unwrap();
     assert_eq!(dropped.load(Ordering::Relaxed), 6);
 }
+
+#[test]
+fn intake_waits_for_the_work_that_earlier_intake_has_brought() {
+    const UPLOADS: usize = 200;
+    let order = rt::run(None, || async {
+        let order = Rc::new(RefCell::new(Vec::new()));
+        for upload in 0..UPLOADS {
+            let order = Rc::clone(&order);
+            rt::spawn_local(async move {
+                rt::set_priority(rt::Priority::Intake);
+                rt::yield_now().await;
+                order.borrow_mut().push(("taken", upload));
+                rt::yield_to_all().await;
+                order.borrow_mut().push(("delivered", upload));
+            });
+        }
+        while order.borrow().len() < 2 * UPLOADS {
+            rt::sleep(Duration::from_millis(20)).await;
+        }
+        order.take()
+    })
+    .unwrap();
+    let taken = order.iter().filter(|(step, _)| *step == "taken").map(|(_, upload)| *upload);
+    assert!(taken.eq(0..UPLOADS), "intake is admitted in its order");
+    let place = |step| order.iter().position(|it| *it == step).unwrap();
+    assert!(place(("delivered", 0)) < place(("taken", UPLOADS - 1)));
+}
+
+#[test]
+fn intake_runs_beside_tasks_that_never_rest() {
+    rt::run(None, || async {
+        rt::spawn_local(async {
+            loop {
+                rt::yield_now().await;
+            }
+        });
+        let began = Instant::now();
+        for _ in 0..20 {
+            rt::set_priority(rt::Priority::Intake);
+            rt::yield_now().await;
+        }
+        assert!(began.elapsed() < Duration::from_secs(30), "it took {:?}", began.elapsed());
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_task_that_takes_its_own_wake_is_polled_only_for_later_ones() {
+    let polls = rt::run(None, || async {
+        let polls = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&polls);
+        rt::spawn_local(poll_fn(move |cx| {
+            counted.set(counted.get() + 1);
+            assert!(!rt::take_own_wake());
+            cx.waker().wake_by_ref();
+            assert!(rt::take_own_wake() && !rt::take_own_wake());
+            if counted.get() == 1 {
+                cx.waker().wake_by_ref();
+            }
+            Poll::Pending
+        }));
+        for _ in 0..10 {
+            rt::yield_now().await;
+        }
+        polls.get()
+    });
+    assert_eq!(polls.unwrap(), 2);
+}

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use serde::de::IgnoredAny;
 
 use crate::json::scan::{Scanner, scan};
-use crate::json::{JsonFields, all, elements};
+use crate::json::{JsonFields, all, elements, payload_of};
 
 /// Whether the text is valid. Checks that `serde_json` says the same.
 fn check(text: &str) -> bool {
@@ -126,5 +126,20 @@ proptest! {
     #[test]
     fn any_text_is_judged_as_by_serde(text in "[\\[\\]{}:,\"\\\\ eE0-2.+u\n-]{0,12}|(true|null|\"a\"|1|[\\[\\]{}:, ]){0,12}") {
         check(&text);
+    }
+}
+
+#[test]
+fn the_payload_of_an_event_is_that_of_a_whole_parse() {
+    for event in [
+        r#"{"seq":1,"type":"t","payload":{"a":"payload"},"actor":"x","refs":{}}"#,
+        r#"{"seq":1,"payload":{"a":1},"actor":"x","payload":{"a":2}}"#,
+        r#"{"seq":1,"payload":{"a":1},"p\u0061yload":{"a":2}}"#,
+        r#"{"p\u0061yload":{"a":1},"metadata":{"payload":2}}"#,
+        r#"{"seq":1,"payload" : [1] ,"metadata":{"upload":2}}"#,
+        r#"{"seq":1}"#,
+    ] {
+        let whole = JsonFields::read(event).unwrap().payload;
+        assert_eq!(payload_of(event.as_bytes()), whole, "{event}");
     }
 }

@@ -87,3 +87,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
+    let params = params::decode("join=text").unwrap();
+    let view = View::read(|name| params.get(name)).ok().unwrap();
+    let event = |(seq, id): (u64, &str)| {
+        let fragment = format!(r#""type":"d","payload":{{"id":"{id}","text":"a"}}"#);
+        Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_bytes())
+    };
+    let events: Vec<Event> = (1..).zip(["0", r"\u0031", "2", "3", "4"]).map(event).collect();
+    let mut scan = Scan::new(&view, End::Back, 10);
+    Packing::repack([&Block::Plain(events.clone())])
+        .into_iter()
+        .for_each(|it| scan.add(it).unwrap());
+    assert_eq!(scan.selection.into_events(), events);
+}

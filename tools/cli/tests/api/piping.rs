@@ -106,6 +106,39 @@ fn parts_that_arrive_together_keep_their_order() {
 }
 
 #[test]
+fn many_answers_at_once_reach_their_readers_whole() {
+    const TOKENS: u64 = 60;
+    let server = Server::shared();
+    let api = server.api();
+    let answer = |_| {
+        let id = api.session("crowd");
+        let tail = api.tail(&id, "cursor=0");
+        (Pipe::open(&server, &target(&id, "?type=token&producer_id=model"), LINES), tail)
+    };
+    // More uploads than a core admits at once, and more bytes than a tail credits at once.
+    let mut answers: Vec<_> = (0..150).map(answer).collect();
+    for token in 1..=TOKENS {
+        answers.iter_mut().for_each(|(pipe, _)| pipe.send(&format!("{{\"text\":{token}}}\n")));
+    }
+    for (pipe, mut tail) in answers {
+        assert!(tail.seqs(60).into_iter().eq(1..=TOKENS), "each arrives before the upload ends");
+        assert_eq!(pipe.end().expect(200)["events"], TOKENS);
+    }
+}
+
+#[test]
+fn an_event_beyond_the_window_follows_a_token_that_was_not_credited() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("uncredited");
+    let mut tail = api.tail(&id, "cursor=0");
+    api.append(&id, &loose("token")).expect(201);
+    assert_eq!(tail.seqs(1), [1]);
+    api.append(&id, &loose(&"long ".repeat(100_000))).expect(201);
+    assert_eq!(tail.seqs(1), [2]);
+}
+
+#[test]
 fn a_models_stream_is_kept_as_it_comes() {
     let server = Server::shared();
     let api = server.api();
