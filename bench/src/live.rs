@@ -4,6 +4,7 @@
 //! and no allocation. A generator that falls behind sends all overdue tokens of an answer in one
 //! write. A token's delay counts from the time that it was due, whenever it was written.
 
+pub(crate) mod library;
 pub(crate) mod nats;
 pub(crate) mod protocol;
 mod socket;
@@ -20,7 +21,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::live::protocol::{Protocol, Reading, Receipts};
+use crate::live::protocol::{Kind, Protocol, Reading, Receipts};
 use crate::live::socket::Socket;
 use crate::live::tally::Tally;
 use crate::live::timetable::Timetable;
@@ -41,12 +42,13 @@ pub(crate) struct Generator<'a> {
     timetable: Timetable,
     epoll: OwnedFd,
     events: Vec<Event>,
+    /// Empty if a client library writes.
     writers: Vec<Writer>,
     readers: Vec<Reader>,
     /// Broken connections, with the times of their next attempts in ascending order.
     retries: VecDeque<(Instant, Side)>,
     /// The origin of the timetable.
-    start: Instant,
+    pub(crate) start: Instant,
     /// The number of scheduled tokens that the writers have been given.
     offered: u64,
     pub(crate) tally: Tally,
@@ -93,22 +95,25 @@ impl<'a> Generator<'a> {
     ) -> Result<Generator<'a>, String> {
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1)).map_err(system)?;
         let answers = timetable.answers();
+        let writers = if let Kind::Library = protocol.kind { 0 } else { answers };
         let mut generator = Generator {
             protocol,
             nodes,
             timetable,
             epoll: epoll::create(CreateFlags::CLOEXEC).map_err(system)?,
             events: Vec::with_capacity(2 * answers),
-            writers: (0..answers).map(|_| Writer { due: 1, ..Writer::default() }).collect(),
+            writers: (0..writers).map(|_| Writer { due: 1, ..Writer::default() }).collect(),
             readers: (0..answers).map(|_| Reader::default()).collect(),
             retries: VecDeque::new(),
             start: Instant::now(),
-            offered: 0,
+            offered: if writers == 0 { timetable.tokens } else { 0 },
             tally: Tally::new(timetable),
         };
         for answer in 0..answers {
             generator.connect(Side::Reader(answer))?;
-            generator.connect(Side::Writer(answer))?;
+            if answer < writers {
+                generator.connect(Side::Writer(answer))?;
+            }
         }
         while generator.tally.arrived < answers as u64 {
             if OPEN_TIMEOUT < generator.start.elapsed() || generator.tally.fault.is_some() {
@@ -154,7 +159,7 @@ impl<'a> Generator<'a> {
             let written = self.write(answer);
             self.retry_after(Side::Writer(answer), written);
         }
-        self.offered = due;
+        self.offered = self.offered.max(due);
     }
 
     /// Waits for sockets until `wake`, and serves each socket that is ready once.

@@ -86,6 +86,9 @@ pub(crate) struct Answers {
     /// How tokens are written to Starcite; several ways are measured in turns.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "pipe")]
     pub(crate) way: Vec<Way>,
+    /// Starcite's repository, whose clients the ways `typescript` and `python` run.
+    #[arg(long, default_value = ".")]
+    pub(crate) sources: PathBuf,
     /// The number of nodes. In a cluster, an answer's writer and reader use different nodes.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
     pub(crate) nodes: u8,
@@ -116,6 +119,11 @@ pub(crate) enum Way {
     Run,
     /// Requests of a Durable Streams producer, one at a time, and a read with `live=sse`.
     DurableStreams,
+    /// `run.pipe` of the TypeScript client in one `node` process, and the run's stream.
+    Typescript,
+    /// `run.pipe` of the asynchronous Python client in one `python3` process, which needs httpx,
+    /// and the run's stream.
+    Python,
 }
 
 /// A program that delivers live answers.

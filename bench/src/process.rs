@@ -1,4 +1,4 @@
-//! A server's process, of Starcite or of another program, and what the kernel reports about it.
+//! A child process, of Starcite or of another program, and what the kernel reports about it.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -31,10 +31,22 @@ impl Process {
     /// # Errors
     /// If it cannot be run.
     pub(crate) fn start(command: &mut Command, dir: &Path) -> Result<Process, String> {
+        Process::start_with_input(command, dir, Stdio::null())
+    }
+
+    /// Like [`Process::start`], with a standard input.
+    ///
+    /// # Errors
+    /// If it cannot be run.
+    pub(crate) fn start_with_input(
+        command: &mut Command,
+        dir: &Path,
+        input: Stdio,
+    ) -> Result<Process, String> {
         let log = dir.join("server.log");
         let failed = |error| format!("{}: {error}", log.display());
         let output = fs::create_dir_all(dir).and_then(|()| File::create(&log)).map_err(failed)?;
-        command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
+        command.stdin(input).stdout(output.try_clone().map_err(failed)?).stderr(output);
         let program = command.get_program().to_string_lossy().into_owned();
         let started = Instant::now();
         let child = command.spawn().map_err(|error| format!("{program} cannot be run: {error}"))?;
@@ -116,10 +128,20 @@ impl Process {
         Err(format!("{} did not stop in time and was killed", self.program))
     }
 
+    /// The file with its output.
+    pub(crate) fn log(&self) -> &Path {
+        &self.log
+    }
+
+    /// The error for an unexpected end, with the last lines of its output.
+    pub(crate) fn ended(&self) -> String {
+        format!("{} has ended: {}", self.program, last_lines(&self.log))
+    }
+
     fn status_bytes(&self, name: &str) -> Result<u64, String> {
         kibibytes_of_status(&self.read("status")?, name)
             .map(|kibibytes| kibibytes * 1024)
-            .ok_or_else(|| format!("{} has ended: {}", self.program, last_lines(&self.log)))
+            .ok_or_else(|| self.ended())
     }
 
     fn read(&self, name: &str) -> Result<String, String> {

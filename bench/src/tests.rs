@@ -3,6 +3,7 @@ mod client;
 mod cpu;
 mod fake_server;
 mod follow;
+mod library;
 mod live;
 mod load;
 mod model_output;

@@ -16,7 +16,8 @@ use crate::live::nats;
 use crate::{client, redis};
 
 const TOKEN_START: &str = r#"{"type":"text-delta","id":"t0","delta":""#;
-const WORDS: [&str; 8] = [" A", " reader", " sees", " each", " word", " without", " delay", "."];
+pub(super) const WORDS: [&str; 8] =
+    [" A", " reader", " sees", " each", " word", " without", " delay", "."];
 const MARKER: &str = r#"","n":"#;
 static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER));
 
@@ -37,6 +38,8 @@ pub(crate) enum Kind {
     Run {
         runs: Vec<u64>,
     },
+    /// A client library writes into each answer's run, and the generator only reads.
+    Library,
     DurableStreams,
     /// Token N has the id `0-(N+1)`, so that a reader knows its cursor without parsing ids.
     Redis,
@@ -68,7 +71,7 @@ pub(crate) enum Reading {
 impl Protocol {
     pub(crate) fn receipts(&self) -> Receipts {
         match self.kind {
-            Kind::Pipe { .. } | Kind::Run { .. } => Receipts::OnFailure,
+            Kind::Pipe { .. } | Kind::Run { .. } | Kind::Library => Receipts::OnFailure,
             Kind::DurableStreams => Receipts::ForEachWrite,
             Kind::Redis | Kind::Nats => Receipts::ForEachToken,
         }
@@ -78,7 +81,7 @@ impl Protocol {
     pub(crate) fn resumes(&self) -> bool {
         match self.kind {
             Kind::Pipe { has_producer } => has_producer,
-            Kind::Run { .. } | Kind::DurableStreams => true,
+            Kind::Run { .. } | Kind::Library | Kind::DurableStreams => true,
             Kind::Redis | Kind::Nats => false,
         }
     }
@@ -91,7 +94,7 @@ impl Protocol {
             Kind::Pipe { has_producer: true } => "&producer_id=answer".to_owned(),
             Kind::Run { runs } => format!("&producer_id=answer&run={}", runs[answer]),
             Kind::Nats => return put(out, format_args!("{}SUB ack.{name} 1\r\n", nats::CONNECT)),
-            Kind::DurableStreams | Kind::Redis => return,
+            Kind::Library | Kind::DurableStreams | Kind::Redis => return,
         };
         put(out, format_args!("POST /v1/sessions/{name}/append?type=token{query} HTTP/1.1\r\n"));
         out.extend(b"host: bench\r\ncontent-type: application/x-ndjson\r\n");
@@ -122,6 +125,7 @@ impl Protocol {
                 Kind::Pipe { .. } | Kind::Run { .. } => {
                     put(out, format_args!("{:x}\r\n{token}\n\r\n", bytes + 1));
                 }
+                Kind::Library => unreachable!("the generator has no writers"),
                 Kind::DurableStreams => {
                     put(out, format_args!("{}{token}", if token.0 == first { '[' } else { ',' }));
                 }
@@ -169,9 +173,11 @@ impl Protocol {
         let name = &self.names[answer];
         let path = match self.kind {
             Kind::Pipe { .. } => format!("sessions/{name}/tail?cursor={received}&view=payload"),
-            Kind::Run { .. } if received == 0 => format!("sessions/{name}/runs/current/stream"),
+            Kind::Run { .. } | Kind::Library if received == 0 => {
+                format!("sessions/{name}/runs/current/stream")
+            }
             // The run's start is the session's first event.
-            Kind::Run { .. } => {
+            Kind::Run { .. } | Kind::Library => {
                 format!("sessions/{name}/runs/current/stream?lastEventId={}", received + 1)
             }
             Kind::DurableStreams => {

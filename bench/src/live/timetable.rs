@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(crate) struct Timetable {
     answers: u64,
     /// Tokens a second of all answers together.
-    rate: u64,
+    pub(crate) rate: u64,
     pub(crate) warmup: Duration,
     pub(crate) end: Duration,
     /// The number of scheduled tokens of all answers.

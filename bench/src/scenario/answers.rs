@@ -21,10 +21,11 @@ use crate::scenario::{DRAIN, cpu_per_request, mebibytes, quotient, rounds, secon
 const P99_MICROS_MAX: f64 = 100_000.0;
 /// How long Starcite may take for the last tokens. A token that takes longer counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(60);
-/// The share of a CPU at which the generator is the limit.
+/// The share of a CPU at which the generator or a client library is the limit.
 const CPU_SHARE_MAX: f64 = 0.9;
 const SERVER_CPU: &str = "server cpu/token";
 const LIMITED: &str = "generator was the limit";
+const CLIENT_LIMITED: &str = "client was the limit";
 
 /// Runs the scenario.
 ///
@@ -95,10 +96,16 @@ fn measure(
     timetable: Timetable,
 ) -> Result<(Tally, Vec<Figure>), String> {
     let server_cpu = || nodes.processes.iter().map(Process::cpu).sum::<Result<Duration, _>>();
+    let mut writer = contender.start_writer(options, nodes, timetable)?;
     let mut generator = Generator::open(&nodes.protocol, &nodes.addresses, timetable)?;
+    if let Some(writer) = &mut writer {
+        writer.begin(generator.start)?;
+    }
+    let client_cpu = || writer.iter().map(|it| it.process.cpu()).sum::<Result<Duration, _>>();
     generator.run_until(timetable.warmup)?;
     let (began, arrived_before) = (Instant::now(), generator.tally.arrived);
     let (server_before, own_before) = (server_cpu()?, cpu_of_thread());
+    let client_before = client_cpu()?;
     let mut survivors: Vec<&Process> = nodes.processes.iter().collect();
     let mut memory = 0;
     if options.kill_leader {
@@ -109,26 +116,44 @@ fn measure(
     }
     generator.run_until(timetable.end)?;
     let share = quotient((cpu_of_thread() - own_before).as_nanos(), began.elapsed().as_nanos());
+    let client_share =
+        quotient((client_cpu()? - client_before).as_nanos(), began.elapsed().as_nanos());
+    // This fails if the writer has ended, whose tokens are not worth waiting for.
+    writer.iter().try_for_each(|it| it.process.memory().map(drop))?;
     let is_patient = contender.is_starcite() && generator.tally.fault.is_none();
     generator.run_until(timetable.end + if is_patient { LOST_AFTER } else { DRAIN })?;
     let (server, own) = (server_cpu()? - server_before, cpu_of_thread() - own_before);
+    let client = client_cpu()? - client_before;
     memory += survivors.into_iter().map(Process::memory_peak).sum::<Result<u64, _>>()?;
     let tally = generator.finish();
     let arrived = tally.arrived - arrived_before;
     let (lag, delay) = (tally.lags.percentile("p99"), tally.delays.percentile("p99"));
-    let is_late = lag.zip(delay).is_some_and(|(lag, delay)| delay <= 2.0 * lag);
+    let is_late = |lag: f64| delay.is_some_and(|delay| delay <= 2.0 * lag);
     let mut figures = vec![Figure::count("tokens", tally.delays.count())];
     figures.extend(tally.delays.figures(""));
     figures.extend([
         Figure::new("longest gap", Unit::Micros, quotient(tally.gap_max.as_nanos(), 1_000)),
         cpu_per_request(SERVER_CPU, server, arrived),
+    ]);
+    if let Some(writer) = &writer {
+        let lag = writer.lag();
+        let is_limit = lag.is_some_and(is_late) || CPU_SHARE_MAX <= client_share;
+        figures.extend([
+            cpu_per_request("client cpu/token", client, arrived),
+            Figure::new("client share of a cpu", Unit::Ratio, client_share),
+            mebibytes("client memory peak", writer.process.memory_peak()?),
+            Figure::count(CLIENT_LIMITED, u64::from(is_limit)),
+        ]);
+        figures.extend(lag.map(|lag| Figure::new("client lag p99", Unit::Micros, lag)));
+    }
+    figures.extend([
         mebibytes("server memory peak", memory),
         cpu_per_request("generator cpu/token", own, arrived),
         Figure::new("generator share of a cpu", Unit::Ratio, share),
     ]);
     figures.extend(lag.map(|lag| Figure::new("generator lag p99", Unit::Micros, lag)));
     figures.extend([
-        Figure::count(LIMITED, u64::from(is_late || CPU_SHARE_MAX <= share)),
+        Figure::count(LIMITED, u64::from(lag.is_some_and(is_late) || CPU_SHARE_MAX <= share)),
         Figure::count("reconnections", tally.reconnections),
         Figure::count("undelivered", tally.undelivered),
     ]);
@@ -170,18 +195,20 @@ fn compare(turn: &mut [(String, &Contender, Vec<Figure>)]) {
 }
 
 /// Adds the highest load that the contender copes with, and names the loads that the generator
-/// did not cope with. Both go by medians.
+/// or a client library did not cope with. Both go by medians.
 fn summarize(background: &str, loads: &[NonZeroU32], contender: &Contender, report: &mut Report) {
     let median = |load: &NonZeroU32, name| report.median(&case(background, *load, contender), name);
     let copes = |load: &&NonZeroU32| median(load, "p99").is_some_and(|p99| p99 <= P99_MICROS_MAX);
     let most = loads.iter().rfind(copes).map_or(0, |load| load.get());
-    let limited = loads.iter().filter(|load| median(load, LIMITED) == Some(1.0));
-    let limited: Vec<String> = limited.map(NonZeroU32::to_string).collect();
+    let limits = [("generator", LIMITED), ("client", CLIENT_LIMITED)].map(|(part, figure)| {
+        let limited = loads.iter().filter(|load| median(load, figure) == Some(1.0));
+        (part, limited.map(NonZeroU32::to_string).collect::<Vec<_>>())
+    });
     let name = format!("{background}, {}", contender.name);
     report.add(&name, vec![Figure::count("most answers, p99 <= 100 ms", most.into())]);
-    if !limited.is_empty() {
+    for (part, limited) in limits.iter().filter(|(_, limited)| !limited.is_empty()) {
         report.note(format!(
-            "{name}: the generator was the limit at {} answers: it used {CPU_SHARE_MAX} of a CPU, \
+            "{name}: the {part} was the limit at {} answers: it used {CPU_SHARE_MAX} of a CPU, \
              or its lag was half of the p99",
             limited.join(", ")
         ));

@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use model::metric::Metric;
 
 use crate::client::blocking::Client;
+use crate::live::library::{Library, LibraryWriter};
 use crate::live::nats;
 use crate::live::protocol::{Kind, Protocol};
+use crate::live::timetable::Timetable;
 use crate::options::{Answers, Api, Broker, Common, Way};
 use crate::process::Process;
 use crate::redis;
@@ -41,12 +43,20 @@ pub(super) struct Deployment {
     pub(super) protocol: Protocol,
     /// The index of the node that leads the most groups.
     pub(super) leader: usize,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl Contender {
     /// The contenders that the options select. The first is the server under test.
     pub(super) fn all(options: &Answers, common: &Common) -> Result<Vec<Contender>, String> {
+        for library in options.way.iter().filter_map(|way| library(*way)) {
+            if options.kill_leader {
+                return Err("--kill-leader excludes the ways typescript and python, because a \
+                            client library knows only one node"
+                    .to_owned());
+            }
+            library.check(&options.sources)?;
+        }
         let mut all = Vec::new();
         for (name, path) in binaries(common, options.versus.as_deref())? {
             all.extend(options.way.iter().map(|way| {
@@ -54,6 +64,8 @@ impl Contender {
                     Way::Pipe => name.clone(),
                     Way::Run => format!("{name}, run"),
                     Way::DurableStreams => format!("{name}, Durable Streams"),
+                    Way::Typescript => format!("{name}, TypeScript"),
+                    Way::Python => format!("{name}, Python"),
                 };
                 Contender { name, program: Program::Starcite(path.clone(), *way) }
             }));
@@ -71,6 +83,20 @@ impl Contender {
 
     pub(super) fn is_starcite(&self) -> bool {
         matches!(self.program, Program::Starcite(..))
+    }
+
+    /// Starts the process that writes the answers, if the way has one.
+    pub(super) fn start_writer(
+        &self,
+        options: &Answers,
+        nodes: &Deployment,
+        timetable: Timetable,
+    ) -> Result<Option<LibraryWriter>, String> {
+        let Program::Starcite(_, way) = self.program else { return Ok(None) };
+        let (dir, names) = (nodes.scratch.path().join("writer"), &nodes.protocol.names);
+        let start =
+            |it: Library| it.start(&options.sources, &dir, &nodes.addresses, names, timetable);
+        library(way).map(start).transpose()
     }
 
     pub(super) fn start(
@@ -103,7 +129,15 @@ impl Contender {
             }
         };
         let (addresses, processes) = nodes.into_iter().unzip();
-        Ok(Deployment { addresses, processes, protocol, leader, _scratch: scratch })
+        Ok(Deployment { addresses, processes, protocol, leader, scratch })
+    }
+}
+
+fn library(way: Way) -> Option<Library> {
+    match way {
+        Way::Typescript => Some(Library::Typescript),
+        Way::Python => Some(Library::Python),
+        Way::Pipe | Way::Run | Way::DurableStreams => None,
     }
 }
 
@@ -136,6 +170,7 @@ fn create(servers: &[Server], way: Way, answers: usize) -> Result<Protocol, Stri
             Kind::Run { runs: runs.collect::<Result<_, _>>()? }
         }
         Way::DurableStreams => Kind::DurableStreams,
+        Way::Typescript | Way::Python => Kind::Library,
     };
     Ok(Protocol { kind, names: (0..answers).map(|answer| target.session(answer)).collect() })
 }

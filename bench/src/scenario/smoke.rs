@@ -66,6 +66,7 @@ pub(crate) fn answers_options() -> Answers {
         seconds: 2.0 * SECONDS,
         warmup: WARMUP,
         way: vec![Way::Pipe, Way::Run, Way::DurableStreams],
+        sources: ".".into(),
         nodes: 1,
         kill_leader: false,
         beside: Vec::new(),

@@ -105,6 +105,21 @@ fn every_token_arrives_once_and_in_order_through_the_death_of_a_leader() {
 }
 
 #[test]
+fn every_token_of_the_typescript_client_arrives_once_and_in_order() {
+    services::needs("Node");
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let sources = super::library::sources();
+    let options = Answers { way: vec![Way::Typescript], sources, ..smoke::answers_options() };
+    let report = answers::run(&options, &common(Some(server))).unwrap();
+    let case = "quiet, 6 answers, Starcite, TypeScript";
+    has(&report, case, &["p99", "server cpu/token", "client cpu/token", "client lag p99"]);
+    assert_eq!(report.median(case, "tokens"), Some(120.0));
+}
+
+#[test]
 fn single_appends_are_measured_beside_a_table() {
     services::needs("PostgreSQL");
     let Some(server) = server() else {

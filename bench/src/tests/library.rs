@@ -1,0 +1,60 @@
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use services::{node_project, python_requirements};
+
+use crate::live::library::Library;
+use crate::scratch::Scratch;
+
+pub(super) fn sources() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
+}
+
+fn scratch() -> Scratch {
+    Scratch::new(std::env::current_exe().unwrap().parent().unwrap()).unwrap()
+}
+
+fn check(command: &mut Command) {
+    let output = command.output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{command:?}\n{}", String::from_utf8_lossy(&printed));
+}
+
+#[test]
+fn missing_sources_are_named() {
+    let error = Library::Python.check(scratch().path()).unwrap_err();
+    assert!(error.contains("pipe.py") && error.contains("--sources"), "{error}");
+}
+
+#[test]
+fn the_typescript_writer_passes_the_checks_of_its_client() {
+    let (client, scratch) = (sources().join("tools/clients/typescript"), scratch());
+    let (modules, writer) = (node_project(&client), sources().join("bench/writers/pipe.mjs"));
+    // The linter's settings import packages from the folder that they are in.
+    let folder = scratch.path();
+    std::os::unix::fs::symlink(modules, folder.join("node_modules")).unwrap();
+    std::fs::copy(client.join("eslint.config.js"), folder.join("eslint.config.mjs")).unwrap();
+    std::fs::copy(&writer, folder.join("pipe.mjs")).unwrap();
+    let settings = serde_json::json!({
+        "extends": client.join("tsconfig.json"),
+        "compilerOptions": { "skipLibCheck": true },
+        "files": [writer],
+    });
+    std::fs::write(folder.join("tsconfig.json"), settings.to_string()).unwrap();
+    for words in ["eslint/bin/eslint.js pipe.mjs", "typescript7/bin/tsc -p ."] {
+        let words = format!("node_modules/{words}");
+        check(Command::new("node").args(words.split(' ')).current_dir(folder));
+    }
+}
+
+#[test]
+fn the_python_writer_passes_the_checks_of_its_client() {
+    let (client, scratch) = (sources().join("tools/clients/python"), scratch());
+    let packages = python_requirements(&client.join("requirements-dev.txt"));
+    for words in ["ruff check", "ruff format --check", "mypy"] {
+        let mut command = Command::new("python3");
+        command.arg("-m").args(words.split(' ')).arg(sources().join("bench/writers/pipe.py"));
+        command.current_dir(&client).env("PYTHONPATH", &packages);
+        check(command.envs(["RUFF_CACHE_DIR", "MYPY_CACHE_DIR"].map(|it| (it, scratch.path()))));
+    }
+}
