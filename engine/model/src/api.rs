@@ -24,7 +24,6 @@ use crate::stream::{StreamReply, StreamSettings};
 /// Identifies an append that was sent before.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct SentAppend {
-    /// Its session.
     pub session: SessionId,
     /// As in [`Append::dedupe`](crate::command::Append::dedupe). For a batch, that of its last
     /// event, if that has a producer.
@@ -146,7 +145,6 @@ impl List {
 /// A request for sessions that are not completely archived.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unarchived {
-    /// The archive.
     pub archive: ArchiveId,
     /// Sessions to return, at most.
     pub limit: u32,
@@ -187,7 +185,6 @@ pub struct UnarchivedRow {
 /// One page of a session's events, `seq` in `(cursor, cursor + limit]`.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct EventsPage {
-    /// The session.
     pub session: SessionId,
     /// The last seq that the client has.
     pub cursor: Seq,
@@ -198,7 +195,6 @@ pub struct EventsPage {
 /// One page of a session's events: the newest before a seq.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct EventsBefore {
-    /// The session.
     pub session: SessionId,
     /// The seq after the page; `None` for the end of the session.
     pub before: Option<Seq>,
@@ -249,9 +245,7 @@ pub struct GroupsPage {
 /// The state of a group, as its leader reports it.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct GroupRow {
-    /// The group.
     pub group: GroupId,
-    /// Its leader.
     pub leader: MemberId,
     /// The leader's term. Of two rows, the one with the later term is newer.
     pub term: u64,
@@ -381,9 +375,7 @@ pub struct Appended {
 /// A session as clients see it.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct SessionRow {
-    /// Its id.
     pub id: SessionId,
-    /// Its title.
     pub title: Option<Box<str>>,
     /// A JSON object as text.
     pub metadata: Box<str>,
@@ -460,7 +452,6 @@ impl SessionRow {
 /// An event as clients see it. All its readers share the bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Its seq.
     pub seq: Seq,
     /// The JSON object of the event.
     pub json: Bytes,
@@ -469,7 +460,6 @@ pub struct Event {
 /// Opens a tail: a session's events after a cursor, and all later ones.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct TailOpen {
-    /// The session.
     pub session: SessionId,
     /// The last seq that the client has; 0 for all events.
     pub cursor: Seq,
@@ -574,7 +564,6 @@ pub enum SessionChange {
 /// The newest event of a session.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Activity {
-    /// The session.
     pub session: SessionId,
     /// The principal that created it.
     pub creator: Principal,
@@ -645,7 +634,6 @@ impl GapReason {
 /// Tells a client that events after its cursor are missing.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
-    /// The reason.
     pub reason: GapReason,
     /// The client's cursor.
     pub from: Seq,

@@ -35,7 +35,6 @@ impl Principal {
 /// Creates a session.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Create {
-    /// The session's id.
     pub session: SessionId,
     /// Its title, if any; may be empty.
     pub title: Option<Box<str>>,
@@ -61,7 +60,6 @@ impl Create {
 /// Appends an event to a session.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// The session.
     pub session: SessionId,
     /// The fields of the event's JSON object that the HTTP layer writes, from `"type"` to
     /// `"idempotency_key"`, without braces. The shard adds `seq` before them and `inserted_at`
@@ -137,7 +135,6 @@ impl Dedupe {
 /// Changes title or metadata of a session.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Patch {
-    /// The session.
     pub session: SessionId,
     /// The change of the title.
     pub title: TitleChange,
@@ -183,7 +180,6 @@ pub enum TitleChange {
 /// Hides a session from the default list, or shows it again.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct SetHidden {
-    /// The session.
     pub session: SessionId,
     /// Whether the session becomes hidden.
     pub hidden: bool,
@@ -194,7 +190,6 @@ pub struct SetHidden {
 /// Appends several events to a session, all or none.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct AppendBatch {
-    /// The session.
     pub session: SessionId,
     /// The events in order; at least one.
     pub events: Vec<BatchEvent>,
@@ -247,7 +242,6 @@ pub struct MarkArchived {
 /// How far one session is archived.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ArchivedMark {
-    /// The session.
     pub session: SessionId,
     /// The archive has all events up to this seq.
     pub seq: u64,
@@ -256,7 +250,6 @@ pub struct ArchivedMark {
 /// Moves a session to another tenant.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct MoveTenant {
-    /// The session.
     pub session: SessionId,
     /// The tenant that it belongs to from now on.
     pub tenant_id: Box<str>,

@@ -205,8 +205,8 @@ impl Socket {
         self.0.flusher.get() == Flusher::Either && self.has_short_response()
     }
 
-    /// Whether a short response or a few events of a tail are buffered, and the connection waits for
-    /// nothing else.
+    /// Whether a short response or a few events of a tail are buffered, and the connection waits
+    /// for nothing else.
     fn has_short_response(&self) -> bool {
         let link = &self.0.link;
         (1..=KEEP_BYTES).contains(&self.0.gathered.borrow().len())

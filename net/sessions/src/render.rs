@@ -119,7 +119,7 @@ fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
 
 /// A page of events, in pieces. Those of long events share the events' bytes.
 pub fn events(page: &Page) -> VecDeque<Bytes> {
-    /// Short events are copied into pieces of this size: hyper takes longer for a piece than a copy.
+    /// Short events are copied into pieces of this size, which is quicker than a piece for each.
     const PIECE_BYTES: usize = 32 * 1024;
     let Page { events, last_seq, next_cursor, previous_cursor } = page;
     let mut pieces = VecDeque::new();

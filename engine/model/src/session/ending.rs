@@ -37,7 +37,6 @@ impl NumberedLife {
 /// Closes a session: it takes no more events.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Close {
-    /// The session.
     pub session: SessionId,
     /// The time, in wall-clock microseconds.
     pub at: u64,
@@ -46,7 +45,6 @@ pub struct Close {
 /// Deletes a session.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Delete {
-    /// The session.
     pub session: SessionId,
     /// Only the session that was created then, in wall-clock microseconds; `None` for the present
     /// one.
@@ -69,7 +67,6 @@ pub struct MarkErased {
 /// A deleted session of which nothing is left.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ErasedSession {
-    /// Its id.
     pub session: SessionId,
     /// The life of the id.
     pub life: u64,
@@ -87,7 +84,6 @@ pub struct MarkLives {
 /// How far one life of an id is archived.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct LifeMark {
-    /// The session.
     pub session: SessionId,
     /// The life of its id.
     pub life: u64,
@@ -98,7 +94,6 @@ pub struct LifeMark {
 /// A deleted session, as its receipt shows it.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Deletion {
-    /// Its id.
     pub session: SessionId,
     /// The principal that created it.
     pub creator: Principal,

@@ -41,7 +41,6 @@ pub struct PatchExpiry {
 /// its leader looked.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Expire {
-    /// The session.
     pub session: SessionId,
     /// The life of its id; see [`crate::ending`].
     pub life: u64,

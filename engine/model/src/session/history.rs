@@ -179,7 +179,6 @@ pub struct ImportedDedupe {
     pub name: Box<str>,
     /// The producer's counter; 0 for a key.
     pub counter: u64,
-    /// The event's seq.
     pub seq: u64,
     /// The event's digest.
     pub fingerprint: [u8; 16],

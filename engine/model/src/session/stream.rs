@@ -43,7 +43,6 @@ impl StreamSettings {
 /// expiry.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct StreamAppend {
-    /// The session.
     pub session: SessionId,
     /// The messages' content type; `None` if there are none.
     pub content_type: Option<Box<str>>,
@@ -77,7 +76,6 @@ pub struct Turn {
 /// What became of an append to a stream.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamReply {
-    /// The outcome.
     pub outcome: StreamOutcome,
     /// When the stream was created; `None` if the replying node did not say. The archive leaves it
     /// out, since protocol 4 has this layout.

@@ -47,7 +47,6 @@ pub enum Format {
 /// Where the events of one block are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The session's id.
     pub session: Box<str>,
     /// Events in the block.
     pub count: u32,
@@ -140,7 +139,6 @@ pub struct Trailer {
     pub offset: u64,
     /// Its length.
     pub bytes: u64,
-    /// Its entries.
     pub entries: u64,
 }
 

@@ -30,7 +30,6 @@ use crate::state::session_budget::OVERHEAD;
 pub struct Session {
     /// The Raft group that holds it.
     pub group: GroupId,
-    /// Its title.
     pub title: Option<Box<str>>,
     /// A JSON object as text; empty for `{}`, which is what most sessions have.
     pub(crate) metadata: Box<str>,

@@ -18,7 +18,7 @@ const QUERIES: [&str; 6] = [
     "join=text&join_ignore=id",
     "join=id&view=payload",
 ];
-const TEXTS: [&str; 7] = [" a", " a", "", "é", r#"\""#, r"\ud83d", r"\ude00"];
+const TEXTS: [&str; 7] = [" a", " a", "", "\u{e9}", r#"\""#, r"\ud83d", r"\ude00"];
 
 /// Similar events: their type, actor, number and length, and which of their members change.
 type Burst = (&'static str, u8, usize, usize, u8, Vec<&'static str>);
