@@ -160,6 +160,7 @@ impl Driver {
             if shown.is_none_or(is_due) {
                 shown = Some((at, is_ready));
                 self.show(&meters, &mut refusals);
+                self.tell_free_space(at);
                 self.warn(at, &refusals, &mut warned);
             }
             if self.stopper.listeners_closed() {
@@ -253,6 +254,14 @@ impl Driver {
         // Every shard has the same view of the other nodes, so one report is enough.
         if self.id == ShardId(0) {
             status.report_neighbours(self.shard.neighbours());
+        }
+    }
+
+    /// All shards repack at the same time, so each may count on its share only.
+    fn tell_free_space(&mut self, at: Instant) {
+        let free = self.shard.has_plain_chunks().then(|| self.disk.free_bytes()).flatten();
+        if let Some(share) = free.map(|free| free / u64::from(self.hub.placement.shards())) {
+            self.shard.step(Input::FreeSpace(share), self.clock.now(at));
         }
     }
 

@@ -53,7 +53,9 @@ const LOW_PRIORITY_SHARE: u32 = 3;
 /// Intake tasks that are admitted together. They share a turn of the shard and a write of the log.
 const INTAKE_TASKS: usize = 64;
 /// The longest time between two admissions, while other tasks keep the core busy.
-const INTAKE_WITHIN: Duration = Duration::from_millis(4);
+const INTAKE_WITHIN: Duration = Duration::from_millis(2);
+/// Runnable tasks that do not hold intake back. A flush or a replay stays runnable for seconds.
+const LONG_TASKS: usize = 3;
 /// The address of no ticket.
 const NOWHERE: usize = 0;
 
@@ -262,7 +264,7 @@ impl RunQueue {
         let now = self.poll_began.get();
         if intake.is_empty() {
             self.admitted_at.set(now);
-        } else if (ready.is_empty() && low.is_empty())
+        } else if ready.len() + low.len() <= LONG_TASKS
             || self.admitted_at.get() + INTAKE_WITHIN <= now
         {
             self.admitted_at.set(now);

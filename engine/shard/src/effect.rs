@@ -69,6 +69,8 @@ pub enum Input {
     Targets(OperatorTargets),
     /// The node's data directory exceeds its bound.
     Evict(EvictionOrder),
+    /// The shard's share of the free bytes on the disk. Sent while it has chunks to repack.
+    FreeSpace(u64),
     /// Time has passed. Sent every few milliseconds while anything is in flight, less often when
     /// idle.
     Tick,

@@ -285,6 +285,7 @@ impl Shard {
             Input::Link { node, protocol } => self.link(node, protocol, now),
             Input::Targets(targets) => self.intent(targets),
             Input::Evict(order) => self.eviction.order(order, now),
+            Input::FreeSpace(bytes) => self.eviction.free_bytes = Some(bytes),
             Input::Tick => self.tick(now),
         }
     }
@@ -499,6 +500,11 @@ impl Shard {
     /// Whether the shard gets too little CPU to lead groups that another node can lead.
     pub fn is_slow(&self) -> bool {
         self.stalls.is_starved() && !self.neighbours.are_slow()
+    }
+
+    /// Whether it has chunks that it will repack.
+    pub fn has_plain_chunks(&self) -> bool {
+        0 < self.flush.plain_chunks()
     }
 
     /// The format of new chunks. A node keeps to the plain one while it may still be replaced by an

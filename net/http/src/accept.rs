@@ -14,7 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use model::error::Code;
 use model::limits::{HEAD_BYTES_MAX, HEAD_SECONDS, HEADERS_MAX, LINGER_BYTES_MAX, LINGER_SECONDS};
-use runtime::rt::{Priority, TcpListener, TcpStream};
+use runtime::rt::{TcpListener, TcpStream};
 use rustls::ServerConnection;
 
 use crate::connection::{Connection, CountedConnection, Ended, Handler, Upgraded};
@@ -60,9 +60,9 @@ pub async fn serve(
 ) {
     runtime::rt::spawn_local(sweep(Rc::clone(handler.server())));
     let sender = Rc::clone(handler.server());
-    runtime::rt::spawn_local(async move { sender.outbox.run(Priority::Normal).await });
+    runtime::rt::spawn_local(async move { sender.outbox.run().await });
     let sender = Rc::clone(handler.server());
-    runtime::rt::spawn_local(async move { sender.tail_outbox.run(Priority::Low).await });
+    runtime::rt::spawn_local(async move { sender.tail_outbox.run().await });
     let operators = async {
         match &ops {
             Some(ops) => accept(handler, ops, Listener::Ops).await,

@@ -76,7 +76,7 @@ impl Server {
             links: Links::new(Instant::now(), idle),
             scratch: Scratch::default(),
             outbox: Outbox::default(),
-            tail_outbox: Outbox::default(),
+            tail_outbox: Outbox::for_tails(),
             connections_max,
             operators: Cell::new(0),
             refusing: Cell::new(0),

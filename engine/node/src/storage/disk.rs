@@ -190,6 +190,12 @@ impl ShardDisk {
         self.0.flush_priority.set(is_room_short);
     }
 
+    /// Free bytes on the shard's file system; `None` if the system does not say.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(self.0.dir.path()).ok().filter(|disk| 0 < disk.f_blocks)?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     /// Whether a batch waits for [`ShardDisk::begin`].
     pub(crate) fn has_next(&self) -> bool {
         self.0.next.borrow().is_some()

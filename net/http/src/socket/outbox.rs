@@ -19,12 +19,18 @@ const SENDS_PER_TURN: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct Outbox {
+    /// That of the sockets' own tasks. With it, the outbox runs after those that are runnable.
+    priority: Priority,
     /// Sockets with buffered bytes, each at most once, and the wakers of their connections.
     sockets: RefCell<VecDeque<(Socket, Waker)>>,
     sender: RefCell<Option<Waker>>,
 }
 
 impl Outbox {
+    pub(crate) fn for_tails() -> Outbox {
+        Outbox { priority: Priority::Low, ..Outbox::default() }
+    }
+
     /// Takes over the flush of a socket, if many tasks wait. The connection is woken if it must go
     /// on with the flush.
     pub fn takes(&self, socket: &Socket, waker: &Waker) -> bool {
@@ -34,25 +40,21 @@ impl Outbox {
         }
         socket.postpone_flush();
         sockets.push_back((socket.clone(), waker.clone()));
-        if let Some(sender) = self.sender.take() {
+        // Thousands of tails may be runnable, and the outbox's own turn would come after them.
+        if self.priority == Priority::Low && SENDS_PER_TURN <= sockets.len() {
+            send_some(&mut sockets);
+        } else if let Some(sender) = self.sender.take() {
             sender.wake();
         }
         true
     }
 
-    /// Flushes the sockets, forever. With the priority of the sockets' own tasks, it runs after
-    /// those that are runnable.
-    pub async fn run(&self, priority: Priority) {
+    /// Flushes the sockets, forever.
+    pub async fn run(&self) {
         poll_fn(|cx| {
-            rt::set_priority(priority);
+            rt::set_priority(self.priority);
             let mut sockets = self.sockets.borrow_mut();
-            let count = sockets.len().min(SENDS_PER_TURN);
-            Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
-            for (socket, waker) in sockets.drain(..count) {
-                if !socket.flush_postponed(&mut Context::from_waker(&waker)) {
-                    waker.wake();
-                }
-            }
+            send_some(&mut sockets);
             if sockets.is_empty() {
                 self.sender.replace(Some(cx.waker().clone()));
             } else {
@@ -61,5 +63,15 @@ impl Outbox {
             Poll::Pending
         })
         .await
+    }
+}
+
+fn send_some(sockets: &mut VecDeque<(Socket, Waker)>) {
+    let count = sockets.len().min(SENDS_PER_TURN);
+    Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
+    for (socket, waker) in sockets.drain(..count) {
+        if !socket.flush_postponed(&mut Context::from_waker(&waker)) {
+            waker.wake();
+        }
     }
 }

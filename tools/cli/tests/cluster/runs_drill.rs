@@ -38,9 +38,14 @@ fn workers_that_fight_for_a_session_leave_answers_of_one_each() {
     let session = cluster.sessions(1).remove(0);
     let (begun, mut workers, mut started) = (Instant::now(), Vec::new(), 0);
     let (mut killed, mut down) = ([0; 2], None);
-    while begun.elapsed() < time {
-        workers
-            .retain_mut(|worker: &mut Child| worker.try_wait().expect("it can be asked").is_none());
+    // On a slow machine the faults can cut every run short for longer than `time`.
+    let mut has_finished = false;
+    while begun.elapsed() < time || (!has_finished && begun.elapsed() < time * 10) {
+        workers.retain_mut(|worker: &mut Child| {
+            let status = worker.try_wait().expect("it can be asked");
+            has_finished |= status.is_some_and(|status| status.success());
+            status.is_none()
+        });
         while workers.len() < 2 {
             started += 1;
             let node = dice.index(3);

@@ -47,6 +47,8 @@ const LEAVING_SHARE: u64 = 4;
 /// Monotonic microseconds between two reads of blocks for repacking. That is about 100 MB a second,
 /// and leaves core and disk to the clients.
 const REPACK_PAUSE_MICROS: u64 = 10_000;
+/// The pause after a failed repacking doubles this often, to about ten minutes.
+const REPACK_PAUSE_DOUBLINGS_MAX: u32 = 6;
 /// Monotonic microseconds for which the node counts as above its bound after an order.
 const ORDER_MICROS: u64 = 60_000_000;
 /// Blocks that repacking reads at once. Those of short sessions are small.
@@ -68,6 +70,10 @@ pub(crate) struct Eviction {
     backoff_until: u64,
     /// The same after a repacking that did not succeed.
     repack_at: u64,
+    /// Repackings in a row that began and did not succeed.
+    repack_attempts: u32,
+    /// The shard's share of the free bytes on the disk, once it is known.
+    pub(crate) free_bytes: Option<u64>,
     /// Until when the node counts as above its bound.
     wanted_until: u64,
     /// Sessions of which the archive has other events. None of their events leave.
@@ -427,7 +433,9 @@ impl Shard {
             None => return Stage::Idle,
         };
         if archive.is_none() {
-            self.eviction.repack_at = now.monotonic + EVICTION_PAUSE_MS * 1_000;
+            let doublings = self.eviction.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);
+            self.eviction.repack_at = now.monotonic + ((EVICTION_PAUSE_MS * 1_000) << doublings);
+            self.eviction.repack_attempts = doublings + 1;
         }
         let is_surveyed = |chunk: &u64| {
             let is_left = self.flush.is_plain(*chunk) && !self.eviction.unreadable.contains(chunk);
@@ -442,14 +450,23 @@ impl Shard {
         Stage::Survey(Survey { archive, bytes, cursor: None, shares })
     }
 
-    /// A start comes first: it needs the disk for the log.
+    /// A start comes first: it needs the disk for the log. So does an eviction, since orders that
+    /// come during a sweep are dropped.
     fn may_repack(&self, now: Now) -> bool {
-        0 < self.flush.plain_chunks()
+        self.has_plain_chunks()
             && self.chunk_format() == Format::Packed
             && self.eviction.repack_at <= now.monotonic
             && self.wal.has_begun()
             && self.log_reads.is_over()
-            && !self.no_space()
+            && (!self.eviction.is_wanted(now) || now.monotonic < self.eviction.backoff_until)
+            && self.has_room_to_repack()
+    }
+
+    /// Whether the disk has room for the log's next segments, and for the checkpoint after which
+    /// the old chunks can go. How much the new chunk takes is not known before it is written.
+    fn has_room_to_repack(&self) -> bool {
+        let reserve = 3 * self.options.segment_bytes + self.machine.session_bytes;
+        !self.no_space() && self.eviction.free_bytes.is_none_or(|free| reserve <= free)
     }
 
     fn survey(&mut self, mut survey: Survey, now: Now) -> Stage {
@@ -495,6 +512,10 @@ impl Shard {
     }
 
     fn sweep(&mut self, mut sweep: Box<Sweep>, now: Now) -> Stage {
+        if sweep.step == Step::Moving && sweep.archive.is_none() && !self.has_room_to_repack() {
+            self.turn.ops.push(DiskOp::FileRemove { file: FileName::Chunk(sweep.writer.number()) });
+            return Stage::Idle;
+        }
         if sweep.step == Step::Moving {
             self.move_blocks(&mut sweep, now);
         }
@@ -512,7 +533,7 @@ impl Shard {
             self.eviction.saved_by = Some(self.flush.next_number());
             if sweep.moves.is_empty() {
                 self.facts.evicted_bytes += sweep.evicted_bytes;
-                self.eviction.repack_at = 0;
+                (self.eviction.repack_at, self.eviction.repack_attempts) = (0, 0);
                 return Stage::Check(Check { cursor: None, chunks: sweep.chunks });
             }
         }

@@ -148,6 +148,19 @@ fn repacking_waits_for_room() {
     assert!(is_repacked(&world) && events(&mut world, "a") == all);
 }
 
+#[test]
+fn repacking_leaves_the_last_free_space_to_the_log() {
+    let mut world = filled(PROTOCOL_4);
+    let plain = formats(&world);
+    world.shard.step(Input::FreeSpace(world.options.segment_bytes), world.now);
+    speak(&mut world, PROTOCOL_5);
+    wait_for_repacking(&mut world);
+    assert_eq!(formats(&world), plain);
+    world.shard.step(Input::FreeSpace(u64::MAX), world.now);
+    wait_for_repacking(&mut world);
+    assert!(is_repacked(&world));
+}
+
 /// The events of the blocks at a place.
 fn blocks(world: &mut World, name: &str, place: Place) -> Vec<Event> {
     let page = BlocksPage { session: id(name), place, limit: BLOCKS_PER_REPLY };
