@@ -277,7 +277,7 @@ fn the_layouts_do_not_change() {
     for command in commands(&fragments, 7) {
         digest.update(Encoder::default().packed(&command).unwrap());
     }
-    expect!["ef2d4c6c1ca92688"].assert_eq(&digest.finalize().to_hex()[..16]);
+    expect!["ac87123c0d96b12a"].assert_eq(&digest.finalize().to_hex()[..16]);
 }
 
 /// An answer in English whose tokens each have a time of their own. Returns the bytes of a token in

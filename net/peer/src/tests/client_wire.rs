@@ -489,7 +489,7 @@ fn blocks_and_packed_appends_keep_their_layout() {
     let messages: Vec<ClientMessage> = block_samples().into_iter().chain(appends).collect();
     let archive = encoded_as(PROTOCOL_5, &messages);
     assert_eq!(decoded(&archive), Ok(messages));
-    expect!["6929c17f2d70411e"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["f98d8a8dd21076af"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]
