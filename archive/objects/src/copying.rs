@@ -49,8 +49,16 @@ pub trait Ends {
 /// Copies missing events of a session to the archive, up to a limit. Returns the seq to mark the
 /// session with, or `None` if the mark need not change.
 pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) -> Option<Seq> {
-    let UnarchivedRow { row, life: number, kind, archived_seq, elsewhere, row_changed, context } =
-        session;
+    let UnarchivedRow {
+        row,
+        life: number,
+        kind,
+        archived_seq,
+        elsewhere,
+        row_changed,
+        context,
+        ..
+    } = session;
     // The mark implies that the session row is archived too.
     if row_changed && !ends.write_session(&row, number, context).await {
         return None;

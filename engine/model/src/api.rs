@@ -6,11 +6,12 @@ use std::cmp::{Ordering, Reverse};
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::archived::PackedProgress;
 use crate::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
 use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
 use crate::doubling::HashRange;
-use crate::ending::Deletion;
+use crate::ending::{Deletion, NumberedLife};
 use crate::error::{Code, Refusal};
 use crate::fence::Creators;
 use crate::fork::ForkOrigin;
@@ -151,7 +152,7 @@ pub struct Unarchived {
 }
 
 /// Some sessions that are not completely archived, and the totals.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
 pub struct UnarchivedPage {
     /// Some of the sessions. Successive pages go through all of them.
     pub rows: Vec<UnarchivedRow>,
@@ -162,9 +163,10 @@ pub struct UnarchivedPage {
 }
 
 /// A session that is not completely archived.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct UnarchivedRow {
-    /// The present row of the session.
+    /// The present row of the session. That of an expired session ends with its last archived
+    /// event, since no request can read the others.
     pub row: SessionRow,
     /// The life of its id; see [`crate::ending`].
     pub life: u64,
@@ -178,8 +180,28 @@ pub struct UnarchivedRow {
     /// Whether the archive may lack the present title, metadata, visibility or settings. It stays
     /// set until a mark confirms that they are archived.
     pub row_changed: bool,
-    /// The state of a context or a conversation beside its log, if that changed.
+    /// The state of a context or a conversation beside its log, if that changed or if there is a
+    /// record.
     pub context: Option<Box<ContextState>>,
+    /// See [`NumberedLife::generation`].
+    pub generation: u64,
+    /// The session's [record](crate::archived) as of `row.last_seq`. `None` before protocol 5, for
+    /// a keeper, during an import, and beyond `SESSION_RECORD_BYTES_MAX`.
+    pub record: Option<Box<[u8]>>,
+    /// `None` until the session has a mark of the layout `packed` in this archive.
+    pub progress: Option<PackedProgress>,
+}
+
+impl UnarchivedRow {
+    pub fn numbered_life(&self) -> NumberedLife {
+        NumberedLife::of(&self.row, self.life).with_generation(self.generation)
+    }
+
+    /// About how many bytes it uses in memory and on the wire.
+    pub fn bytes(&self) -> usize {
+        let context = self.context.as_ref().map_or(0, |context| context.bytes());
+        self.row.bytes() + context + self.record.as_ref().map_or(0, |record| record.len())
+    }
 }
 
 /// One page of a session's events, `seq` in `(cursor, cursor + limit]`.
@@ -337,7 +359,7 @@ impl Reply {
                 }
                 Reply::Run(reply) => reply.bytes(),
                 Reply::Context(answer) => answer.bytes(),
-                Reply::Unarchived(page) => page.rows.iter().map(|row| row.row.bytes()).sum(),
+                Reply::Unarchived(page) => page.rows.iter().map(UnarchivedRow::bytes).sum(),
                 Reply::Deletion(deletion) => deletion.session.as_str().len(),
                 Reply::Appended(_) | Reply::Lines(_) | Reply::Stream(_) => 0,
                 Reply::NotLeader { .. } => 0,

@@ -21,7 +21,7 @@ use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
 use crate::fork::Fork;
 use crate::history::{Import, ImportWith};
-use crate::ids::{Micros, SessionId};
+use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
 use crate::run::{AppendWith, ChangeRun, RunId};
 
@@ -93,6 +93,9 @@ pub enum Query {
     Sharers(Life),
     /// Events as they are stored; answered by [`Reply::Blocks`](crate::api::Reply::Blocks).
     Blocks(BlocksPage),
+    /// A session of any kind as an archiver sees it; answered by
+    /// [`Reply::Unarchived`](crate::api::Reply::Unarchived) with that one row.
+    Record(ArchiveId, SessionId),
 }
 
 /// A query about a context or a conversation.
@@ -207,6 +210,7 @@ impl Query {
             Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_5),
+            Query::Record(_, session) => (Some(session), PROTOCOL_5),
             Query::List(list) if list.visibility == Visibility::WithExpired => (None, PROTOCOL_5),
             Query::List(list) if list.is_later() => (None, PROTOCOL_4),
             Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
@@ -224,7 +228,7 @@ impl Query {
                 }
                 Query::List(list) => list.bytes(),
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
-                Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) => 0,
+                Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) | Query::Record(..) => 0,
                 Query::Groups(_) | Query::Unarchived(_) | Query::Deletion(..) => 0,
             }
     }

@@ -26,7 +26,9 @@ use crate::limits::{
     CONNECTIONS_DEFAULT, ERASE_WITHIN_MICROS, GROUPS_DEFAULT, GROUPS_MAX, KEEP_ALIVE_SECONDS,
 };
 
-pub use archive::{Adapter, ArchiveSettings, PostgresSettings, ReadCacheSettings, S3Settings};
+pub use archive::{
+    Adapter, ArchiveLayout, ArchiveSettings, PostgresSettings, ReadCacheSettings, S3Settings,
+};
 pub use auth::{AuthMode, JwtSettings, TokenSettings};
 pub use cluster::{ClusterConfig, Discovery, Host, NODES_MAX, NodeEntry, Secret, Unnamed};
 pub use contexts::{ContextSettings, Estimator};

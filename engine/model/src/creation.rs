@@ -56,8 +56,10 @@ impl CreateSession {
 
     /// The first peer protocol that has a form of this command.
     pub(crate) fn since(&self) -> u16 {
-        let OptionalFields { closed, expiry, forked_from, stream, epochs } = &self.fields;
+        let OptionalFields { closed, expiry, forked_from, stream, epochs, generation } =
+            &self.fields;
         match &self.start {
+            _ if *generation != 0 => PROTOCOL_5,
             Start::Empty(_) if *closed || stream.is_some() || !epochs.is_empty() => PROTOCOL_5,
             Start::Empty(_) if expiry.is_none() && forked_from.is_none() => PROTOCOL_3,
             Start::Empty(_) | Start::Part(..) => PROTOCOL_4,

@@ -59,11 +59,13 @@ causes! {
     DiskFull            "disk_full"             Degraded;
     DiskLow             "disk_low"              Degraded;
     DiskFilling         "disk_filling"          Healthy;
+    DiskOverBound       "disk_over_bound"       Degraded;
     SessionStoreFull    "session_store_full"    Degraded;
     SessionStoreFilling "session_store_filling" Healthy;
     ErasureBlocked      "erasure_blocked"       Degraded;
     ArchiveDown         "archive_down"          Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
+    ArchiveNotOwned     "archive_not_owned"     Degraded;
     ArchivesDiffer      "archives_differ"       Degraded;
     CertificateExpires  "certificate_expires"   Degraded;
     IssuerKeys          "issuer_keys_missing"   Degraded;

@@ -260,6 +260,9 @@ pub const SNAPSHOT_FRAMES_BYTES_MAX: u64 = 1 << 32;
 /// Bytes of one session's frame: its tables of producers and keys, its metadata, and the fields
 /// around them.
 pub const SESSION_FRAME_BYTES_MAX: usize = 3 * REMEMBERED_BYTES_PER_SESSION + 4 * BODY_BYTES_MAX;
+/// Bytes of a session's record in an archive. A reply holds the record and the same state as a row.
+/// A session with more state has no record.
+pub const SESSION_RECORD_BYTES_MAX: usize = BODY_BYTES_MAX;
 /// Sessions whose events a replica requests from another one at a time.
 pub const SNAPSHOT_WANTS_MAX: usize = 64;
 /// Blocks that a replica reads for one answer to another replica.
@@ -629,6 +632,11 @@ pub const EVICTION_BLOCKS_MAX: usize = 16;
 pub const EVICTION_PAUSE_MS: u64 = 10_000;
 /// Bytes of the chunks that a shard evicts at a time. A single chunk may exceed it.
 pub const EVICTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Newest events that stay on the disk of a session that is in use, if the archive can return any
+/// event.
+pub const IN_USE_KEPT_EVENTS: u64 = 100;
+/// Seconds after its last event for which a session is in use.
+pub const IN_USE_SECONDS: u64 = 24 * 60 * 60;
 /// Sessions whose newest archived object is cached, so that it need not be read: some 30 MB.
 pub const ARCHIVE_OPEN_OBJECTS_MAX: usize = 128 * 1024;
 /// Sessions that are listed because the archive has other events of them.

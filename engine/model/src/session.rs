@@ -1,5 +1,6 @@
 //! The features of a session, each with its commands and records. The crate's root exports them.
 
+pub mod archived;
 pub mod ending;
 pub mod expiry;
 pub mod fork;

@@ -248,6 +248,7 @@ impl Driver {
                 failing: self.shard.failing(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
+                chunk_bytes: self.shard.chunk_bytes(),
                 refuses_sessions: refusals.are_current(),
             },
         );

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::Event;
+pub use model::archived::Forget;
+use model::archived::Point;
 use model::doubling::HashRange;
 use model::ending::NumberedLife;
 pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
@@ -83,6 +85,23 @@ pub struct EvictionOrder {
     pub archive: ArchiveId,
     /// Bytes to free.
     pub bytes: u64,
+    /// Whether the archive can return any event that it has, not only complete objects of 256.
+    pub has_tails: bool,
+}
+
+/// Bytes of blocks in chunks, by what keeps them on the disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ChunkBytes {
+    /// Nothing: they are about to leave.
+    pub evictable: u64,
+    /// The archive cannot return their events yet.
+    pub unarchived: u64,
+    /// They hold the newest events of their sessions.
+    pub kept: u64,
+    /// The archive has other events, they continue another archive, or their chunk is damaged.
+    pub blocked: u64,
+    /// The clients' sessions that have events in chunks or in memory.
+    pub sessions: u64,
 }
 
 /// What a shard wants done.
@@ -186,8 +205,7 @@ pub struct ArchiveForget {
     /// Identifies the request in its completion.
     pub number: u64,
     pub life: NumberedLife,
-    /// The archive that must delete all of it; `None` to leave archives as they are.
-    pub archive: Option<ArchiveId>,
+    pub what: Forget,
 }
 
 #[derive(Debug)]
@@ -198,7 +216,9 @@ pub struct ArchiveRead {
     pub archive: ArchiveId,
     /// The archive may hold another life of the id by now, whose events it must not return.
     pub life: NumberedLife,
-    /// The first of them.
+    /// The history that the session's own objects hold, if the session has such a mark.
+    pub stored: Option<Point>,
+    /// The first of the events.
     pub first: Seq,
     /// The last event that the reader needs, now or next. An answer may end before it.
     pub last: Seq,
@@ -212,6 +232,8 @@ pub struct ArchiveCompare {
     /// The archive that should have the events. No other archive is asked.
     pub archive: ArchiveId,
     pub life: NumberedLife,
+    /// As in [`ArchiveRead::stored`].
+    pub stored: Option<Point>,
     /// Consecutive events, at least one.
     pub events: Vec<Event>,
 }

@@ -49,7 +49,7 @@ pub use shard::peers::neighbours;
 pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;
 pub use state::divisions::Lineage;
-pub use state::{extras, session};
+pub use state::{extras, record, session};
 
 #[cfg(test)]
 mod tests;

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use model::cluster::PROTOCOL_5;
 use model::command::Decoder;
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Now, Placement, ShardId};
+use model::ids::{ArchiveId, GroupId, Now, Placement, ShardId};
 use model::limits::{
     ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, LOG_KEPT_BYTES_PER_SHARD,
     SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
@@ -38,6 +38,7 @@ use crate::shard::clients::id_reuse::IdReuse;
 use crate::shard::clients::keeper_copies::KeeperCopies;
 use crate::shard::clients::proposals::Proposals;
 use crate::shard::clients::requests::Queries;
+use crate::shard::disk::archive_erasure::ArchiveErasure;
 use crate::shard::disk::erasure::Erasure;
 use crate::shard::disk::eviction::Eviction;
 use crate::shard::disk::log_reads::LogReads;
@@ -94,6 +95,8 @@ pub struct Options {
     /// Monotonic microseconds for which an expired session is kept.
     pub expired_kept_micros: u64,
     pub has_archive: bool,
+    /// Earlier archives for which deletions do not wait.
+    pub lost_archives: Vec<ArchiveId>,
     /// This node and the other nodes of the cluster.
     pub cluster: Cluster,
     /// An invariant to break on purpose, in tests.
@@ -125,6 +128,7 @@ impl Options {
             erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,
             expired_kept_micros: EXPIRED_KEPT_MICROS,
             has_archive: false,
+            lost_archives: Vec::new(),
             cluster,
             #[cfg(feature = "sabotage")]
             sabotage: None,
@@ -187,6 +191,7 @@ pub struct Shard {
     reads: Reads,
     eviction: Eviction,
     erasure: Erasure,
+    archive_erasure: ArchiveErasure,
     keeper_copies: KeeperCopies,
     files: OldFiles,
 
@@ -249,6 +254,7 @@ impl Shard {
             reads: Reads::default(),
             eviction: Eviction::default(),
             erasure: Erasure::default(),
+            archive_erasure: ArchiveErasure::default(),
             keeper_copies: KeeperCopies::default(),
             files,
             neighbours: Neighbours::new(options.placement),
@@ -297,7 +303,7 @@ impl Shard {
         self.ask_rounds(now);
         self.drain_groups(now);
         self.work_on_lists();
-        self.answer_archivers();
+        self.answer_archivers(now);
         self.work_on_import(now);
         self.work_on_index(now);
         self.work_on_repairs(now);
@@ -307,6 +313,7 @@ impl Shard {
         self.work_on_cleanup();
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
+        self.work_on_removals(now);
         self.work_on_flush(now);
         self.read_log(now);
         self.write_log(now);
@@ -510,7 +517,12 @@ impl Shard {
     /// The format of new chunks. A node keeps to the plain one while it may still be replaced by an
     /// earlier release.
     pub(crate) fn chunk_format(&self) -> Format {
-        if PROTOCOL_5 <= self.targets.protocol { Format::Packed } else { Format::Plain }
+        if self.is_upgraded() { Format::Packed } else { Format::Plain }
+    }
+
+    /// Whether the cluster has recorded protocol 5.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        PROTOCOL_5 <= self.targets.protocol
     }
 
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {

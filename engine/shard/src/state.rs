@@ -1,6 +1,7 @@
 //! The replicated state: sessions, and what each command does to them. `machine` is the entry.
 
 mod append;
+pub(crate) mod archived;
 pub(crate) mod capture;
 pub(crate) mod context;
 mod creation;
@@ -13,6 +14,7 @@ pub(crate) mod hot;
 mod import;
 pub(crate) mod index;
 pub(crate) mod machine;
+pub mod record;
 pub mod session;
 pub(crate) mod session_budget;
 pub(crate) mod sessions;

@@ -277,6 +277,11 @@ impl Wal {
         self.segments.renew()
     }
 
+    /// Removes the segments that wait to be recycled. New ones must then be filled with zeros.
+    pub fn shrink(&mut self) -> Vec<DiskOp> {
+        self.segments.shrink()
+    }
+
     /// A batch without records that begins the next segment. `None` while a batch is in flight or
     /// records wait: those fill the segment in time, or can be moved on later.
     pub fn begin_segment(&mut self) -> Option<LogWrite> {

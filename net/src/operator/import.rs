@@ -101,6 +101,10 @@ pub(crate) async fn import(
         ImportRequest::Restore(Restore { created_at, step, .. }) => match step {
             RestoreStep::Part(part) => restore::restore_part(gateway, created_at, *part).await,
             RestoreStep::EndRun(cut) => run_end::end_run(gateway, archive, created_at, cut).await,
+            step @ RestoreStep::Attach(_) => {
+                let restore = Box::new(Restore { created_at, step, at: 0 });
+                ask(gateway, model::command::Command::Restore(restore)).await.map(|_| Imported::New)
+            }
         },
     }
 }

@@ -93,6 +93,14 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     if let Some(obstacle) = report["erasure_obstacle"].as_str() {
         add(Cause::ErasureBlocked, &format!("cannot erase deleted sessions: {obstacle}"));
     }
+    if report["archive"]["ownership"] == "rejected" {
+        let owner = report["archive"]["owner"].as_str().unwrap_or_default();
+        let text = format!(
+            "archives, evicts and erases nothing in its archive: the running cluster {owner} owns \
+             the archive; stop that cluster, or configure another archive"
+        );
+        add(Cause::ArchiveNotOwned, &text);
+    }
     problems.extend(disk(report));
     problems.extend(troubles(&report["archive"]));
     problems.extend(notices(report).filter_map(|(cause, text)| Some((cause?, text.to_owned()))));

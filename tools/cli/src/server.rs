@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 pub(crate) mod copied;
 pub(crate) mod demo;
 pub(crate) mod disk_budget;
+pub(crate) mod disk_watch;
 pub(crate) mod doctor;
 pub(crate) mod listeners;
 pub(crate) mod logging;

@@ -32,6 +32,9 @@ fn lacking(id: &str, tenant: &str, archived: u64, last: u64) -> UnarchivedRow {
         elsewhere,
         row_changed: false,
         context: None,
+        generation: 0,
+        record: None,
+        progress: None,
     }
 }
 

@@ -130,6 +130,10 @@ pub fn decode(bytes: &[u8]) -> Result<&ArchivedCommand, String> {
         ArchivedCommand::MarkArchived(command) => command.marks.is_empty(),
         ArchivedCommand::MarkErased(command) => command.sessions.is_empty(),
         ArchivedCommand::MarkLives(command) => command.marks.is_empty(),
+        ArchivedCommand::MarkPacked(command) => command.marks.is_empty(),
+        ArchivedCommand::AddArchive(command) | ArchivedCommand::MarkEmptied(command) => {
+            command.lives.is_empty()
+        }
         _ => false,
     };
     if is_empty {

@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{Append, AppendBatch, Create, MarkArchived, MoveTenant, Patch, SetHidden};
 use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
+use crate::archived::{LivesInArchive, MarkPacked};
 use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
 use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::context::{ArchivedChange, Change, NumberedChange};
@@ -270,7 +271,7 @@ commands! { c, id;
     Restore(Box<Restore>) {
         format: 4, session: *c.session(), at: c.at, creates: c.makes_session(),
         needs_session: false, bytes: c.bytes(),
-        grows: c.part().map_or(0, |it| it.part.text_bytes() + it.extras.text_bytes()),
+        grows: c.text_bytes(),
         sound: c.check().is_ok(), shown: ("restore {id}"),
     }
     /// Creates a session.
@@ -279,6 +280,24 @@ commands! { c, id;
         creates: c.makes_session(), needs_session: false, bytes: c.chosen_bytes(),
         grows: c.text_bytes(), watched: c.is_announced().then_some(Created), sound: c.is_sound(),
         shown: ("{} {id}{}", c.verb(), c.fields.describe()),
+    }
+    /// Records how far sessions are archived in the layout `packed`.
+    MarkPacked(Box<MarkPacked>) {
+        format: 4, session: c.marks[0].session, needs_session: false,
+        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: !c.marks.is_empty(),
+        shown: ("mark {} sessions packed", c.marks.len()),
+    }
+    /// Records that a further archive gets a part of sessions.
+    AddArchive(Box<LivesInArchive>) {
+        format: 4, session: c.lives[0].0, needs_session: false,
+        bytes: list_bytes(&c.lives, |life| &life.0), sound: false,
+        shown: ("add archive {} to {} sessions", c.archive, c.lives.len()),
+    }
+    /// Records that one of several archives has nothing left of deleted sessions.
+    MarkEmptied(Box<LivesInArchive>) {
+        format: 4, session: c.lives[0].0, needs_session: false,
+        bytes: list_bytes(&c.lives, |life| &life.0), sound: false,
+        shown: ("mark {} sessions erased in archive {}", c.lives.len(), c.archive),
     }
 }
 

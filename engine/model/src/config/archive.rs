@@ -10,6 +10,7 @@ use super::database::Database;
 use super::s3_credentials::S3Credentials;
 use super::variables::*;
 use super::{Environment, Problem, Reader, parse};
+use crate::ids::ArchiveId;
 use crate::limits::EVENT_STORE_BYTES_DEFAULT;
 
 const FLUSH_INTERVAL_MS_DEFAULT: u64 = 5_000;
@@ -37,6 +38,11 @@ pub struct ArchiveSettings {
     pub adapter: Adapter,
     /// Why this adapter was chosen, as text for the log.
     pub reason: Box<str>,
+    /// The layout that the operator asks for. It is `V1` unless the archive is a directory or a
+    /// bucket.
+    pub layout: ArchiveLayout,
+    /// Earlier archives for which deletions do not wait.
+    pub lost: Vec<ArchiveId>,
     /// Milliseconds between two checks for events to archive.
     pub flush_interval_ms: u64,
     /// Milliseconds that an event may wait, so that others are archived together with it.
@@ -48,6 +54,14 @@ pub struct ArchiveSettings {
     pub disk_max_bytes: Option<u64>,
     /// Newest events of each session that are never evicted.
     pub kept_events: u64,
+}
+
+/// How a directory or a bucket stores sessions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ArchiveLayout {
+    #[default]
+    V1,
+    Packed,
 }
 
 /// Where archived events are stored.
@@ -125,6 +139,10 @@ impl Adapter {
             Adapter::Postgres(_) => "postgres",
         }
     }
+
+    fn has_layouts(&self) -> bool {
+        matches!(self, Adapter::Local { .. } | Adapter::S3(_))
+    }
 }
 
 /// Has no secrets, so it can be logged.
@@ -171,8 +189,11 @@ impl Reader<'_> {
         };
         let interval = [ARCHIVE_FLUSH_INTERVAL_MS, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS];
         let interval = interval.iter().find(|variable| self.get(variable).is_some());
+        let is_packed = self.word(&ARCHIVE_LAYOUT, "v1")? == "packed" && adapter.has_layouts();
         Ok(ArchiveSettings {
             adapter,
+            layout: if is_packed { ArchiveLayout::Packed } else { ArchiveLayout::V1 },
+            lost: self.lost_archives()?,
             reason: reason.into(),
             flush_interval_ms: match interval {
                 Some(variable) => self.milliseconds(variable, 1, FLUSH_INTERVAL_MS_MAX)?,
@@ -186,6 +207,17 @@ impl Reader<'_> {
             disk_max_bytes: self.size(&DISK_MAX_SIZE)?,
             kept_events: self.bounded(&FASTPACA_TAIL_KEEP, 1, u64::MAX)?.unwrap_or(0),
         })
+    }
+
+    fn lost_archives(&self) -> Result<Vec<ArchiveId>, Problem> {
+        let ids = self.get(&LOST_ARCHIVES).unwrap_or_default().split(',').map(str::trim);
+        let read = |id: &str| {
+            let is_id = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let number = u64::from_str_radix(id, 16).ok().filter(|_| is_id);
+            let kind = "archive id (16 hexadecimal digits)";
+            number.map(ArchiveId).ok_or_else(|| parse::invalid(kind, &LOST_ARCHIVES, id))
+        };
+        ids.filter(|id| !id.is_empty()).map(read).collect()
     }
 
     fn archive_choice(&self) -> Result<Choice, Problem> {
@@ -268,6 +300,9 @@ impl Reader<'_> {
         let mut warnings = of("local", &[ARCHIVE_DIR]);
         warnings.extend(of("s3", S3_VARIABLES));
         warnings.extend(of("postgres", POSTGRES_VARIABLES));
+        if matches!(adapter, Adapter::Postgres(_)) {
+            warnings.extend(of("local", &[ARCHIVE_LAYOUT]));
+        }
         if let Adapter::S3(s3) = adapter
             && !matches!(s3.credentials, S3Credentials::Keys(_))
         {

@@ -255,12 +255,16 @@ settings! {
         "Where committed events are copied to: a directory, a bucket or a database.";
     ARCHIVE_DIR "STARCITE_ARCHIVE_DIR" "archive-dir" Text, "required for the `local` archive"
         "Directory of the archive `local`; the nodes of a cluster must share it.";
+    ARCHIVE_LAYOUT "STARCITE_ARCHIVE_LAYOUT" "archive-layout" Word(&["v1", "packed"]), "`v1`"
+        "Layout of a directory or a bucket. `packed` needs fewer requests and bytes; an existing archive continues in it once all nodes are upgraded.";
+    LOST_ARCHIVES "STARCITE_LOST_ARCHIVES" "" Text, "none"
+        "Comma-separated ids of earlier archives that no longer exist. Receipts of deletions do not wait for them.";
     ARCHIVE_FLUSH_INTERVAL_MS "STARCITE_ARCHIVE_FLUSH_INTERVAL_MS" "archive-flush-interval-ms" Integer, "`5000`"
         "Milliseconds between two checks for events to archive.";
     ARCHIVE_LINGER_MS "STARCITE_ARCHIVE_LINGER_MS" "archive-linger-ms" IntegerOrZero, "`0`"
         "Milliseconds that an event may wait to be archived in a batch; a longer wait needs fewer requests.";
     DISK_MAX_SIZE "STARCITE_DISK_MAX_SIZE" "disk-max-size" Size, "80 % of its file system"
-        "Size of the data directory above which archived events are evicted, the oldest first.";
+        "Size of the data directory above which archived events are evicted.";
     ARCHIVE_READ_CACHE_MAX_SIZE "STARCITE_ARCHIVE_READ_CACHE_MAX_SIZE" "" Size, "512 MB, but at most a quarter of `STARCITE_EVENT_STORE_MAX_SIZE`"
         "Size of the read cache, which holds events that were read from the archive.";
     ARCHIVE_READ_CACHE_RECLAIM_FRACTION "STARCITE_ARCHIVE_READ_CACHE_RECLAIM_FRACTION" "" Fraction, "`0.25`"
@@ -340,7 +344,7 @@ settings! {
     FASTPACA_STREAM_MAX_CONNECTIONS "FASTPACA_STREAM_MAX_CONNECTIONS" "" Integer, "`512`"
         "WebSockets of contexts and conversations that a node serves at once; the excess gets status 429. `STARCITE_MAX_CONNECTIONS` bounds all connections.";
     FASTPACA_TAIL_KEEP "FASTPACA_TAIL_KEEP" "" Integer, "none"
-        "Newest events of each session that stay on the nodes' disks when older events are evicted; up to 255 events always stay.";
+        "Newest events of each session that stay on the nodes' disks when older events are evicted, however long the session is idle.";
 }
 
 other_names! {

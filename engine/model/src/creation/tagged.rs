@@ -18,18 +18,20 @@ pub enum Field {
     ForkedFrom(Box<ForkOrigin>),
     Stream(Box<StreamSettings>),
     Epochs(Vec<ImportedDedupe>),
+    Generation(Box<u64>),
 }
 
 const _: () = assert!(size_of::<ArchivedField>() == 9, "a new field is boxed: the layout stays");
 
 fn list(fields: OptionalFields) -> Vec<Field> {
-    let OptionalFields { closed, expiry, forked_from, stream, epochs } = fields;
+    let OptionalFields { closed, expiry, forked_from, stream, epochs, generation } = fields;
     let fields = [
         closed.then_some(Field::Closed),
         expiry.map(Box::new).map(Field::Expiry),
         forked_from.map(Box::new).map(Field::ForkedFrom),
         stream.map(Box::new).map(Field::Stream),
         (!epochs.is_empty()).then_some(Field::Epochs(epochs)),
+        (generation != 0).then(|| Field::Generation(Box::new(generation))),
     ];
     fields.into_iter().flatten().collect()
 }
@@ -73,6 +75,7 @@ where
                 Field::ForkedFrom(origin) => fields.forked_from = Some(*origin),
                 Field::Stream(stream) => fields.stream = Some(*stream),
                 Field::Epochs(epochs) => fields.epochs = epochs,
+                Field::Generation(generation) => fields.generation = *generation,
             }
         }
         Ok(fields)

@@ -18,15 +18,23 @@ use crate::life::Life;
 pub struct NumberedLife {
     pub life: Life,
     pub number: u64,
+    /// Tells the two apart in an archive, where numbers of other clusters mean nothing. It is 0
+    /// unless the session was imported over a deletion. Exports and restores keep it.
+    pub generation: u64,
 }
 
 impl NumberedLife {
     pub fn new(session: SessionId, created_at: Micros, number: u64) -> NumberedLife {
-        NumberedLife { life: Life { session, created_at }, number }
+        NumberedLife { life: Life { session, created_at }, number, generation: 0 }
     }
 
     pub fn of(row: &SessionRow, number: u64) -> NumberedLife {
-        NumberedLife { life: row.life(), number }
+        NumberedLife { life: row.life(), number, generation: 0 }
+    }
+
+    #[must_use]
+    pub fn with_generation(self, generation: u64) -> NumberedLife {
+        NumberedLife { generation, ..self }
     }
 
     pub fn session(&self) -> &SessionId {

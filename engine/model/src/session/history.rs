@@ -4,6 +4,7 @@
 mod restore;
 mod run_event;
 
+use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -21,7 +22,7 @@ pub use restore::{ArchivedRestore, CutRun, Restore, RestoreStep, RestoredPart};
 pub use run_event::RunEvent;
 
 /// Largest accepted value of a seq, a version or a counter. It leaves room to count on.
-const NUMBER_MAX: u64 = u64::MAX / 4;
+pub const NUMBER_MAX: u64 = u64::MAX / 4;
 
 /// A part of an imported session. The first part creates the session, and the last one opens it for
 /// appends. Until then a part may be sent again.
@@ -73,6 +74,10 @@ pub struct OptionalFields {
     pub stream: Option<StreamSettings>,
     /// The epochs of producers that have one, in the place of their counters.
     pub epochs: Vec<ImportedDedupe>,
+    /// See [`NumberedLife`](crate::ending::NumberedLife). It counts only in the command that
+    /// creates the session.
+    #[rkyv(with = Skip)]
+    pub generation: u64,
 }
 
 impl ImportWith {
@@ -141,7 +146,7 @@ pub struct ImportedContext {
 }
 
 /// The complete state of a context or a conversation beside its log, at one moment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ContextState {
     pub kind: Kind,
     /// The state without its window.
@@ -221,16 +226,7 @@ impl Import {
     /// # Errors
     /// Which part is invalid.
     pub fn check(&self) -> Result<(), String> {
-        let id = self.session.as_str();
-        ensure(
-            !id.is_empty() && !is_reserved(id) && !is_keeper(id),
-            "its id cannot be a session's",
-        )?;
-        ensure((1..NUMBER_MAX).contains(&self.first), "seqs begin at 1")?;
-        for (seq, event) in (self.first..).zip(&self.events) {
-            let is_it = event.starts_with(&format!("{{\"seq\":{seq},")) && is_json(event);
-            ensure(is_it, format_args!("event {seq} is no JSON object that begins with its seq"))?;
-        }
+        check_events(&self.session, self.first, &self.events)?;
         for known in self.producers.iter().chain(&self.keys).chain(&self.batches) {
             let is_there = (1..self.next()).contains(&known.seq) && known.counter < NUMBER_MAX;
             ensure(is_there, format_args!("`{}` names an event that is not there", known.name))?;
@@ -309,6 +305,17 @@ pub fn is_same_event(one: &str, other: &str) -> bool {
         }
     };
     one == other || meaning(one).is_some_and(|own| Some(own) == meaning(other))
+}
+
+fn check_events(session: &SessionId, first: u64, events: &[Box<str>]) -> Result<(), String> {
+    let id = session.as_str();
+    ensure(!id.is_empty() && !is_reserved(id) && !is_keeper(id), "its id cannot be a session's")?;
+    ensure((1..NUMBER_MAX).contains(&first), "seqs begin at 1")?;
+    for (seq, event) in (first..).zip(events) {
+        let is_it = event.starts_with(&format!("{{\"seq\":{seq},")) && is_json(event);
+        ensure(is_it, format_args!("event {seq} is no JSON object that begins with its seq"))?;
+    }
+    Ok(())
 }
 
 fn ensure(is_so: bool, what: impl ToString) -> Result<(), String> {

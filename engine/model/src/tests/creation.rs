@@ -28,6 +28,7 @@ fn all_fields() -> OptionalFields {
         forked_from: Some(origin()),
         stream: Some(StreamSettings { content_type: "a/b".into(), fork: None }),
         epochs: vec![ImportedDedupe { name: "p".into(), counter: 5, seq: 6, fingerprint: [7; 16] }],
+        generation: 0,
     }
 }
 

@@ -2,14 +2,16 @@
 //! lacks, and orders to free disk space.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use model::api::{GroupRow, GroupsPage, List, Reply, Unarchived, UnarchivedPage};
+use model::archived::{PackedMark, mark_packed};
 use model::ask::Query;
 use model::ending::{LifeMark, mark_archived};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, ShardId};
-use model::limits::GROUPS_PAGE_MAX;
+use model::limits::{ARCHIVE_SESSIONS_PER_SCAN, GROUPS_PAGE_MAX};
 use runtime::rt;
 use shard::effect::EvictionOrder;
 use shard::route::{TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS};
@@ -135,8 +137,17 @@ impl Gateway {
 
     /// Sessions with events that the archive lacks, from the groups that this core's shards lead.
     pub async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage {
+        self.unarchived_of(self.hub().own_shards().collect(), ask).await
+    }
+
+    /// The same for all shards of the node. The limit applies to each shard.
+    pub async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
+        self.unarchived_of((0..self.hub().placement.shards()).map(ShardId).collect(), ask).await
+    }
+
+    async fn unarchived_of(&self, shards: Vec<ShardId>, ask: Unarchived) -> UnarchivedPage {
         let mut all = UnarchivedPage::default();
-        for shard in self.hub().own_shards() {
+        for shard in shards {
             // A shard that has ended or is overloaded is asked again next time.
             if let Reply::Unarchived(page) = self.hub().start(shard, Query::Unarchived(ask)).await {
                 all.sessions += page.sessions;
@@ -161,6 +172,33 @@ impl Gateway {
             all &= matches!(reply, Reply::Session(_));
         }
         all
+    }
+
+    /// Records how far sessions are archived in the layout `packed`, at the leaders of all their
+    /// groups at the same time. Returns `false` if some marks must be retried later. Marks of
+    /// sessions that no longer exist count as recorded.
+    pub async fn mark_packed(&self, archive: ArchiveId, marks: Vec<PackedMark>) -> bool {
+        let mut by_group: BTreeMap<GroupId, Vec<PackedMark>> = BTreeMap::new();
+        for mark in marks {
+            let group = self.hub().group_of(self.hub().placement.hash_slot(mark.session.as_str()));
+            by_group.entry(group).or_default().push(mark);
+        }
+        let parts = by_group.values().flat_map(|it| it.chunks(ARCHIVE_SESSIONS_PER_SCAN as usize));
+        let call = |marks: &[PackedMark]| Box::pin(self.call(mark_packed(archive, marks.to_vec())));
+        let mut calls: Vec<_> = parts.map(call).collect();
+        let mut all = true;
+        std::future::poll_fn(|cx| {
+            calls.retain_mut(|call| {
+                let Poll::Ready(reply) = call.as_mut().poll(cx) else { return true };
+                all &= match reply {
+                    Reply::Refused(refusal) => refusal.code == Code::SessionNotFound,
+                    reply => matches!(reply, Reply::Session(_)),
+                };
+                false
+            });
+            if calls.is_empty() { Poll::Ready(all) } else { Poll::Pending }
+        })
+        .await
     }
 
     /// Divides an order to free disk space among the shards of this core.

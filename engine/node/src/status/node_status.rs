@@ -16,7 +16,7 @@ use model::intent::Intent;
 use model::metric::Metric;
 use shard::NodeId;
 use shard::cluster::{Cluster, tag};
-use shard::effect::{Gauges, Lack};
+use shard::effect::{ChunkBytes, Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
 use shard::operator_targets::OperatorTargets;
 
@@ -99,6 +99,8 @@ pub struct ShardStatus {
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
+    /// Why events stay in chunks, as of the last order to evict.
+    pub chunk_bytes: ChunkBytes,
     /// Whether the shard has recently refused a session for lack of memory, and has no more room
     /// now.
     pub refuses_sessions: bool,

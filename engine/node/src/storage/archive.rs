@@ -110,7 +110,7 @@ impl ArchiveClient {
         let number = ask.number;
         let Some((archive, back)) = &self.way else {
             // Without an archiver nothing is written, and nothing can be deleted.
-            let is_done = ask.archive.is_none();
+            let is_done = ask.what.archive().is_none();
             return Some(Completion::ArchiveForgot { number, is_done });
         };
         let back = back.clone();

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::Event;
+use model::archived::Point;
 use model::ending::NumberedLife;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::Seq;
 use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
 use model::packed::{Block, Decompressor};
 
@@ -14,7 +15,7 @@ use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
 use crate::files::chunk::{Damage, read_block};
 use crate::files::kept_blocks::KeptBlocks;
 use crate::state::forks::Source;
-use crate::state::session::{Extent, Session};
+use crate::state::session::Extent;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -34,11 +35,9 @@ pub(crate) enum Purpose {
 #[derive(Debug, Clone)]
 pub(crate) struct PendingRead {
     pub(crate) purpose: Purpose,
-    pub(crate) session: SessionId,
-    /// The life of its id.
-    pub(crate) life: u64,
-    /// An archive knows a life by this time.
-    pub(crate) created_at: Micros,
+    pub(crate) life: NumberedLife,
+    /// See [`ArchiveRead::stored`].
+    pub(crate) stored: Option<Point>,
     pub(crate) extent: Extent,
     /// The reader has all events up to here.
     pub(crate) cursor: Seq,
@@ -98,7 +97,8 @@ impl Reads {
             self.ops.push(DiskOp::ArchiveRead(ArchiveRead {
                 read,
                 archive: pending.extent.archive().expect("it waited with those of archives"),
-                life: NumberedLife::new(pending.session.clone(), pending.created_at, pending.life),
+                life: pending.life.clone(),
+                stored: pending.stored,
                 first: pending.cursor.next(),
                 last: pending.last,
             }));
@@ -131,7 +131,8 @@ impl Reads {
                 usize::try_from(pending.extent.offset % BLOCK_BYTES as u64).expect("a block");
             let end = skip + pending.extent.bytes as usize;
             let bytes = buffer.as_slice().get(skip..end).ok_or("block is cut short")?;
-            let mut block = read_block(bytes, shard, pending.session.as_str(), pending.extent)?;
+            let mut block =
+                read_block(bytes, shard, pending.life.session().as_str(), pending.extent)?;
             if !matches!(pending.purpose, Purpose::Blocks(..)) {
                 block = block.checked(&mut self.decompressor)?;
             }
@@ -167,8 +168,8 @@ impl Source<'_> {
     /// The read of the block behind a cursor; `None` if no block has the next event.
     pub(crate) fn read(&self, purpose: Purpose, cursor: Seq) -> Option<PendingRead> {
         let (extent, last) = self.session.block_of(cursor.next())?;
-        let (session, last) = (self.id.clone(), last.min(self.last));
-        let Session { life, created_at, .. } = *self.session;
-        Some(PendingRead { purpose, session, life, created_at, extent, cursor, last })
+        let (life, last) = (self.session.numbered_life(self.id.clone()), last.min(self.last));
+        let stored = extent.archive().and_then(|archive| self.session.stored_in(archive));
+        Some(PendingRead { purpose, life, stored, extent, cursor, last })
     }
 }

@@ -5,6 +5,7 @@ mod deadlines;
 mod growth;
 pub(crate) mod held;
 pub(crate) mod id_reuse;
+mod imports;
 pub(crate) mod keeper_copies;
 pub(crate) mod proposals;
 pub(crate) mod requests;

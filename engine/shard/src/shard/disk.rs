@@ -1,5 +1,6 @@
 //! The work of a shard on its disk: log, flushes, eviction and erasure.
 
+pub(crate) mod archive_erasure;
 mod completions;
 pub(crate) mod erasure;
 pub(crate) mod eviction;

@@ -7,20 +7,18 @@ use std::collections::BTreeSet;
 use model::api::Event;
 use model::command::Decoder;
 use model::ending::Deletion;
-use model::expiry::Expiry;
 use model::fork::is_keeper;
-use model::history::{Import, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields};
+use model::history::{Import, OptionalFields};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::run::RunId;
 use raft::Content;
 
 use crate::start::opening::Opening;
-use crate::state::context::Context;
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
 use crate::state::machine::{Machine, Place};
-use crate::state::session::{DedupeTable, Extent, Session};
+use crate::state::session::{Extent, Session};
 
 /// The sessions of some groups, as of the end of the log.
 #[derive(Debug)]
@@ -148,58 +146,16 @@ impl<'a> StoredSession<'a> {
 
     /// Everything but its events, as one part that follows them.
     pub fn state(&self) -> Import {
-        let session = self.session;
-        let context = session.context();
-        let row = session.row(self.id.as_str());
-        let made = ImportedSession {
-            title: row.title,
-            metadata: row.metadata,
-            creator: row.creator,
-            created_at: session.created_at.0,
-            updated_at: session.updated_at.0,
-            version: session.version,
-            hidden: session.hidden,
-            context: context.map(Context::exported),
-        };
-        let window = context.map(|context| context.window.export());
-        let window = window.filter(|entries| !entries.is_empty());
-        let batches = session.extras.as_ref().map(|extras| remembered(&extras.batches));
-        Import {
-            session: self.id.clone(),
-            kind: session.kind(),
-            made: Some(Box::new(made)),
-            first: session.last_seq.next().0,
-            events: Vec::new(),
-            last_at: session.last_at.0,
-            producers: remembered(&session.producers),
-            keys: remembered(&session.keys),
-            batches: batches.unwrap_or_default(),
-            window: window.map(|entries| ImportedWindow { place: 0, entries }),
-            is_last: !session.is_importing(),
-        }
+        self.session.exported(self.id)
     }
 
     /// Fields that few sessions need. A session whose time was over has that time.
     pub fn extras(&self) -> OptionalFields {
-        let extras = self.session.extras.as_ref();
-        let rule = extras.and_then(|extras| Some(extras.expiry.as_ref()?.rule));
-        let ended = self.session.expires_at().filter(|_| self.session.is_expired());
-        OptionalFields {
-            closed: self.session.closed,
-            expiry: ended.map(Expiry::At).or(rule),
-            forked_from: extras.and_then(|extras| extras.forked_from.clone()),
-            stream: self.session.stream_settings().cloned(),
-            epochs: extras.map(|extras| remembered(&extras.epochs)).unwrap_or_default(),
-        }
+        self.session.optional_fields()
     }
-}
 
-fn remembered(table: &DedupeTable) -> Vec<ImportedDedupe> {
-    let known = table.iter().map(|(name, entry)| ImportedDedupe {
-        name: name.into(),
-        counter: entry.counter,
-        seq: entry.seq.0,
-        fingerprint: entry.fingerprint,
-    });
-    known.collect()
+    /// Its [record](crate::record), if it has one.
+    pub fn record(&self) -> Option<Box<[u8]>> {
+        self.session.record(self.id.as_str())
+    }
 }

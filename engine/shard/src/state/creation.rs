@@ -23,7 +23,8 @@ impl Machine {
             (Start::Part(part, at), _) => (at, self.copy_part(group, &part, &new.fields)),
         };
         let Applied::Session(slot) = outcome else { return outcome };
-        let OptionalFields { closed, expiry, forked_from, stream, epochs } = new.fields;
+        let OptionalFields { closed, expiry, forked_from, stream, epochs, generation: _ } =
+            new.fields;
         let id = self.sessions.id(slot).clone();
         let session = self.change(id.as_str(), slot);
         session.closed = closed;
@@ -62,6 +63,6 @@ impl Machine {
         if origin.is_some_and(|origin| origin != (None, None) && origin != wanted) {
             return Code::SessionExists.into();
         }
-        self.import(group, part)
+        self.import(group, part, fields.generation)
     }
 }

@@ -7,7 +7,7 @@ use raft::{Index, Term};
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Put, Take, put_frame};
 use crate::state::divisions::{Lineage, doublings};
-use crate::state::ending::deletions::{self, Record};
+use crate::state::ending::deletions::{self, InArchive, Record};
 use crate::state::extras::{put_sections, take_sections};
 use crate::state::session::{DedupeEntry, DedupeTable, Extent, Session};
 
@@ -104,7 +104,12 @@ pub(crate) fn put_deletion(out: &mut Vec<u8>, key: &deletions::Key, record: &Rec
         out.put_u64(record.created_at.0);
         out.put_u64(record.deleted_at.0);
         put_optional(out, record.erased_at.map(|at| at.0));
-        put_optional(out, record.archive.map(|archive| archive.0));
+        put_optional(out, record.archives.first().map(|archive| archive.0));
+        // Earlier releases do not read beyond the first archive.
+        if record.generation != 0 || 1 < record.archives.len() {
+            out.put_u64(record.generation);
+            record.archives.iter().skip(1).for_each(|archive| out.put_u64(archive.0));
+        }
     });
 }
 
@@ -217,14 +222,17 @@ fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
 
 fn take_deletion(take: &mut Take<'_>) -> Option<Frame> {
     let key = (GroupId(take.u32()?), SessionId::new(take.str()?)?, take.u64()?);
-    let record = Record {
+    let mut record = Record {
         index: Index(take.u64()?),
         creator: if take_flag(take)? { Some(Box::new(take_principal(take)?)) } else { None },
         created_at: Micros(take.u64()?),
         deleted_at: Micros(take.u64()?),
         erased_at: take_optional(take)?.map(Micros),
-        archive: take_optional(take)?.map(ArchiveId),
+        archives: take_optional(take)?.map(ArchiveId).into_iter().collect(),
+        generation: take.u64().unwrap_or(0),
+        in_archive: InArchive::default(),
     };
+    record.archives.extend(std::iter::from_fn(|| take.u64().map(ArchiveId)));
     Some(Frame::Deletion(key, record))
 }
 

@@ -8,20 +8,18 @@ pub(crate) mod unerased;
 
 use std::collections::BTreeMap;
 
+use model::archived::LivesInArchive;
 use model::command::Principal;
-use model::ending::{
-    ArchivedClose, ArchivedDelete, ArchivedMarkErased, ArchivedMarkLives, Deletion,
-};
+use model::ending::{ArchivedClose, ArchivedDelete, ArchivedMarkErased, Deletion};
 use model::error::Code;
-use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::ids::{GroupId, Micros, SessionId};
 use model::run::RunId;
 use raft::Index;
 
 use crate::state::context::Context;
-use crate::state::ending::deletions::{Key, Record};
+use crate::state::ending::deletions::{InArchive, Key, Record};
 use crate::state::forks::Role;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Extent, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::Slot;
 
@@ -112,7 +110,9 @@ impl Machine {
             created_at: session.created_at,
             deleted_at,
             erased_at: None,
-            archive: archive_of(session),
+            archives: session.archives(),
+            generation: session.generation(),
+            in_archive: InArchive::default(),
         };
         self.remove(key.1.as_str());
         let deletion = deletion(&key, &record);
@@ -188,6 +188,16 @@ impl Machine {
         Applied::Noted
     }
 
+    /// Has deletions no longer wait for one of their archives.
+    pub(crate) fn mark_emptied(&mut self, group: GroupId, command: LivesInArchive) -> Applied {
+        for (session, life) in command.lives {
+            if let Some(record) = self.deletions.get_mut(&(group, session, life)) {
+                record.archives.retain(|archive| *archive != command.archive);
+            }
+        }
+        Applied::Noted
+    }
+
     /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If
     /// not, it belongs to a group that was divided from the snapshot's.
     pub(crate) fn remove_missing(&mut self, id: &SessionId) -> (Slot, bool) {
@@ -222,21 +232,6 @@ impl Machine {
             self.deletions.add(key, record);
         }
     }
-
-    pub(crate) fn mark_lives(&mut self, group: GroupId, command: &ArchivedMarkLives) -> Applied {
-        let archive = command.archive.to_native();
-        let mut last = None;
-        for mark in command.marks.iter() {
-            let id = mark.session.as_str();
-            let Some(slot) = self.sessions.find(id) else { continue };
-            let session = self.sessions.get(slot);
-            if (session.group, session.life) == (group, mark.life.to_native()) {
-                self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
-                last = Some(slot);
-            }
-        }
-        last.map_or_else(|| Code::SessionNotFound.into(), Applied::Session)
-    }
 }
 
 /// A deletion's receipt. What it waits for is known to the leader alone.
@@ -249,12 +244,4 @@ pub(crate) fn deletion((_, session, _): &Key, record: &Record) -> Deletion {
         erased_at: record.erased_at,
         waiting_for: Vec::new(),
     }
-}
-
-/// The archive that has some of a session, as far as this replica knows.
-pub(crate) fn archive_of(session: &Session) -> Option<ArchiveId> {
-    let marked = session.extras.as_ref().and_then(|extras| extras.archive).map(ArchiveId);
-    // A snapshot names archive 0 for events that were deleted before they could be fetched.
-    let mut archives = session.extents.iter().filter_map(Extent::archive);
-    marked.or_else(|| archives.find(|archive| archive.0 != 0))
 }

@@ -5,9 +5,10 @@
 //!  section:  tag u16 | length u32 | bytes
 //! ```
 
+use model::archived::{PackedProgress, Point};
 use model::expiry::Expiry;
 use model::fork::ForkOrigin;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::limits::PRODUCERS_PER_SESSION;
 use model::run::{RunId, RunStatus};
 use model::stream::{StreamFork, StreamSettings, Turn};
@@ -26,6 +27,14 @@ use crate::state::session::{DedupeTable, Session};
 pub struct Extras {
     /// The archive that `archived_seq` refers to.
     pub archive: Option<u64>,
+    /// The marks of the layout `packed` in that archive.
+    pub progress: Option<PackedProgress>,
+    /// Whether the session was restored from that archive, and its row has not changed since.
+    pub(crate) is_row_archived: bool,
+    /// All archives that may have a part of the session, once there are several.
+    pub(crate) archives: Box<[ArchiveId]>,
+    /// See [`model::ending::NumberedLife::generation`].
+    pub generation: u64,
     /// The latest batch of each producer: its last `producer_seq`, its first seq and its digest.
     pub batches: DedupeTable,
     /// Whether the session's history is still being imported. Until it is complete, the session
@@ -62,6 +71,10 @@ enum Tag {
     Epochs = 11,
     Stream = 12,
     Sharing = 13,
+    Generation = 14,
+    Progress = 15,
+    RowArchived = 16,
+    Archives = 17,
 }
 
 impl Default for Extras {
@@ -70,6 +83,10 @@ impl Default for Extras {
             (DedupeTable::new(PRODUCERS_PER_SESSION), DedupeTable::new(PRODUCERS_PER_SESSION));
         Extras {
             archive: None,
+            progress: None,
+            is_row_archived: false,
+            archives: Box::default(),
+            generation: 0,
             batches,
             importing: false,
             context: None,
@@ -134,6 +151,23 @@ pub(crate) fn put_sections(out: &mut Vec<u8>, session: &Session) {
     if let Some(sharing) = &extras.sharing {
         section(Tag::Sharing, &|out| put_sharing(out, sharing));
     }
+    if extras.generation != 0 {
+        section(Tag::Generation, &|out| out.put_u64(extras.generation));
+    }
+    if let Some(PackedProgress { packed, stored }) = extras.progress {
+        let numbers = [packed.seq.0, packed.digest, stored.seq.0, stored.digest];
+        section(Tag::Progress, &|out| numbers.iter().for_each(|number| out.put_u64(*number)));
+    }
+    if extras.is_row_archived {
+        section(Tag::RowArchived, &|_| {});
+    }
+    if !extras.archives.is_empty() {
+        section(Tag::Archives, &|out| extras.archives.iter().for_each(|it| out.put_u64(it.0)));
+    }
+}
+
+fn take_point(take: &mut Take<'_>) -> Option<Point> {
+    Some(Point { seq: Seq(take.u64()?), digest: take.u64()? })
 }
 
 fn put_sharing(out: &mut Vec<u8>, sharing: &Sharing) {
@@ -326,6 +360,18 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
             }
             tag if tag == Tag::Stream as u16 => {
                 session.extras_mut().stream = Some(Box::new(take_stream(&mut bytes)?));
+            }
+            tag if tag == Tag::Generation as u16 => {
+                session.extras_mut().generation = bytes.u64()?;
+            }
+            tag if tag == Tag::Progress as u16 => {
+                let (packed, stored) = (take_point(&mut bytes)?, take_point(&mut bytes)?);
+                session.extras_mut().progress = Some(PackedProgress { packed, stored });
+            }
+            tag if tag == Tag::RowArchived as u16 => session.extras_mut().is_row_archived = true,
+            tag if tag == Tag::Archives as u16 => {
+                let archives = std::iter::from_fn(|| bytes.u64().map(ArchiveId));
+                session.extras_mut().archives = archives.collect();
             }
             _ => return None,
         }

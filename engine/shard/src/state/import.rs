@@ -1,9 +1,9 @@
-//! Imports sessions with their history, records how far sessions are archived, and moves sessions
-//! to another tenant.
+//! Imports sessions with their history, and moves sessions to another tenant.
 
+mod attach;
 mod restore;
 
-use model::command::{ArchivedMarkArchived, ArchivedMoveTenant};
+use model::command::ArchivedMoveTenant;
 use model::error::Code;
 use model::history::{Import, ImportedDedupe};
 use model::ids::{GroupId, Micros, Seq, SessionId};
@@ -11,17 +11,17 @@ use model::ids::{GroupId, Micros, Seq, SessionId};
 use crate::state::context::Context;
 use crate::state::machine::{Applied, Machine, later};
 use crate::state::session::{DedupeEntry, DedupeTable, Session};
-use crate::state::sessions::Slot;
 
 impl Machine {
     /// Creates a session with its first events, or appends the next ones. The HTTP layer has
-    /// checked the command's content.
-    pub(crate) fn import(&mut self, group: GroupId, part: &Import) -> Applied {
+    /// checked the command's content. `generation` is that of a new session.
+    pub(crate) fn import(&mut self, group: GroupId, part: &Import, generation: u64) -> Applied {
         let id = part.session.as_str();
         let slot = match (self.sessions.find(id), &part.made) {
             (None, Some(made)) if part.first == 1 => {
                 let mut session = Session::new(group, Micros(made.created_at));
                 session.extras_mut().importing = true;
+                session.extras_mut().generation = generation;
                 session.captured = self.capture.number();
                 self.insert_new(part.session.clone(), session)
             }
@@ -81,41 +81,6 @@ impl Machine {
             let session = self.sessions.get(slot);
             !session.is_importing() && !session.has_ended()
         })
-    }
-
-    /// Advances how far sessions are archived. Within one archive this never goes back; another
-    /// archive begins anew.
-    pub(crate) fn mark_archived(
-        &mut self,
-        group: GroupId,
-        command: &ArchivedMarkArchived,
-    ) -> Applied {
-        let archive = command.archive.to_native();
-        let mut last = None;
-        for mark in command.marks.iter() {
-            let id = mark.session.as_str();
-            let Some(slot) = self.sessions.find(id) else { continue };
-            let session = self.sessions.get(slot);
-            // These marks are older than the second life of any id.
-            if (session.group, session.life) == (group, 0) {
-                self.mark_slot(id, slot, archive, Seq(mark.seq.to_native()));
-                last = Some(slot);
-            }
-        }
-        last.map_or_else(|| Code::SessionNotFound.into(), Applied::Session)
-    }
-
-    /// Advances how far a session is archived.
-    pub(crate) fn mark_slot(&mut self, id: &str, slot: Slot, archive: u64, seq: Seq) {
-        let session = self.sessions.get(slot);
-        let seq = seq.min(session.last_seq);
-        let known = session.extras.as_ref().and_then(|extras| extras.archive);
-        if known != Some(archive) || session.archived_seq < seq {
-            let session = self.change(id, slot);
-            session.archived_seq = seq;
-            session.extras_mut().archive = Some(archive);
-        }
-        self.note_marked(slot);
     }
 
     pub(crate) fn move_tenant(&mut self, command: &ArchivedMoveTenant) -> Applied {

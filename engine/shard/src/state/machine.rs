@@ -170,7 +170,13 @@ impl Machine {
         if divisions.most() == 0
             || matches!(
                 command,
-                C::MarkArchived(_) | C::MarkLives(_) | C::MarkErased(_) | C::Divide(_)
+                C::MarkArchived(_)
+                    | C::MarkLives(_)
+                    | C::MarkPacked(_)
+                    | C::AddArchive(_)
+                    | C::MarkEmptied(_)
+                    | C::MarkErased(_)
+                    | C::Divide(_)
             )
         {
             return None;
@@ -222,13 +228,16 @@ impl Machine {
             }
             C::AppendBatch(batch) => self.append_batch(batch, ProducerScope::default()),
             C::MarkArchived(marks) => self.mark_archived(group, marks),
-            C::Import(part) => self.import(group, &owned(&**part)),
+            C::Import(part) => self.import(group, &owned(&**part), 0),
             C::MoveTenant(to) => self.move_tenant(to),
             C::Close(close) => self.close(close),
             C::AppendWith(append) => self.append_with(append),
             C::Delete(delete) => self.delete(group, at.index, delete),
             C::MarkErased(erased) => self.mark_erased(group, erased),
             C::MarkLives(marks) => self.mark_lives(group, marks),
+            C::MarkPacked(marks) => self.mark_packed(group, &owned(&**marks)),
+            C::AddArchive(lives) => self.add_archive(group, &owned(&**lives)),
+            C::MarkEmptied(lives) => self.mark_emptied(group, owned(&**lives)),
             C::ChangeRun(change) => self.change_run(&owned(&**change)),
             C::PatchExpiry(change) => self.patch_expiry(&change.patch, change.expiry.as_ref()),
             C::Restore(restore) => self.restore(group, owned(&**restore)),

@@ -14,8 +14,7 @@ use model::fence::{Creators, Fence};
 use model::fork::ForkOrigin;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{
-    ARCHIVE_OBJECT_EVENTS, IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION,
-    REMEMBERED_BYTES_PER_SESSION,
+    IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
 };
 use model::run::RunId;
 
@@ -470,24 +469,6 @@ impl Session {
             return None;
         };
         Some(Gap { reason, from: cursor, next, archived_seq: self.archived_seq, earliest })
-    }
-
-    /// The `seq` up to which this archive has all events. The progress of another archive does not
-    /// count.
-    pub(crate) fn archived_in(&self, archive: ArchiveId) -> Seq {
-        let marked = self.extras.as_ref().and_then(|extras| extras.archive);
-        if marked == Some(archive.0) { self.archived_seq } else { Seq(0) }
-    }
-
-    /// Whether the archive was ever reported to have any of its events.
-    pub(crate) fn is_marked_in(&self, archive: ArchiveId) -> bool {
-        self.extras.as_ref().is_some_and(|extras| extras.archive == Some(archive.0))
-    }
-
-    /// The last event that may leave the disk since the archive has it. The archive's newest object
-    /// is still being extended, from the events on disk.
-    pub(crate) fn evictable(&self, archive: ArchiveId) -> Seq {
-        Seq(self.archived_in(archive).0 / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)
     }
 
     /// The last event that is held only by an archive other than this one.

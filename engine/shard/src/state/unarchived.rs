@@ -7,7 +7,7 @@ use std::ops::{Bound, ControlFlow};
 use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::intent::INTENT_SESSION;
-use model::limits::ARCHIVE_OBJECT_EVENTS;
+use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 
 use crate::state::context::Context;
 use crate::state::forks::Role;
@@ -90,7 +90,7 @@ const LOOKS_AFTER_MARK: u64 = 3;
 const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
 /// Rows without new events get this share of a page, as a divisor.
 const SHARE_OF_ROWS: usize = 4;
-/// Bytes of titles, metadata and contexts in one page; the last one may exceed it.
+/// Bytes of rows, records and contexts in one page; the last one may exceed it.
 const BYTES_PER_LOOK: u64 = 4 * 1024 * 1024;
 /// Sessions that one request skips, since their ids are still being erased or they are on the page
 /// already.
@@ -115,6 +115,9 @@ impl Machine {
     /// Records a change of a session's row that does not affect how lists find it, or a new
     /// session.
     pub(crate) fn note_row_to_archive(&mut self, id: &str, slot: Slot) {
+        if self.sessions.get(slot).is_row_archived() {
+            self.change(id, slot).extras_mut().is_row_archived = false;
+        }
         if let Some(archiving) = self.archiving.as_mut().filter(|_| id != INTENT_SESSION) {
             archiving.note_row(slot, self.sessions.get(slot));
         }
@@ -180,6 +183,7 @@ impl Machine {
     pub(crate) fn unarchived(
         &mut self,
         ask: Unarchived,
+        has_records: bool,
         led: impl Fn(GroupId) -> bool,
     ) -> UnarchivedPage {
         let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
@@ -202,14 +206,13 @@ impl Machine {
         let (limit, mut bytes) = (ask.limit as usize, 0);
         let mut is_next = |group: GroupId, slot: Slot| {
             // The archive must be empty of an earlier session before it gets one of the same id.
-            let is_free = !deletions.is_pending(group, sessions.id(slot));
+            let is_free = !deletions.occupies(group, sessions.id(slot), ask.archive);
             if is_free {
                 let session = sessions.get(slot);
-                let context =
-                    session.context().filter(|_| backlogs[&group].rows.contains_key(&slot));
-                let title = session.title.as_ref().map_or(0, |title| title.len());
-                let text = (title + session.metadata().len()) as u64;
-                bytes += text + context.map_or(0, Context::bytes);
+                let has_context = has_records || backlogs[&group].rows.contains_key(&slot);
+                let context = session.context().filter(|_| has_context);
+                let record = if has_records { session.state_bytes() } else { 0 };
+                bytes += session.text_bytes() as u64 + record + context.map_or(0, Context::bytes);
             }
             (is_free, bytes < BYTES_PER_LOOK)
         };
@@ -229,18 +232,7 @@ impl Machine {
             let session = sessions.get(slot);
             let backlog = archiving.backlog(session.group);
             let row_changed = backlog.rows.contains_key(&slot);
-            let row = UnarchivedRow {
-                row: session.row(sessions.id(slot).as_str()),
-                life: session.life,
-                kind: session.context().map(|context| context.kind),
-                archived_seq: session.archived_in(archive),
-                elsewhere: left_to_others(sessions, slot, archive),
-                row_changed,
-                context: session
-                    .context()
-                    .filter(|_| row_changed)
-                    .map(|context| Box::new(context.state())),
-            };
+            let row = unarchived_row(sessions, slot, archive, row_changed, has_records);
             // If another archive holds its events, and so its mark, no mark will confirm this row.
             let is_last = row.elsewhere == session.last_seq && backlog.events.contains_key(&slot);
             if row_changed {
@@ -250,16 +242,74 @@ impl Machine {
         }
         page
     }
+
+    /// A session as an archiver sees it, whether or not the archive lacks something of it.
+    pub(crate) fn record_row(
+        &self,
+        id: &SessionId,
+        archive: ArchiveId,
+        has_records: bool,
+    ) -> Option<UnarchivedPage> {
+        let slot =
+            self.sessions.find(id.as_str()).filter(|it| !self.sessions.get(*it).has_ended())?;
+        let session = self.sessions.get(slot);
+        let archiving = self.archiving.as_ref().filter(|known| known.archive == archive);
+        let backlog = archiving.and_then(|known| known.backlogs.get(&session.group));
+        let row_changed = backlog.is_some_and(|backlog| backlog.rows.contains_key(&slot));
+        let mut row = unarchived_row(&self.sessions, slot, archive, row_changed, has_records);
+        // The reply must fit a frame between nodes.
+        if row.record.is_none() && RECORD_BYTES_MAX < row.bytes() {
+            row.context = None;
+        }
+        let events = session.last_seq.0 - session.copied_to(archive).0;
+        Some(UnarchivedPage { rows: vec![row], sessions: 1, events })
+    }
+}
+
+fn unarchived_row(
+    sessions: &Sessions,
+    slot: Slot,
+    archive: ArchiveId,
+    row_changed: bool,
+    has_records: bool,
+) -> UnarchivedRow {
+    let (id, session) = (sessions.id(slot).as_str(), sessions.get(slot));
+    let copied = session.copied_to(archive);
+    let cut =
+        (session.is_expired() && copied < session.last_seq).then(|| session.expired_at(copied));
+    let shown = cut.as_ref().unwrap_or(session);
+    let record = has_records.then(|| shown.record(id)).flatten();
+    let context = shown.context().filter(|_| row_changed || record.is_some());
+    UnarchivedRow {
+        row: shown.row(id),
+        life: session.life,
+        kind: session.kind(),
+        archived_seq: session.archived_in(archive).min(shown.last_seq),
+        elsewhere: left_to_others(sessions, slot, archive).min(shown.last_seq),
+        row_changed,
+        context: context.map(|context| Box::new(context.state())),
+        generation: session.generation(),
+        record,
+        progress: session.progress_in(archive),
+    }
 }
 
 impl Session {
     /// Whether two states of a session have the same row. Messages change a context's row without a
     /// trace in these fields.
     pub(crate) fn has_row_of(&self, other: &Session) -> bool {
-        let fields = |it: &Session| (it.life, it.updated_at, it.version, it.hidden, it.closed);
+        let fields = |it: &Session| (it.life, it.changed_at(), it.version, it.hidden, it.closed);
         fields(self) == fields(other)
             && self.is_owed_to_archive() == other.is_owed_to_archive()
             && self.context().is_none()
+            && !other.is_only_in_packs()
+    }
+
+    /// Whether some of its events are in no object of its own. The node that wrote their pack may
+    /// be gone, and so may the pack.
+    fn is_only_in_packs(&self) -> bool {
+        let progress = self.extras.as_ref().and_then(|extras| extras.progress);
+        progress.is_some_and(|progress| progress.stored.seq < progress.packed.seq)
     }
 
     /// No request can read a session that has ended, or a fork that is still being copied.
@@ -267,15 +317,24 @@ impl Session {
         !self.has_ended() && !self.is_unfinished_copy()
     }
 
+    fn is_row_archived(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.is_row_archived)
+    }
+
+    /// When its row last changed. The renewal of an expiry does not change `updated_at`.
+    fn changed_at(&self) -> Micros {
+        self.expiry().map_or(self.updated_at, |expiry| expiry.set_at.max(self.updated_at))
+    }
+
     fn is_as_created(&self) -> bool {
-        self.updated_at == self.created_at && self.version == 1 && !self.hidden && !self.closed
+        self.changed_at() == self.created_at && self.version == 1 && !self.hidden && !self.closed
     }
 }
 
 impl FirstLook {
     fn visit(&mut self, archiving: &mut Archiving, slot: Slot, session: &Session) {
         if !self.are_times_known {
-            self.newest = self.newest.max(session.updated_at).max(session.last_at);
+            self.newest = self.newest.max(session.changed_at()).max(session.last_at);
             if 0 < archiving.lacking_events(session) {
                 let oldest = self.oldest_waiting.get_or_insert(session.last_at);
                 *oldest = session.last_at.min(*oldest);
@@ -285,6 +344,8 @@ impl FirstLook {
         // Rows have waited as long as events, for example while the archive was unavailable.
         let since = self.oldest_waiting.unwrap_or(self.newest).0.saturating_sub(UNWRITTEN_MICROS);
         if archiving.may_lack_row(session, Micros(since)) {
+            // The change counts as waiting, also if the session has expired since.
+            archiving.backlog(session.group).set_row(slot, Some(RowProgress::Changed));
             archiving.note_row(slot, session);
         } else {
             archiving.count_events(slot, session);
@@ -331,21 +392,24 @@ impl Archiving {
     }
 
     /// Whether a session's row was never written, or has changed since a time. Earlier versions did
-    /// not archive the state of contexts.
+    /// not archive the state of contexts, and knew no layout `packed`.
     fn may_lack_row(&self, session: &Session, since: Micros) -> bool {
-        let has_changed = since <= session.updated_at && !session.is_as_created();
-        has_changed || session.context().is_some() || !session.is_marked_in(self.archive)
+        let has_changed = since <= session.changed_at() && !session.is_as_created();
+        let lacks_context =
+            session.context().is_some() && session.progress_in(self.archive).is_none();
+        !session.is_marked_in(self.archive)
+            || session.is_only_in_packs()
+            || (!session.is_row_archived() && (has_changed || lacks_context))
     }
 
     /// Records a changed row. The change may be an expiry, or one that is taken back, so the events
     /// are counted again.
     fn note_row(&mut self, slot: Slot, session: &Session) {
         // The waiting change may be the one that set the expiry. Without it a restore would bring
-        // the session back for ever. It can be written only if the archive needs no event.
+        // the session back for ever.
         let is_waiting = self.backlog(session.group).rows.contains_key(&slot)
             && session.is_expired()
-            && session.is_marked_in(self.archive)
-            && session.archived_in(self.archive) == session.last_seq;
+            && session.is_marked_in(self.archive);
         let progress = (session.is_owed_to_archive() || is_waiting).then_some(RowProgress::Changed);
         self.backlog(session.group).set_row(slot, progress);
         self.count_events(slot, session);
@@ -360,7 +424,7 @@ impl Archiving {
         if !session.is_owed_to_archive() {
             return 0;
         }
-        session.last_seq.0 - session.archived_in(self.archive).0
+        session.last_seq.0 - session.copied_to(self.archive).0
     }
 
     fn remember_mark(&mut self, slot: Slot, group: GroupId, at: u64) {

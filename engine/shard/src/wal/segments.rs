@@ -136,9 +136,12 @@ impl Segments {
     /// the operations for those that could be recycled.
     pub(super) fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
         self.recycled_from = SegmentNumber(self.spare_number.0 + 1);
-        let recyclable = self.recyclable.drain(..);
-        let ops = recyclable.map(|number| DiskOp::SegmentRemove { number }).collect();
-        (self.spare_number, ops)
+        (self.spare_number, self.shrink())
+    }
+
+    /// Removes the files that wait to be recycled.
+    pub(super) fn shrink(&mut self) -> Vec<DiskOp> {
+        self.recyclable.drain(..).map(|number| DiskOp::SegmentRemove { number }).collect()
     }
 
     /// Whether there is a spare, or one can still be made.

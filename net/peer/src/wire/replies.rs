@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
-    Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
+    Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage, UnarchivedPage,
 };
 use model::cluster::{MemberId, PROTOCOL_5};
 use model::command::owned;
@@ -71,6 +71,8 @@ pub(crate) enum WireReply<'a> {
         blocks: Vec<WireBlock<'a>>,
         last_seq: Seq,
     },
+    /// Protocol 5: the reply to a query for a session's record.
+    Record(#[rkyv(with = InlineAsBox)] &'a UnarchivedPage),
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -137,7 +139,7 @@ impl<'a> WireReply<'a> {
                 Some(at) if PROTOCOL_5 <= protocol => WireReply::StreamOfLife(*reply, at),
                 Some(_) | None => WireReply::Stream(*reply),
             },
-            Reply::Unarchived(_) => unreachable!("no other node is answered what it cannot ask"),
+            Reply::Unarchived(page) => WireReply::Record(page),
         }
     }
 }
@@ -219,6 +221,11 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
                 return None;
             }
             Reply::Groups(rows.iter().map(group_row).collect::<Option<Vec<GroupRow>>>()?)
+        }
+        W::Record(page) => {
+            let [only] = page.rows.as_slice() else { return None };
+            session_row(&only.row)?;
+            Reply::Unarchived(Box::new(owned(&**page)))
         }
         W::Context(answer) => Reply::Context(Box::new(owned(&**answer))),
         W::Deletion(deletion) => Reply::Deletion(Box::new(owned(&**deletion))),

@@ -284,6 +284,7 @@ impl SessionLine {
             forked_from: self.forked_from.as_ref().map(origin).transpose()?,
             stream: self.stream.as_ref().map(StreamDocument::settings).transpose()?,
             epochs: dedupes(self.producer_epochs.clone())?,
+            generation: 0,
         })
     }
 

@@ -5,7 +5,7 @@ use model::api::Event;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use node::storage::archive::{Archive, OnAnswer};
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared};
+use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Forget};
 
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
@@ -41,7 +41,11 @@ impl Archive for ArchiveAccess {
     }
 
     fn forget(&self, ask: ArchiveForget, answer: OnAnswer<bool>) {
-        let ArchiveForget { life, archive, .. } = ask;
+        let ArchiveForget { life, what, .. } = ask;
+        let archive = match what {
+            Forget::Writes | Forget::Mark { .. } => None,
+            Forget::Objects { archive, .. } | Forget::All { archive, .. } => Some(archive),
+        };
         self.ask(Job::Forget { life, archive }, |outcome| {
             answer(outcome == JobOutcome::Forgotten);
         });

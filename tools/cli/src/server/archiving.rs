@@ -135,7 +135,7 @@ async fn evict(gateway: Gateway, archiver: Archiver, budget: DiskBudget) {
         }
         let status = archiver.status();
         if let Some(archive) = status.id.filter(|_| status.error.is_none()) {
-            gateway.evict(EvictionOrder { archive, bytes: measured.excess });
+            gateway.evict(EvictionOrder { archive, bytes: measured.excess, has_tails: false });
         }
     }
 }

@@ -27,6 +27,9 @@ pub(crate) struct Measured {
     pub(crate) number: u64,
     /// The number of bytes to free.
     pub(crate) excess: u64,
+    /// The bytes above the limit, and those of the whole directory.
+    pub(crate) over: u64,
+    pub(crate) bytes: u64,
 }
 
 impl DiskBudget {
@@ -51,13 +54,14 @@ fn watch(shared: &Weak<Mutex<Measured>>, dir: &Path, max: Option<u64>) {
     while let Some(measured) = shared.upgrade() {
         let of_disk = Resources::look(dir).disk_bytes / 100 * SHARE_PERCENT;
         let max = max.or(Some(of_disk).filter(|bytes| *bytes != 0)).unwrap_or(u64::MAX);
-        let over = bytes_in(dir).saturating_sub(max);
+        let bytes = bytes_in(dir);
+        let over = bytes.saturating_sub(max);
         // Exact up to 2^53.
         metrics::gauge!(Metric::DiskExcessBytes.name()).set(over as f64);
         let excess = if over == 0 { 0 } else { over + max / RESERVE };
         {
             let mut measured = measured.lock().expect("a panic would have ended the process");
-            *measured = Measured { number: measured.number + 1, excess };
+            *measured = Measured { number: measured.number + 1, excess, over, bytes };
         }
         drop(measured);
         thread::sleep(POLL);

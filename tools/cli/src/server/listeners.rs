@@ -14,6 +14,7 @@ use node::ListenerTask;
 use runtime::rt;
 
 use crate::server::archiving::Archiving;
+use crate::server::disk_watch::DiskWatch;
 use crate::server::serve::Audience;
 
 /// How often a core checks whether it may begin to serve.
@@ -27,6 +28,7 @@ pub(crate) struct Services {
     pub(crate) operator: Operator,
     pub(crate) links: Option<Links>,
     pub(crate) archiving: Option<Archiving>,
+    pub(crate) disk_watch: Option<DiskWatch>,
     pub(crate) webhooks: Webhooks,
 }
 
@@ -39,7 +41,8 @@ pub(crate) fn of(
     cores: u32,
     services: Services,
 ) -> (ListenerTask, Receiver<bool>, Arc<AtomicBool>) {
-    let Services { tls, auth, exposition, operator, links, archiving, webhooks } = services;
+    let Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks } =
+        services;
     let (sender, receiver) = sync_channel(usize::try_from(cores).expect("a number of 32 bits"));
     let share = (config.connections_max / cores).max(1);
     let listener_config = ListenerConfig {
@@ -63,6 +66,7 @@ pub(crate) fn of(
         let (listener_config, links, sender) =
             (listener_config.clone(), links.clone(), sender.clone());
         let archiving = archiving.clone();
+        let disk_watch = disk_watch.clone().filter(|_| gateway.core() == 0);
         let serving = Arc::clone(&flag);
         Box::pin(async move {
             let opened = open(listener_config, links);
@@ -75,6 +79,9 @@ pub(crate) fn of(
             }
             if let Some(archiving) = archiving {
                 rt::spawn_local(archiving.run(gateway.clone()));
+            }
+            if let Some(disk_watch) = disk_watch {
+                rt::spawn_local(disk_watch.run(gateway.clone()));
             }
             while !serving.load(Ordering::Acquire) && !gateway.stopping() {
                 rt::sleep(SERVING_POLL).await;

@@ -38,6 +38,7 @@ use crate::server::archive_access::ArchiveAccess;
 use crate::server::archiving::{Archiving, log_missing};
 use crate::server::backlog::Backlog;
 use crate::server::disk_budget::DiskBudget;
+use crate::server::disk_watch::DiskWatch;
 use crate::server::listeners::{self, Services};
 use crate::server::notify::Notifier;
 use crate::server::setting_warnings::in_memory;
@@ -191,6 +192,8 @@ fn serve_configured(
     let auth = Auth::start(&config.auth, own_tokens, rate, data_dir.path());
     let auth = auth.map_err(Failure::failed)?;
     let webhooks = Webhooks::new(config.webhook_allow.clone());
+    let disk_watch = disk_watch(&config, data_dir.path(), archiving.as_ref())?;
+    let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
         .with_archived_end(export_format::archived_end_of(&config.archive))
@@ -199,9 +202,11 @@ fn serve_configured(
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
         .with_notices(Cause::CertificateExpires, notices)
+        .with_notices(Cause::DiskOverBound, disk_notices)
         .with_notices(Cause::IssuerKeys, auth.notices())
         .with_notices(Cause::Subscriptions, webhooks.notices());
-    let services = Services { tls, auth, exposition, operator, links, archiving, webhooks };
+    let services =
+        Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks };
     let (task, opened, serving) = listeners::of(&config, audience, cores, services);
     let task = match backlog {
         Some(backlog) => backlog.counted_beside(task),
@@ -296,6 +301,21 @@ fn start_archiver(
     }))
 }
 
+/// Watches the bound of the data directory. Without an archive there is none, unless it is set.
+fn disk_watch(
+    config: &ServeConfig,
+    data_dir: &Path,
+    archiving: Option<&Archiving>,
+) -> Result<Option<DiskWatch>, Failure> {
+    let budget = match (archiving, config.archive.disk_max_bytes) {
+        (Some(archiving), _) => archiving.budget.clone(),
+        (None, None) => return Ok(None),
+        (None, max) => DiskBudget::start(data_dir, max).map_err(Failure::failed)?,
+    };
+    let archiver = archiving.map(|archiving| archiving.archiver.clone());
+    Ok(Some(DiskWatch { budget, archiver, notices: net::Notices::default() }))
+}
+
 fn log_started(config: &ServeConfig, settings: &Settings, cores: u32) {
     tracing::info!(
         listen = %config.listen,
@@ -368,6 +388,7 @@ fn open_shards(
             session_bytes_max: config.session_store_bytes / u64::from(shards),
             kept_events: config.archive.kept_events,
             erase_pause_micros: erase_pause_micros(config),
+            lost_archives: config.archive.lost.clone(),
             has_archive: config.archive.adapter != Adapter::None,
             ..Options::new(manifest.placement, shard, log_id, life, hot_bytes_max, cluster.clone())
         }

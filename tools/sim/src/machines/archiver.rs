@@ -206,14 +206,18 @@ impl Archiver {
                 continue;
             };
             let shards = self.placement.shards();
-            let order = EvictionOrder { archive: id, bytes: bytes.div_ceil(u64::from(shards)) };
+            let order = EvictionOrder {
+                archive: id,
+                bytes: bytes.div_ceil(u64::from(shards)),
+                has_tails: false,
+            };
             (0..shards).for_each(|shard| self.desk.tell(shard, Word::Evict(order)));
         }
     }
 
     /// Reads events for a shard that only the archive has.
     pub(crate) async fn read(self: Rc<Archiver>, shard: u32, ask: ArchiveRead) {
-        let ArchiveRead { read, archive, life, first, last } = ask;
+        let ArchiveRead { read, archive, life, first, last, .. } = ask;
         let result = self.read_events(archive, &life.life, (first, last)).await;
         let result = result.map_err(|trouble| trouble.to_string());
         self.desk.tell(shard, Word::Done(Completion::ArchiveRead { read, result }));
@@ -247,7 +251,9 @@ impl Archiver {
 
     /// Writes nothing more of a deleted session, and may delete what the archive has of it.
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
-        let ArchiveForget { number, life, archive } = ask;
+        let ArchiveForget { number, life, what } = ask;
+        let archive =
+            what.archive().filter(|_| !matches!(what, shard::effect::Forget::Mark { .. }));
         let turn = self.turn(life.session()).await;
         self.deleted.borrow_mut().insert(life.clone());
         let is_done = match archive {
@@ -267,7 +273,7 @@ impl Archiver {
 
     /// Compares events that a shard wants to evict with the archive's.
     pub(crate) async fn compare(self: Rc<Archiver>, shard: u32, ask: ArchiveCompare) {
-        let ArchiveCompare { number, archive, life, events } = ask;
+        let ArchiveCompare { number, archive, life, events, .. } = ask;
         let outcome = match self.has_all(archive, &life.life, events).await {
             Ok(true) => Compared::Same,
             Ok(false) | Err(Trouble::Conflict(_)) => Compared::Different,

@@ -250,8 +250,8 @@ impl Disk {
             DiskOp::ArchiveCompare(ArchiveCompare { number, .. }) => {
                 Completion::ArchiveCompared { number, outcome: Compared::Unavailable }
             }
-            DiskOp::ArchiveForget(ArchiveForget { number, archive, .. }) => {
-                Completion::ArchiveForgot { number, is_done: archive.is_none() }
+            DiskOp::ArchiveForget(ArchiveForget { number, what, .. }) => {
+                Completion::ArchiveForgot { number, is_done: what.archive().is_none() }
             }
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.named.get_mut(&blocks.file).map(Arc::make_mut);

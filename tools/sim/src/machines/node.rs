@@ -171,6 +171,7 @@ impl Frame {
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
             kept_events: 0,
+            lost_archives: Vec::new(),
             erase_pause_micros: ERASE_PAUSE,
             expired_kept_micros: EXPIRED_KEPT,
             has_archive: self.has_archive,

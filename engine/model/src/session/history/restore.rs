@@ -3,10 +3,11 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{Import, ImportWith, NUMBER_MAX, OptionalFields, ensure, is_json};
+use super::{Import, ImportWith, NUMBER_MAX, OptionalFields, check_events, ensure, is_json};
+use crate::archived::Attach;
 use crate::creation::Tagged;
 use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
-use crate::limits::RUN_TTL_SECONDS_MAX;
+use crate::limits::{RUN_TTL_SECONDS_MAX, SESSION_RECORD_BYTES_MAX};
 use crate::run::RunId;
 
 /// One step in restoring a session from an export or an archive.
@@ -23,6 +24,7 @@ pub struct Restore {
 pub enum RestoreStep {
     Part(Box<RestoredPart>),
     EndRun(CutRun),
+    Attach(Box<Attach>),
 }
 
 /// A part that creates a session or follows its last event. The proposer has compared the events
@@ -63,19 +65,32 @@ impl Restore {
         match &self.step {
             RestoreStep::Part(restored) => &restored.part.session,
             RestoreStep::EndRun(cut) => &cut.session,
+            RestoreStep::Attach(attach) => &attach.session,
         }
     }
 
     pub fn part(&self) -> Option<&RestoredPart> {
         match &self.step {
             RestoreStep::Part(restored) => Some(restored),
-            RestoreStep::EndRun(_) => None,
+            RestoreStep::EndRun(_) | RestoreStep::Attach(_) => None,
         }
     }
 
     /// Whether it may give its id to a new session.
     pub fn makes_session(&self) -> bool {
-        self.part().is_some_and(|restored| restored.part.made.is_some())
+        match &self.step {
+            RestoreStep::Part(restored) => restored.part.made.is_some(),
+            RestoreStep::EndRun(_) => false,
+            RestoreStep::Attach(_) => true,
+        }
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        match &self.step {
+            RestoreStep::Part(it) => it.part.text_bytes() + it.extras.text_bytes(),
+            RestoreStep::EndRun(_) => 0,
+            RestoreStep::Attach(attach) => attach.record.len(),
+        }
     }
 
     /// About how many bytes of memory it uses besides its fixed part.
@@ -89,6 +104,11 @@ impl Restore {
                 let texts = [worker, on_lost].into_iter().flatten().map(|text| text.len());
                 session.as_str().len() + texts.sum::<usize>()
             }
+            RestoreStep::Attach(attach) => {
+                let Attach { session, record, events, .. } = &**attach;
+                let events = events.iter().map(|event| size_of_val(event) + event.len());
+                size_of::<Attach>() + session.as_str().len() + record.len() + events.sum::<usize>()
+            }
         }
     }
 
@@ -100,6 +120,7 @@ impl Restore {
         match &self.step {
             RestoreStep::Part(restored) => restored.check(self.created_at),
             RestoreStep::EndRun(cut) => cut.check(),
+            RestoreStep::Attach(attach) => attach.check(),
         }
     }
 }
@@ -109,12 +130,17 @@ impl ArchivedRestore {
         match &self.step {
             ArchivedRestoreStep::Part(restored) => &restored.part.session,
             ArchivedRestoreStep::EndRun(cut) => &cut.session,
+            ArchivedRestoreStep::Attach(attach) => &attach.session,
         }
     }
 
     /// Whether it may give its id to a new session.
     pub fn makes_session(&self) -> bool {
-        matches!(&self.step, ArchivedRestoreStep::Part(restored) if restored.part.made.is_some())
+        match &self.step {
+            ArchivedRestoreStep::Part(restored) => restored.part.made.is_some(),
+            ArchivedRestoreStep::EndRun(_) => false,
+            ArchivedRestoreStep::Attach(_) => true,
+        }
     }
 }
 
@@ -134,8 +160,23 @@ impl RestoredPart {
     }
 }
 
-impl CutRun {
+impl Attach {
+    /// The shard checks the content of the record.
     fn check(&self) -> Result<(), String> {
+        let first = if self.events.is_empty() { 1 } else { self.first };
+        check_events(&self.session, first, &self.events)?;
+        ensure(self.record.len() <= SESSION_RECORD_BYTES_MAX, "its record is too long")?;
+        ensure(self.stored.is_none_or(|(archive, _)| archive.0 != 0), "no archive has the id 0")?;
+        ensure(self.run_wait_seconds <= RUN_TTL_SECONDS_MAX, "its run waits too long")
+    }
+}
+
+impl CutRun {
+    /// Checks that a state machine can apply it.
+    ///
+    /// # Errors
+    /// What is invalid.
+    pub fn check(&self) -> Result<(), String> {
         ensure(!self.session.as_str().is_empty(), "its id cannot be a session's")?;
         let is_there = (1..=self.last_seq.0).contains(&self.first.0);
         ensure(is_there, "its run begins with an event that is not there")?;

@@ -83,7 +83,11 @@ impl Shard {
             Command::Restore(restore) => restore.part().is_some_and(|it| it.part.kind.is_some()),
             command => command.context_change().is_some_and(|change| self.may_grow(change)),
         };
-        grows && self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
+        grows && self.are_contexts_full()
+    }
+
+    pub(crate) fn are_contexts_full(&self) -> bool {
+        self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
     }
 
     fn may_grow(&self, change: &Change) -> bool {

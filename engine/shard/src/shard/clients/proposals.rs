@@ -57,6 +57,11 @@ impl Shard {
         let is_upgraded = self.all_members_speak(slot, PROTOCOL_5);
         if !is_upgraded {
             command = command.into_older_form();
+        } else if command.makes_session() {
+            command = match self.prepare_import(slot, command, now) {
+                Ok(command) => command,
+                Err(refusal) => return self.turn.replies.push((ticket, refusal.into())),
+            };
         }
         let (bytes, properties) = (command.bytes(), command.properties());
         let (safety, since) = (properties.retry_safety, properties.since);

@@ -1,9 +1,10 @@
 //! Client requests: commands are proposed by the group's leader. Reads wait until the applied state
 //! is as new as any acknowledged write.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, Watch};
+use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, UnarchivedPage, Watch};
+use model::archived::LivesInArchive;
 use model::ask::{Ask, Properties, Query, What};
 use model::cluster::MemberId;
 use model::command::{Command, Principal};
@@ -11,7 +12,7 @@ use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
-use model::ids::{GroupId, Micros, Now, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
 use model::intent::is_reserved;
 use model::limits::ANSWER_SECONDS;
 use raft::NodeId;
@@ -85,15 +86,35 @@ impl Shard {
     }
 
     /// Answers archivers once there are events to archive.
-    pub(crate) fn answer_archivers(&mut self) {
+    pub(crate) fn answer_archivers(&mut self, now: Now) {
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
             if !self.machine.knows_unarchived(ask.archive) {
                 return self.queries.archivers.push_front((ticket, ask));
             }
             let groups = self.groups_that(Group::is_serving);
             let led = |group: GroupId| groups.binary_search(&group).is_ok();
-            let page = self.machine.unarchived(ask, led);
+            let page = self.machine.unarchived(ask, self.is_upgraded(), led);
+            if self.is_upgraded() {
+                self.add_archive(ask.archive, &page, now);
+            }
             self.turn.replies.push((ticket, Reply::Unarchived(Box::new(page))));
+        }
+    }
+
+    /// Has the sessions of a page that another archive has remember both archives. A mark would not
+    /// do: an archive also gets the rows of sessions whose events it never gets.
+    fn add_archive(&mut self, archive: ArchiveId, page: &UnarchivedPage, now: Now) {
+        let mut by_group: BTreeMap<GroupId, Vec<(SessionId, u64)>> = BTreeMap::new();
+        let sessions = &self.machine.sessions;
+        for row in page.rows.iter().filter(|row| row.archived_seq.0 == 0) {
+            let session = sessions.find(row.row.id.as_str()).map(|slot| sessions.get(slot));
+            if let Some(session) = session.filter(|session| session.is_new_in(archive)) {
+                by_group.entry(session.group).or_default().push((row.row.id.clone(), row.life));
+            }
+        }
+        for (group, lives) in by_group {
+            let command = Command::AddArchive(Box::new(LivesInArchive { archive, lives }));
+            self.propose_own(self.slot_of(group), command, now);
         }
     }
 
@@ -449,6 +470,12 @@ impl Shard {
                 Some(self.machine.append_outcome(&sent, Some(run)))
             }
             Query::Sharers(life) => Some(self.machine.sharers(&life)),
+            Query::Record(archive, id) => {
+                Some(match self.machine.record_row(&id, archive, self.is_upgraded()) {
+                    Some(page) => Reply::Unarchived(Box::new(page)),
+                    None => Refusal::from(Code::SessionNotFound).into(),
+                })
+            }
             // The leader alone knows what a deletion waits for.
             Query::Deletion(..) if !self.groups[slot].is_serving() => {
                 Some(Reply::NotLeader { leader: self.groups[slot].leader() })

@@ -17,28 +17,25 @@
 //! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The
 //! next pass covers the same deletions again.
 //!
-//! Otherwise the node reports to the leader of each group. Once all members have done so, the
-//! leader empties the archive, and has the group record that nothing is left. It does that last:
-//! the archiver of a deposed leader could write an object anew.
+//! Otherwise the node reports to the leader of each group, which
+//! [empties the archives](super::archive_erasure).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::cluster::{MemberId, PROTOCOL_4};
-use model::command::Command;
-use model::ending::{ErasedSession, Holder, MarkErased, NumberedLife};
-use model::fork::is_keeper;
-use model::ids::{ArchiveId, GroupId, Now, SessionId};
-use model::limits::{ERASED_PER_PASS, ERASURES_IN_ARCHIVE};
+use model::cluster::PROTOCOL_4;
+use model::ending::NumberedLife;
+use model::ids::{GroupId, Now, SessionId};
+use model::limits::ERASED_PER_PASS;
 use raft::{Index, NodeId, Role};
 
 use crate::cluster::peer::PeerMessage;
-use crate::effect::{ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, SegmentNumber};
+use crate::effect::{
+    ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, Forget, SegmentNumber,
+};
 use crate::shard::Shard;
-use crate::state::ending::archive_of;
-use crate::state::ending::deletions::{Key, Record};
+use crate::state::ending::deletions::Key;
 use crate::state::machine::Machine;
-use crate::state::session::Extent;
 
 /// Monotonic microseconds between checks of what deletions wait for.
 const LOOK_MICROS: u64 = 1_000_000;
@@ -48,7 +45,7 @@ const FULL_PAUSE_MICROS: u64 = 5_000_000;
 const LOOKED_AT_PER_TURN: usize = 1024;
 /// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and
 /// uploads.
-const ARCHIVER_REQUESTS: usize = 256;
+pub(super) const ARCHIVER_REQUESTS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
@@ -59,10 +56,6 @@ pub(crate) struct Erasure {
     /// When the next pass may begin, and when deletions are checked next.
     rests_until: u64,
     look_at: u64,
-    /// Sessions that the archive is deleting, by the numbers of the requests.
-    in_archive: BTreeMap<u64, Key>,
-    /// Sessions of which the archive has nothing any more.
-    out_of_archive: BTreeSet<Key>,
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
@@ -71,8 +64,6 @@ pub(crate) struct Erasure {
     pub(crate) needs_flush: bool,
     /// Why a chunk could not be erased, until a pass succeeds.
     chunk_error: Option<String>,
-    /// An archive that a deletion waited for at the last check, and that this node does not use.
-    absent_archive: Option<ArchiveId>,
 }
 
 /// A pass over the files of this shard.
@@ -127,13 +118,6 @@ impl Erasure {
             Step::Log(last) => Some(last),
             _ => None,
         }
-    }
-
-    /// Forgets what the archive was asked to delete for a group, since some of its deletions go to
-    /// another group. The leaders ask again.
-    pub(crate) fn forget_requests(&mut self, group: GroupId) {
-        self.in_archive.retain(|_, key| key.0 != group);
-        self.out_of_archive.retain(|key| key.0 != group);
     }
 
     /// Takes the report of another member.
@@ -198,7 +182,7 @@ impl Shard {
             |archive| format!("archive {archive} has events of them and is not configured");
         let shared = |id| format!("the events that forks share with {id:?} cannot be read");
         (self.erasure.chunk_error.clone())
-            .or_else(|| self.erasure.absent_archive.map(archive))
+            .or_else(|| self.absent_archive().map(archive))
             .or_else(|| self.unreadable_for_keeper().map(SessionId::as_str).map(shared))
     }
 
@@ -243,7 +227,7 @@ impl Shard {
                 }
                 up_to.insert(group, index);
                 let record = self.machine.deletions.get(key).expect("what is pending is there");
-                to_forget.push(NumberedLife::new(key.1.clone(), record.created_at, key.2));
+                to_forget.push(record.life(key));
                 sessions.insert(key.1.clone());
             }
         }
@@ -375,24 +359,23 @@ impl Shard {
         while pass.asked.len() < ARCHIVER_REQUESTS
             && let Some(life) = pass.to_forget.pop()
         {
-            self.erasure.newest += 1;
-            let number = self.erasure.newest;
-            pass.asked.insert(number);
-            let forget = ArchiveForget { number, life, archive: None };
-            self.turn.ops.push(DiskOp::ArchiveForget(forget));
+            pass.asked.insert(self.ask_to_forget(life, Forget::Writes));
         }
         pass.asked.is_empty()
+    }
+
+    /// Sends a request to the archiver, and returns its number.
+    pub(super) fn ask_to_forget(&mut self, life: NumberedLife, what: Forget) -> u64 {
+        self.erasure.newest += 1;
+        let number = self.erasure.newest;
+        self.turn.ops.push(DiskOp::ArchiveForget(ArchiveForget { number, life, what }));
+        number
     }
 
     /// Takes the archiver's answer.
     pub(crate) fn archive_forgot(&mut self, number: u64, is_done: bool, now: Now) {
         self.turn.more_work = true;
-        if let Some(key) = self.erasure.in_archive.remove(&number) {
-            if is_done {
-                self.erasure.out_of_archive.insert(key);
-            }
-            return;
-        }
+        self.removal_answered(number, is_done, now);
         // An answer may also be for a pass that has ended since.
         let asked = self.erasure.pass.as_mut().is_some_and(|pass| pass.asked.remove(&number));
         if asked && !is_done {
@@ -409,7 +392,7 @@ impl Shard {
             return;
         }
         self.erasure.look_at = now.monotonic + LOOK_MICROS;
-        self.erasure.absent_archive = None;
+        self.mark_leaving();
         let checked = self.erasure.checked.take();
         self.erasure.checked =
             self.machine.deletions.forget_old(checked, now.wall, LOOKED_AT_PER_TURN);
@@ -426,71 +409,14 @@ impl Shard {
         }
     }
 
-    /// Empties the archive of sessions that no member holds any more, and records those of which
-    /// nothing is left.
-    fn complete_deletions(&mut self, slot: usize, now: Now) {
-        let group = self.groups[slot].id;
-        let members = self.groups[slot].node.membership().members();
-        let erased = members.map(|member| self.erased_at_member(group, member)).min();
-        let erased = erased.unwrap_or(Index(0));
-        let pending = self.machine.deletions.pending_of(group, Index(0));
-        let ready: Vec<Key> = pending
-            .take_while(|(index, _)| *index <= erased)
-            .take(ERASURES_IN_ARCHIVE)
-            .map(|(_, key)| key.clone())
-            .collect();
-        let (mut sessions, mut keeper_is_left) = (Vec::new(), false);
-        for key in ready {
-            if !self.is_archive_empty(&key) {
-                keeper_is_left |= is_keeper(key.1.as_str())
-                    && self.erasure.in_archive.values().any(|it| *it == key);
-            } else if keeper_is_left {
-                // The keeper may have held events of this session.
-                self.erasure.out_of_archive.insert(key);
-            } else {
-                sessions.push(ErasedSession { session: key.1, life: key.2 });
-            }
-        }
-        if !sessions.is_empty() {
-            let command = Command::MarkErased(Box::new(MarkErased { sessions, at: 0 }));
-            self.propose_own(slot, command, now);
-        }
-    }
-
     /// The entry up to which nothing is left of deleted sessions at a member.
-    fn erased_at_member(&self, group: GroupId, member: NodeId) -> Index {
+    pub(super) fn erased_at_member(&self, group: GroupId, member: NodeId) -> Index {
         let known = if member == self.options.cluster.own {
             self.machine.unerased.erased_up_to(group)
         } else {
             self.erasure.reports.get(&(group, member)).copied()
         };
         known.unwrap_or(Index(0))
-    }
-
-    /// Whether the archive has nothing of a deleted session. If not, has it deleted.
-    fn is_archive_empty(&mut self, key: &Key) -> bool {
-        let record = self.machine.deletions.get(key).expect("what is pending is there");
-        if record.archive.is_none() && !self.options.has_archive {
-            return true;
-        }
-        if self.erasure.out_of_archive.remove(key) {
-            return true;
-        }
-        let archive = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
-        // Another archive than the present one has some of it: its operator must bring that back.
-        let is_other = record.archive.is_some_and(|other| Some(other) != archive);
-        if is_other && (archive.is_some() || !self.options.has_archive) {
-            self.erasure.absent_archive = record.archive;
-        }
-        if archive.is_some() && !is_other && !self.erasure.in_archive.values().any(|it| it == key) {
-            self.erasure.newest += 1;
-            let number = self.erasure.newest;
-            let life = NumberedLife::new(key.1.clone(), record.created_at, key.2);
-            let forget = ArchiveForget { number, life, archive };
-            self.turn.ops.push(DiskOp::ArchiveForget(forget));
-            self.erasure.in_archive.insert(number, key.clone());
-        }
-        false
     }
 
     /// Deletions that are not complete. Those of groups that have left this node do not count: it
@@ -503,34 +429,5 @@ impl Shard {
         let left = left.flat_map(|group| deletions.pending_of(group, Index(0))).count();
         let begun = forks.leaving.iter().filter(|slot| is_hosted(sessions.get(**slot).group));
         deletions.pending_count() - left + begun.count()
-    }
-
-    /// What holds a session that has ended, and whose erasure has not begun.
-    pub(crate) fn holders_of_ended(&self, slot: usize, id: &SessionId) -> Vec<Holder> {
-        let members = self.groups[slot].node.membership().members();
-        let session =
-            self.machine.sessions.find(id.as_str()).map(|it| self.machine.sessions.get(it));
-        let extents = session.into_iter().flat_map(|session| &session.extents);
-        let present = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
-        let archives = extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0);
-        let archives: BTreeSet<_> =
-            archives.chain(session.and_then(archive_of).or(present)).collect();
-        let nodes = members.map(|member| Holder::Node(MemberId(member.0)));
-        nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
-    }
-
-    /// What may still hold a part of a deleted session, as the leader of its group knows it.
-    pub(crate) fn holders(&self, slot: usize, record: &Record) -> Vec<Holder> {
-        if record.erased_at.is_some() {
-            return Vec::new();
-        }
-        let group = self.groups[slot].id;
-        let members = self.groups[slot].node.membership().members();
-        let holds = |member: &NodeId| self.erased_at_member(group, *member) < record.index;
-        let nodes = members.filter(holds).map(|member| Holder::Node(MemberId(member.0)));
-        let mut holders: Vec<Holder> = nodes.collect();
-        let present = self.machine.archiving.as_ref().map(|archiving| archiving.archive());
-        holders.extend(record.archive.or(present).map(Holder::Archive));
-        holders
     }
 }

@@ -1,11 +1,10 @@
 //! Eviction: archived events leave the disk when the node's data directory exceeds its bound.
 //!
-//! 1. A survey visits all sessions: how much of each chunk could leave, and how much would stay.
-//! 2. The oldest chunks of which enough could leave are read, some blocks at a time. Events of
-//!    objects that are complete in the archive are compared with the archive's copy. Only identical
-//!    events leave, whatever the replicated progress of the archive says. The others are written to
-//!    a new chunk. A session's blocks are compared together, since an object holds the events of
-//!    several blocks.
+//! 1. A [survey] visits all sessions, and chooses chunks and the events that leave them.
+//! 2. The chunks are read, some blocks at a time. The events that may leave are compared with the
+//!    archive's copy. Only identical events leave, whatever the replicated progress of the archive
+//!    says. The others are written to a new chunk. A session's blocks are compared together, since
+//!    an object holds the events of several blocks.
 //! 3. Once the new chunk is durable, the sessions get the new extents. No flush runs then, and no
 //!    snapshot is installed: both hold extents that were copied earlier.
 //! 4. All sessions are visited again: a chunk that one of them still refers to stays.
@@ -16,18 +15,22 @@
 //! The same steps *repack* the plain chunks of earlier releases, once packs may be written: no
 //! event leaves, and adjacent blocks of a session become one pack.
 
+mod survey;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::Event;
+use model::archived::Point;
 use model::ending::NumberedLife;
-use model::ids::{ArchiveId, Now, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Now, Seq, SessionId};
 use model::limits::{
     EVICTION_BLOCKS_MAX, EVICTION_BYTES_MAX, EVICTION_PAUSE_MS, PACK_EVENTS_MAX,
     READS_IN_FLIGHT_MAX,
 };
 use model::packed::Block;
 
-use crate::effect::{ArchiveCompare, Compared, DiskOp, EvictionOrder, FileName};
+use self::survey::{Evictable, Rule, Survey};
+use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::{Damage, Format};
 use crate::files::chunk_writer::ChunkWriter;
@@ -36,14 +39,13 @@ use crate::files::flush::Flush;
 use crate::shard::Shard;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::{Sessions, Slot};
-use crate::state::unarchived::left_to_others;
 
 const SESSIONS_PER_TURN: usize = 512;
 /// Blocks whose sessions get the new extents in one turn.
 const MOVES_PER_TURN: usize = 4096;
-/// A chunk is emptied if at least this fraction of it can leave, as a divisor: the rest must be
-/// rewritten.
-const LEAVING_SHARE: u64 = 4;
+/// Bytes a microsecond, on average, that are rewritten to free few bytes: of chunks of which little
+/// can leave, and of checkpoints.
+const REWRITE_PACE: u64 = 8;
 /// Monotonic microseconds between two reads of blocks for repacking. That is about 100 MB a second,
 /// and leaves core and disk to the clients.
 const REPACK_PAUSE_MICROS: u64 = 10_000;
@@ -68,7 +70,13 @@ pub(crate) struct Eviction {
     emptied: Vec<u64>,
     /// When the next survey may begin, after one that found nothing to evict.
     backoff_until: u64,
-    /// The same after a repacking that did not succeed.
+    /// Whether a flush must bring events to a chunk, or free the log, since no chunk can be emptied.
+    pub(crate) needs_flush: bool,
+    /// When the next such flush may begin.
+    flush_at: u64,
+    /// What the last survey has found.
+    held: ChunkBytes,
+    /// When the next survey may begin after a repacking that did not succeed.
     repack_at: u64,
     /// Repackings in a row that began and did not succeed.
     repack_attempts: u32,
@@ -94,29 +102,11 @@ enum Stage {
     Check(Check),
 }
 
-/// How much could leave.
-#[derive(Debug)]
-struct Survey {
-    /// `None` for repacking.
-    archive: Option<ArchiveId>,
-    /// Bytes to free.
-    bytes: u64,
-    cursor: Option<SessionId>,
-    shares: BTreeMap<u64, Share>,
-}
-
-/// Bytes of a chunk's blocks that could leave, and that would stay.
-#[derive(Debug, Clone, Copy, Default)]
-struct Share {
-    leaving: u64,
-    staying: u64,
-}
-
 /// Chunks that are being emptied.
 #[derive(Debug)]
 struct Sweep {
     /// `None` for repacking.
-    archive: Option<ArchiveId>,
+    rule: Option<Rule>,
     /// When the next blocks may be read.
     read_at: u64,
     chunks: BTreeSet<u64>,
@@ -150,6 +140,8 @@ enum Step {
 #[derive(Debug)]
 struct OldBlock {
     owner: NumberedLife,
+    /// See [`ArchiveCompare::stored`].
+    stored: Option<Point>,
     slot: Slot,
     extent: Extent,
     last: Seq,
@@ -185,37 +177,6 @@ struct Check {
     chunks: BTreeSet<u64>,
 }
 
-/// Which events of a session may leave for an archive.
-#[derive(Debug, Clone, Copy)]
-struct Evictable {
-    /// Events up to here belong to another archive.
-    after: Seq,
-    last: Seq,
-}
-
-impl Evictable {
-    fn new(
-        sessions: &Sessions,
-        slot: Slot,
-        archive: Option<ArchiveId>,
-        is_trusted: bool,
-    ) -> Evictable {
-        let Some(archive) = archive else { return Evictable { after: Seq(0), last: Seq(0) } };
-        let last = if is_trusted { sessions.get(slot).evictable(archive) } else { Seq(0) };
-        Evictable { after: left_to_others(sessions, slot, archive), last }
-    }
-
-    /// These events, except the session's newest `kept` ones.
-    fn without(self, session: &Session, kept: u64) -> Evictable {
-        Evictable { last: self.last.min(Seq(session.last_seq.0.saturating_sub(kept))), ..self }
-    }
-
-    /// The last event of a block that may leave. It is before the block if none may.
-    fn of(self, extent: &Extent) -> Seq {
-        if extent.first <= self.after { Seq(0) } else { self.last }
-    }
-}
-
 impl Eviction {
     /// Takes the node's request to free space.
     pub(crate) fn order(&mut self, order: EvictionOrder, now: Now) {
@@ -232,7 +193,7 @@ impl Eviction {
     }
 
     pub(crate) fn is_repacking(&self) -> bool {
-        matches!(&self.stage, Stage::Sweep(sweep) if sweep.archive.is_none())
+        matches!(&self.stage, Stage::Sweep(sweep) if sweep.rule.is_none())
     }
 
     /// Whether a checkpoint is needed so that files can be removed.
@@ -295,47 +256,17 @@ impl Eviction {
     }
 }
 
-impl Survey {
-    fn add(&mut self, session: &Session, evictable: Evictable) {
-        for (place, extent) in session.extents.iter().enumerate() {
-            let evictable = evictable.of(extent);
-            let Some(share) = self.shares.get_mut(&extent.chunk) else { continue };
-            let events = session.end_of(place).0 - extent.first.0;
-            let leaving = (evictable.0 + 1).saturating_sub(extent.first.0).min(events);
-            let leaving = u64::from(extent.bytes) * leaving / events.max(1);
-            share.leaving += leaving;
-            share.staying += u64::from(extent.bytes) - leaving;
-        }
-    }
-
-    /// The oldest chunks of which enough can leave, until the requested bytes are reached. They
-    /// have at most `bytes_max` bytes, unless there is only one.
-    fn choose(&self, unreadable: &BTreeSet<u64>, bytes_max: u64) -> BTreeSet<u64> {
-        let (mut free, mut bytes) = (0, 0);
-        let mut chosen = BTreeSet::new();
-        for (chunk, share) in &self.shares {
-            let all = share.leaving + share.staying;
-            let stays = self.archive.is_some() && share.leaving * LEAVING_SHARE < all;
-            if stays || unreadable.contains(chunk) {
-                continue;
-            }
-            if self.bytes <= free || (0 < bytes && bytes_max < bytes + all) {
-                break;
-            }
-            free += share.leaving;
-            bytes += all;
-            chosen.insert(*chunk);
-        }
-        chosen
-    }
-}
-
 impl Sweep {
+    fn archive(&self) -> Option<ArchiveId> {
+        self.rule.map(|rule| rule.order.archive)
+    }
+
     fn add(&mut self, (id, slot): (&SessionId, Slot), session: &Session, evictable: Evictable) {
         for (place, extent) in session.extents.iter().enumerate() {
             if self.chunks.contains(&extent.chunk) {
                 self.waiting.push_back(OldBlock {
-                    owner: NumberedLife::new(id.clone(), session.created_at, session.life),
+                    owner: session.numbered_life(id.clone()),
+                    stored: self.archive().and_then(|archive| session.stored_in(archive)),
                     slot,
                     extent: *extent,
                     last: Seq(session.end_of(place).0 - 1),
@@ -411,6 +342,11 @@ impl Shard {
         extents.filter_map(Extent::archive).collect()
     }
 
+    /// Why events stay in chunks, as of the last order to evict.
+    pub fn chunk_bytes(&self) -> ChunkBytes {
+        self.eviction.held
+    }
+
     pub(crate) fn work_on_eviction(&mut self, now: Now) {
         self.eviction.stage = match std::mem::take(&mut self.eviction.stage) {
             Stage::Idle => self.begin_survey(now),
@@ -427,27 +363,27 @@ impl Shard {
         }
         let order = self.eviction.order.take();
         let backs_off = now.monotonic < self.eviction.backoff_until;
-        let (archive, bytes) = match order.filter(|_| !backs_off) {
-            Some(order) => (Some(order.archive), order.bytes),
-            None if self.may_repack(now) => (None, u64::MAX),
+        let kept = self.options.kept_events;
+        let rule = match order.filter(|_| !backs_off) {
+            Some(order) => Some(Rule { order, kept, now: now.wall, idle_min: 0 }),
+            None if self.may_repack(now) => None,
             None => return Stage::Idle,
         };
-        if archive.is_none() {
+        if rule.is_none() {
             let doublings = self.eviction.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);
             self.eviction.repack_at = now.monotonic + ((EVICTION_PAUSE_MS * 1_000) << doublings);
             self.eviction.repack_attempts = doublings + 1;
         }
         let is_surveyed = |chunk: &u64| {
             let is_left = self.flush.is_plain(*chunk) && !self.eviction.unreadable.contains(chunk);
-            archive.is_some() || is_left
+            rule.is_some() || is_left
         };
-        let chunks = self.flush.chunks().filter(is_surveyed);
-        let shares: BTreeMap<_, _> = chunks.map(|chunk| (chunk, Share::default())).collect();
-        if shares.is_empty() && archive.is_none() {
+        let chunks: Vec<u64> = self.flush.chunks().filter(is_surveyed).collect();
+        if chunks.is_empty() && rule.is_none() {
             return Stage::Idle;
         }
         self.turn.more_work = true;
-        Stage::Survey(Survey { archive, bytes, cursor: None, shares })
+        Stage::Survey(Survey::new(rule, chunks))
     }
 
     /// A start comes first: it needs the disk for the log. So does an eviction, since orders that
@@ -471,31 +407,39 @@ impl Shard {
 
     fn survey(&mut self, mut survey: Survey, now: Now) -> Stage {
         self.turn.more_work = true;
-        let (archive, mismatched) = (survey.archive, &self.eviction.mismatched);
-        let kept = self.options.kept_events;
-        let mut cursor = survey.cursor.take();
-        let is_last = visit(&self.machine.sessions, &mut cursor, |_, slot, session| {
-            let is_trusted = !mismatched.contains(&slot);
-            survey.add(
-                session,
-                Evictable::new(&self.machine.sessions, slot, archive, is_trusted)
-                    .without(session, kept),
-            );
+        let (machine, mut cursor) = (&self.machine, survey.cursor.take());
+        let is_last = visit(&machine.sessions, &mut cursor, |id, slot, session| {
+            let is_trusted = !self.eviction.mismatched.contains(&slot);
+            survey.add(id, session, Evictable::new(machine, slot, survey.rule, is_trusted));
         });
         if !is_last {
             return Stage::Survey(Survey { cursor, ..survey });
         }
         // Each sweep ends with a checkpoint of all sessions, which should be the smaller part.
-        let rewritten = if archive.is_none() { 2 * self.machine.session_bytes } else { 0 };
-        let chunks = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX.max(rewritten));
-        if chunks.is_empty() {
-            self.eviction.backoff_until = now.monotonic + EVICTION_PAUSE_MS * 1_000;
+        let rewritten = if survey.rule.is_none() { 2 * self.machine.session_bytes } else { 0 };
+        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX.max(rewritten));
+        if survey.rule.is_some() {
+            self.eviction.held = survey.held(&self.eviction.unreadable);
+        }
+        if choice.chunks.is_empty() {
+            // On a full disk, the log continues only in those segments.
+            if survey.rule.is_some() && !self.no_space() {
+                self.turn.ops.extend(self.wal.shrink());
+            }
+            if !(survey.rule.is_some() && self.flushes_to_evict(&survey, now)) {
+                self.eviction.backoff_until = now.monotonic + EVICTION_PAUSE_MS * 1_000;
+            }
             return Stage::Idle;
         }
+        if choice.is_wasteful {
+            self.eviction.backoff_until = now.monotonic + choice.bytes / REWRITE_PACE;
+        }
+        let rule = survey.rule.map(|rule| Rule { idle_min: choice.idle_min, ..rule });
+        let chunks = choice.chunks;
         let number = self.flush.take_number();
         let writer = ChunkWriter::new(self.options.identity(), number, self.chunk_format());
         Stage::Sweep(Box::new(Sweep {
-            archive,
+            rule,
             read_at: 0,
             chunks,
             cursor: None,
@@ -511,8 +455,21 @@ impl Shard {
         }))
     }
 
+    /// Begins a flush if that would let events or log segments leave the disk. Returns whether it
+    /// does.
+    fn flushes_to_evict(&mut self, survey: &Survey, now: Now) -> bool {
+        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
+        let frees = survey.has_unflushed || self.wal.would_release(applied);
+        if !frees || now.monotonic < self.eviction.flush_at {
+            return false;
+        }
+        let pause = (EVICTION_PAUSE_MS * 1_000).max(self.machine.session_bytes / REWRITE_PACE);
+        (self.eviction.needs_flush, self.eviction.flush_at) = (true, now.monotonic + pause);
+        true
+    }
+
     fn sweep(&mut self, mut sweep: Box<Sweep>, now: Now) -> Stage {
-        if sweep.step == Step::Moving && sweep.archive.is_none() && !self.has_room_to_repack() {
+        if sweep.step == Step::Moving && sweep.archive().is_none() && !self.has_room_to_repack() {
             self.turn.ops.push(DiskOp::FileRemove { file: FileName::Chunk(sweep.writer.number()) });
             return Stage::Idle;
         }
@@ -544,22 +501,19 @@ impl Shard {
     fn move_blocks(&mut self, sweep: &mut Sweep, now: Now) {
         if sweep.waiting.is_empty() && !sweep.is_visited {
             self.turn.more_work = true;
-            let (mismatched, kept) = (&self.eviction.mismatched, self.options.kept_events);
-            let (archive, mut cursor) = (sweep.archive, sweep.cursor.take());
-            sweep.is_visited = visit(&self.machine.sessions, &mut cursor, |id, slot, session| {
-                let is_trusted = !mismatched.contains(&slot);
-                sweep.add(
-                    (id, slot),
-                    session,
-                    Evictable::new(&self.machine.sessions, slot, archive, is_trusted)
-                        .without(session, kept),
-                );
+            let (machine, mut cursor) = (&self.machine, sweep.cursor.take());
+            sweep.is_visited = visit(&machine.sessions, &mut cursor, |id, slot, session| {
+                if session.extents.iter().any(|extent| sweep.chunks.contains(&extent.chunk)) {
+                    let is_trusted = !self.eviction.mismatched.contains(&slot);
+                    let evictable = Evictable::new(machine, slot, sweep.rule, is_trusted);
+                    sweep.add((id, slot), session, evictable);
+                }
             });
             sweep.cursor = cursor;
         }
         let is_between = sweep.reading.is_empty() && sweep.comparing.is_empty();
         let (is_due, mut events, mut bytes) = (sweep.read_at <= now.monotonic, 0, 0);
-        let blocks_max = sweep.archive.map_or(REPACK_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
+        let blocks_max = sweep.archive().map_or(REPACK_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
         // The bound on events keeps their JSON within a few megabytes.
         while is_between
             && is_due
@@ -573,16 +527,15 @@ impl Shard {
             let number = self.eviction.newest;
             self.reads.request(PendingRead {
                 purpose: Purpose::Eviction(number),
-                session: block.owner.session().clone(),
-                life: block.owner.number,
-                created_at: block.owner.life.created_at,
+                life: block.owner.clone(),
+                stored: None,
                 extent: block.extent,
                 cursor: Seq(block.extent.first.0 - 1),
                 last: block.last,
             });
             (events, bytes) = (events + block.count(), bytes + block.extent.bytes);
             sweep.reading.insert(number, block);
-            if sweep.archive.is_none() {
+            if sweep.archive().is_none() {
                 sweep.read_at = now.monotonic + REPACK_PAUSE_MICROS;
             }
         }
@@ -623,15 +576,15 @@ impl Shard {
         for mut blocks in sessions.into_values() {
             blocks.sort_unstable_by_key(|block| block.extent.first);
             let events: Vec<Event> = blocks.iter().flat_map(OldBlock::leaving).collect();
-            let Some(archive) = sweep.archive.filter(|_| !events.is_empty()) else {
+            let Some(archive) = sweep.archive().filter(|_| !events.is_empty()) else {
                 sweep.place(&blocks, None);
                 continue;
             };
             let bytes = events.iter().map(|event| event.json.len() as u64).sum();
             self.eviction.newest += 1;
             let number = self.eviction.newest;
-            let life = blocks[0].owner.clone();
-            let compare = ArchiveCompare { number, archive, life, events };
+            let (life, stored) = (blocks[0].owner.clone(), blocks[0].stored);
+            let compare = ArchiveCompare { number, archive, life, stored, events };
             self.turn.ops.push(DiskOp::ArchiveCompare(compare));
             sweep.comparing.insert(number, (blocks, bytes));
         }
@@ -644,7 +597,7 @@ impl Shard {
         match outcome {
             Compared::Same => {
                 sweep.evicted_bytes += bytes;
-                sweep.place(&blocks, sweep.archive);
+                sweep.place(&blocks, sweep.archive());
             }
             Compared::Different => {
                 self.facts.evictions_refused += blocks.len() as u64;

@@ -75,6 +75,7 @@ impl Shard {
             let format = self.chunk_format();
             self.flush.begin(&mut self.machine, floor, marks, leftovers, format);
             self.erasure.needs_flush = false;
+            self.eviction.needs_flush = false;
             self.recycling.flush_due = false;
             self.dividing.wants_checkpoint = false;
         }
@@ -96,6 +97,7 @@ impl Shard {
                 || self.dividing.wants_checkpoint
                 || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
+                || self.eviction.needs_flush
                 || self.erasure.needs_flush
                 || self.erasure_needs_checkpoint()
                 || (memory && self.flush.has_changes))

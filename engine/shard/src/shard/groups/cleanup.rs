@@ -122,7 +122,7 @@ impl Shard {
         self.machine.leftovers.add(self.machine.divisions.range(group.id));
         self.machine.deletions.forget_group(group.id);
         self.machine.recent.forget(group.id);
-        self.erasure.forget_requests(group.id);
+        self.archive_erasure.forget_requests(group.id);
         self.cleanup.dropping.push(slot);
         self.facts.groups_dropped += 1;
         self.turn.more_work = true;

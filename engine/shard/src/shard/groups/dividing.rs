@@ -194,7 +194,7 @@ impl Shard {
         }
         self.tails.divide_watches(parent, HashRange { group: child, doublings });
         self.queries.lists.divide(parent, child);
-        self.erasure.forget_requests(parent);
+        self.archive_erasure.forget_requests(parent);
         for message in self.dividing.early.remove(&slot).unwrap_or_default().into_values() {
             self.raft_message(slot, message);
         }
@@ -318,7 +318,7 @@ impl Shard {
             let ancestor = divisions.nearest(group.0);
             self.drop_exports(self.slot_of(ancestor), now);
             self.tails.end_watches(ancestor);
-            self.erasure.forget_requests(ancestor);
+            self.archive_erasure.forget_requests(ancestor);
             self.groups[slot].note_begun();
             self.ask_members_once(slot, None);
             self.dividing.asked.remove(&slot);

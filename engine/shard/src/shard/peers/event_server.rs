@@ -95,9 +95,8 @@ impl Plan {
             self.events += have.0 - cursor.0;
             self.reads.push(PendingRead {
                 purpose,
-                session: want.session.clone(),
-                life: want.life,
-                created_at: session.created_at,
+                life: session.numbered_life(want.session.clone()),
+                stored: extent.archive().and_then(|archive| session.stored_in(archive)),
                 extent,
                 cursor,
                 last: have,

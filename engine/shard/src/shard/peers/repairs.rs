@@ -141,16 +141,18 @@ impl Shard {
         if matches!(read.purpose, Purpose::Eviction(_)) {
             return self.fetched(read.purpose, Err(damage));
         }
-        let found = self.machine.sessions.find(read.session.as_str());
+        let found = self.machine.sessions.find(read.life.session().as_str());
         let session = found.map(|slot| self.machine.sessions.get(slot));
-        let Some(session) = session.filter(|session| session.life == read.life) else {
+        let Some(session) = session.filter(|session| session.life == read.life.number) else {
             return self.fetched(read.purpose, Err(damage));
         };
         let block = session.block_of(read.cursor.next());
         let Some((extent, last)) = block else { return self.fetched(read.purpose, Err(damage)) };
         if extent != read.extent {
             // The block was replaced since the read began.
-            return self.reads.request(PendingRead { extent, last: last.min(read.last), ..read });
+            let stored = extent.archive().and_then(|archive| session.stored_in(archive));
+            let last = last.min(read.last);
+            return self.reads.request(PendingRead { extent, stored, last, ..read });
         }
         // A request of another replica does not wait: that replica can ask other members, and this
         // node may be waiting for it.
@@ -165,8 +167,8 @@ impl Shard {
         match known {
             Some(place) => self.repairs.lost[place].waiting.extend(waiting),
             None if has_room => self.repairs.lost.push_back(Lost {
-                session: read.session,
-                life: read.life,
+                session: read.life.life.session,
+                life: read.life.number,
                 extent,
                 last,
                 waiting,
@@ -184,15 +186,16 @@ impl Shard {
 
     /// Reads events from the archive if no node can read their block.
     fn read_from_archive(&mut self, read: PendingRead, damage: Damage) {
-        let slot = self.machine.sessions.find(read.session.as_str());
+        let slot = self.machine.sessions.find(read.life.session().as_str());
         let session = slot.map(|slot| self.machine.sessions.get(slot));
-        let session = session.filter(|session| session.life == read.life);
+        let session = session.filter(|session| session.life == read.life.number);
         let archive = session.and_then(|session| session.extras.as_ref()?.archive).map(ArchiveId);
         match session.zip(archive) {
-            Some((session, archive)) if read.cursor < session.archived_seq => {
-                let last = read.last.min(session.archived_seq);
+            Some((session, archive)) if read.cursor < session.evictable(archive, true) => {
+                let last = read.last.min(session.evictable(archive, true));
+                let stored = session.stored_in(archive);
                 let extent = Extent::in_archive(read.extent.first, archive);
-                self.reads.request(PendingRead { extent, last, ..read });
+                self.reads.request(PendingRead { extent, stored, last, ..read });
             }
             Some(_) | None => self.fetched(read.purpose, Err(damage)),
         }

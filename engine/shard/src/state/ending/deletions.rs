@@ -4,10 +4,12 @@
 //! Nothing that a command does to a session depends on this table. So a checkpoint may have it as
 //! of a later moment than the sessions, and replicas may forget a deletion at different times.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use model::command::Principal;
+use model::ending::NumberedLife;
+use model::fork::is_keeper;
 use model::ids::{ArchiveId, GroupId, Micros, SessionId};
 use model::limits::DELETIONS_KEPT_DAYS;
 use raft::Index;
@@ -23,8 +25,28 @@ pub(crate) struct Record {
     pub(crate) deleted_at: Micros,
     /// When nothing was left of it.
     pub(crate) erased_at: Option<Micros>,
-    /// The archive that was reported to have some of it.
-    pub(crate) archive: Option<ArchiveId>,
+    /// The archives that may have some of it. The one that it was marked in is first.
+    pub(crate) archives: Vec<ArchiveId>,
+    pub(crate) generation: u64,
+    pub(crate) in_archive: InArchive,
+}
+
+/// What this process has done about a deleted session as a leader. Not replicated.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct InArchive {
+    /// The archive that has the deletion mark, and may get the id's next life.
+    pub(crate) removed: Option<ArchiveId>,
+    /// When all members were known to have erased it, in monotonic microseconds.
+    pub(crate) erased_by_all_at: Option<u64>,
+    /// The archive that had nothing of it after that.
+    pub(crate) emptied: Option<ArchiveId>,
+}
+
+impl Record {
+    pub(crate) fn life(&self, (_, session, number): &Key) -> NumberedLife {
+        NumberedLife::new(session.clone(), self.created_at, *number)
+            .with_generation(self.generation)
+    }
 }
 
 /// A deleted session: its group, its id, and the life of that id.
@@ -35,6 +57,8 @@ pub(crate) struct Deletions {
     records: BTreeMap<Key, Record>,
     /// Those of which something may be left, in the order of their entries.
     pending: BTreeMap<(GroupId, Index), Key>,
+    /// The keepers among those.
+    pending_keepers: BTreeSet<(GroupId, Index)>,
 }
 
 const MICROS_PER_DAY: u64 = 24 * 60 * 60 * 1_000_000;
@@ -50,6 +74,9 @@ impl Deletions {
         }
         if record.erased_at.is_none() {
             self.pending.insert((key.0, record.index), key.clone());
+            if is_keeper(key.1.as_str()) {
+                self.pending_keepers.insert((key.0, record.index));
+            }
         }
         self.records.insert(key, record);
     }
@@ -67,17 +94,38 @@ impl Deletions {
         self.records.range((group, session.clone(), 0)..=(group, session.clone(), u64::MAX))
     }
 
-    /// Whether something may be left of an earlier session with this id.
-    pub(crate) fn is_pending(&self, group: GroupId, session: &SessionId) -> bool {
-        !self.pending.is_empty()
-            && self.of(group, session).any(|(_, record)| record.erased_at.is_none())
+    pub(crate) fn get_mut(&mut self, key: &Key) -> Option<&mut Record> {
+        self.records.get_mut(key)
+    }
+
+    /// Whether an archive may still hold an earlier session with this id in the next one's place.
+    pub(crate) fn occupies(&self, group: GroupId, session: &SessionId, archive: ArchiveId) -> bool {
+        let is_there = |record: &Record| {
+            record.erased_at.is_none() && record.in_archive.removed != Some(archive)
+        };
+        !self.pending.is_empty() && self.of(group, session).any(|(_, record)| is_there(record))
+    }
+
+    /// The entry that deleted the first keeper of a group that an archive may still hold.
+    pub(crate) fn first_keeper_in(&self, group: GroupId, archive: ArchiveId) -> Option<Index> {
+        let mut keepers = self.pending_keepers.range((group, Index(0))..=(group, Index(u64::MAX)));
+        let is_there = |place: &&(GroupId, Index)| {
+            self.records[&self.pending[*place]].in_archive.emptied != Some(archive)
+        };
+        keepers.find(is_there).map(|(_, index)| *index)
+    }
+
+    fn end_pending(&mut self, group: GroupId, index: Index) {
+        self.pending.remove(&(group, index));
+        self.pending_keepers.remove(&(group, index));
     }
 
     /// Records that nothing is left of a session.
     pub(crate) fn erased(&mut self, key: &Key, at: Micros) {
         let Some(record) = self.records.get_mut(key) else { return };
         record.erased_at.get_or_insert(at);
-        self.pending.remove(&(key.0, record.index));
+        let index = record.index;
+        self.end_pending(key.0, index);
     }
 
     /// Deletions of a group of which something may be left, from an entry on.
@@ -134,7 +182,7 @@ impl Deletions {
         let keys = self.of_group(from, None).map(|(key, _)| key);
         for key in keys.filter(|key| moves(key.1.as_str())).cloned().collect::<Vec<Key>>() {
             let record = self.records.remove(&key).expect("it was just found");
-            self.pending.remove(&(from, record.index));
+            self.end_pending(from, record.index);
             self.add((to, key.1, key.2), record);
         }
     }
@@ -144,7 +192,7 @@ impl Deletions {
         let keys: Vec<Key> = self.of_group(group, None).map(|(key, _)| key.clone()).collect();
         for key in keys {
             let record = self.records.remove(&key).expect("it was just found");
-            self.pending.remove(&(group, record.index));
+            self.end_pending(group, record.index);
         }
     }
 

@@ -39,6 +39,9 @@ impl Machine {
         match (restore.step, found) {
             (RestoreStep::Part(restored), _) => self.restore_part(group, found, *restored),
             (RestoreStep::EndRun(cut), Some(slot)) => self.end_cut_run(slot, cut, restore.at),
+            (RestoreStep::Attach(attach), _) => {
+                self.attach(group, found, &attach, (restore.created_at, restore.at))
+            }
             (RestoreStep::EndRun(_), None) => Code::SessionNotFound.into(),
         }
     }
@@ -77,7 +80,7 @@ impl Machine {
                 reopened.runs = None;
             }
         }
-        let outcome = self.import(group, &part);
+        let outcome = self.import(group, &part, extras.generation);
         if let Applied::Session(slot) = outcome
             && part.is_last
         {
@@ -96,7 +99,8 @@ impl Machine {
 
     /// Adds what the session lacks. No source reopens a session or removes its origin.
     fn restore_extras(&mut self, id: &str, slot: Slot, given: OptionalFields) {
-        let OptionalFields { closed, expiry: _, forked_from, stream, mut epochs } = given;
+        let OptionalFields { closed, expiry: _, forked_from, stream, mut epochs, generation: _ } =
+            given;
         let session = self.change(id, slot);
         session.closed |= closed;
         // An archive has a stream's content type, but not its ancestors.
@@ -112,7 +116,7 @@ impl Machine {
 
     /// Makes a run of the log the active one, so that it is lost like a run with a silent worker.
     fn end_cut_run(&mut self, slot: Slot, cut: CutRun, at: u64) -> Applied {
-        let CutRun { session: id, last_seq, run, first, worker, on_lost, wait_seconds } = cut;
+        let CutRun { session: _, last_seq, run, first, worker, on_lost, wait_seconds } = cut;
         let session = self.sessions.get(slot);
         if session.kind().is_some() {
             return Code::SessionNotFound.into();
@@ -125,33 +129,47 @@ impl Machine {
             // Its worker writes to this cluster.
             return Code::SessionExists.into();
         }
-        // Only an export has `on_lost`.
-        let on_lost = on_lost.or_else(|| active.filter(|it| it.id == run)?.on_lost.clone());
-        let restored = Run {
+        // Only a record has the run's producers. An export has `on_lost` too.
+        let known = active.filter(|it| it.id == run);
+        let empty = || DedupeTable::new(PRODUCERS_PER_SESSION);
+        let cut = Run {
             id: run,
             worker,
-            key: Some(RESTORED_KEY.into()),
-            on_lost,
-            ttl_seconds: wait_seconds,
+            key: None,
+            on_lost: on_lost.or_else(|| known?.on_lost.clone()),
+            ttl_seconds: 0,
             first,
             started_at: session.last_at,
-            renewed_at: later(session.last_at, at),
+            renewed_at: session.last_at,
             renewals: 0,
             stops: false,
             status: None,
-            producers: DedupeTable::new(PRODUCERS_PER_SESSION),
-            batches: DedupeTable::new(PRODUCERS_PER_SESSION),
-            seen_at: self.clock,
+            producers: known.map_or_else(empty, |known| known.producers.clone()),
+            batches: known.map_or_else(empty, |known| known.batches.clone()),
+            seen_at: 0,
         };
-        let runs = self.change(id.as_str(), slot).extras_mut().runs.get_or_insert_default();
-        runs.active = Some(restored);
+        self.restore_run(slot, cut, wait_seconds, at);
+        Applied::Session(slot)
+    }
+
+    /// Makes a run the active one, and has it end as lost after `wait_seconds`. The events about
+    /// its end bring the session to the archiver.
+    pub(super) fn restore_run(&mut self, slot: Slot, run: Run, wait_seconds: u32, at: u64) {
+        let (id, lose) = (self.sessions.id(slot).clone(), RunChange::Lose(run.id, 0));
+        let session = self.change(id.as_str(), slot);
+        let restored = Run {
+            key: Some(RESTORED_KEY.into()),
+            ttl_seconds: wait_seconds,
+            renewed_at: later(session.last_at, at),
+            renewals: 0,
+            ..run
+        };
+        session.extras_mut().runs.get_or_insert_default().active = Some(restored);
         if wait_seconds == 0 {
-            let change = RunChange::Lose(run, 0);
-            self.change_run(&ChangeRun { session: id, change, by: None, at: 0 });
+            self.change_run(&ChangeRun { session: id, change: lose, by: None, at: 0 });
         } else {
             self.note_times(slot);
         }
-        Applied::Session(slot)
     }
 }
 

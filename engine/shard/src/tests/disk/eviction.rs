@@ -53,7 +53,7 @@ fn archive(world: &mut World) {
 }
 
 fn evict(world: &mut World) {
-    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
     world.shard.step(Input::Evict(order), world.now);
     world.run();
     world.pass(1_000_000);
@@ -137,7 +137,7 @@ fn a_crash_at_any_step_of_an_eviction_loses_nothing() {
         let mut world = filled(600);
         let (whole, short) = (all(&mut world, "s"), all(&mut world, "short"));
         archive(&mut world);
-        let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+        let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
         world.shard.step(Input::Evict(order), world.now);
         let is_done = world.run_some(steps);
         let mut world = world.restart();
@@ -182,7 +182,8 @@ fn nothing_leaves_for_an_archive_that_is_away_or_another_one() {
         evict(&mut world);
         assert_eq!((evicted(&world.shard, "s"), chunk_bytes(&world.disk)), (0, before));
         // A mark speaks of one archive: another one that is found has nothing.
-        let order = EvictionOrder { archive: ArchiveId(ARCHIVE + 1), bytes: 1 << 40 };
+        let order =
+            EvictionOrder { archive: ArchiveId(ARCHIVE + 1), bytes: 1 << 40, has_tails: false };
         world.shard.step(Input::Evict(order), world.now);
         world.run();
         assert_eq!(evicted(&world.shard, "s"), 0);
@@ -240,7 +241,7 @@ fn archived_cluster(events: usize) -> (Net, FakeArchive) {
 }
 
 fn evict_at(net: &mut Net, at: NodeId) {
-    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40 };
+    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
     net.give(at, Input::Evict(order));
     net.pass(500);
     assert!(0 < evicted(net.nodes[&at].shard.as_ref().unwrap(), "s"));

@@ -205,7 +205,7 @@ fn a_node_above_its_bound_flushes_by_the_bytes_of_json() {
     world.create("s");
     (0..20).for_each(|_| assert!(world.append(append("s", None, &"x".repeat(1_000))).is_ok()));
     assert_eq!(formats(&world), [], "equal events take little memory");
-    let order = EvictionOrder { archive: ArchiveId(7), bytes: 1 };
+    let order = EvictionOrder { archive: ArchiveId(7), bytes: 1, has_tails: false };
     world.shard.step(Input::Evict(order), world.now);
     world.run();
     assert_eq!(formats(&world), [Format::Packed]);

@@ -114,6 +114,7 @@ impl<'a> ArchivedSession<'a> {
             forked_from: row.forked_from.as_deref().cloned(),
             stream: row.stream.as_deref().cloned(),
             epochs: Vec::new(),
+            generation: 0,
         };
         Ok(SessionState::new(rest, extras, row.expires_at))
     }
