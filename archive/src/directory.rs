@@ -3,38 +3,43 @@
 //! Each file is written under a temporary name, synced and then renamed. Writers of the same name
 //! exclude each other with a file lock, which shared file systems support across machines.
 
+mod listing;
+
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use listing::Listings;
 use objects::store::Trouble;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::retry::{self, random};
 
-/// Names in one page of a list.
-const PAGE_NAMES: usize = 1_000;
 /// Lock files. The hash of a name selects one of them.
 const LOCKS: u8 = 64;
 const LOCKS_DIR: &str = "locks";
 /// The directory for temporary files.
 const UNFINISHED_DIR: &str = "unfinished";
+/// The shortest time between two searches for the temporary files of killed processes.
+const CLEAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Attempts of a write whose folder or temporary file is removed under it.
+const TRIES: u32 = 64;
 
 /// A directory whose files are objects.
 #[derive(Debug, Clone)]
 pub(crate) struct Directory {
     root: PathBuf,
-    /// What killed processes have left is deleted before the first write.
-    is_cleaned: Arc<Once>,
+    cleaned_at: Arc<Mutex<Option<Instant>>>,
+    listings: Arc<Listings>,
 }
 
 impl Directory {
     pub(crate) fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned(), is_cleaned: Arc::new(Once::new()) }
+        Directory { root: root.to_owned(), cleaned_at: Arc::default(), listings: Arc::default() }
     }
 
     /// Runs file operations on a thread where they block no other work.
@@ -61,23 +66,66 @@ impl Directory {
         if !holds {
             return Ok(Put::Refused);
         }
-        let unfinished = self.root.join(UNFINISHED_DIR);
-        make_dir(&unfinished)?;
-        self.is_cleaned.call_once(|| remove_left(&unfinished));
-        let parent = path.parent().expect("objects lie below the root");
-        make_dir(parent)?;
-        let name = unfinished.join(format!("{:016x}", random()));
-        // The open file keeps its lock until it has its name.
-        let written = write_new(&name, body).and_then(|_file| fs::rename(&name, path));
-        if let Err(error) = written {
-            // The first error is the one to report.
-            let _ = fs::remove_file(&name);
-            return Err(error);
-        }
-        File::open(parent)?.sync_all()?;
-        let tag = tag(path)?.ok_or(ErrorKind::NotFound)?;
+        self.clean();
+        let mut failed = 0;
+        let tag = loop {
+            match self.replace(path, body) {
+                Err(error) if error.kind() == ErrorKind::NotFound && failed < TRIES => failed += 1,
+                done => break done?,
+            }
+        };
         drop(lock);
         Ok(Put::Done(tag))
+    }
+
+    /// Fails with `NotFound` if a deletion removes the empty folder first, or if a cleaner removes
+    /// the temporary file before it is locked.
+    fn replace(&self, path: &Path, body: &[u8]) -> io::Result<Tag> {
+        let unfinished = self.root.join(UNFINISHED_DIR);
+        make_dir(&unfinished)?;
+        let name = unfinished.join(format!("{:016x}", random()));
+        let parent = path.parent().expect("objects lie below the root");
+        // The open file keeps its lock until it has its name.
+        let written = write_new(&name, body).and_then(|file| {
+            make_dir(parent)?;
+            fs::rename(&name, path)?;
+            File::open(parent)?.sync_all()?;
+            Ok(tag_of(&file.metadata()?))
+        });
+        if written.is_err() {
+            // The first error is the one to report.
+            let _ = fs::remove_file(&name);
+        }
+        written
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        // A writer of this object may have been killed.
+        self.clean();
+        // The folder is opened first, because another deletion may remove it once it is empty.
+        let parent = path.parent().expect("objects lie below the root");
+        let Some(folder) = found(File::open(parent))? else { return Ok(()) };
+        found(fs::remove_file(path))?;
+        folder.sync_all()?;
+        // A folder that others still use is not empty, and a writer creates the folders it needs.
+        let mut folders = parent.ancestors().take_while(|folder| *folder != self.root);
+        let _ = folders.try_for_each(fs::remove_dir);
+        Ok(())
+    }
+
+    /// Deletes the temporary files of processes that were killed: their locks are free.
+    fn clean(&self) {
+        let mut cleaned_at = self.cleaned_at.lock().expect("a panic would have ended the process");
+        if cleaned_at.is_some_and(|at| at.elapsed() < CLEAN_INTERVAL) {
+            return;
+        }
+        *cleaned_at = Some(Instant::now());
+        for entry in fs::read_dir(self.root.join(UNFINISHED_DIR)).into_iter().flatten().flatten() {
+            let Ok(file) = File::open(entry.path()) else { continue };
+            if file.try_lock().is_ok() {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
     }
 
     /// Locks out other writers of the same name until the lock is dropped.
@@ -97,13 +145,7 @@ impl Directory {
 impl Bucket for Directory {
     async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
         self.blocking(key, |_, path| {
-            let mut file = match File::open(path) {
-                Ok(file) => file,
-                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-                // The name is too long for a file.
-                Err(error) if error.kind() == ErrorKind::InvalidFilename => return Ok(None),
-                Err(error) => return Err(error),
-            };
+            let Some(mut file) = found(File::open(path))? else { return Ok(None) };
             // Files are replaced, never modified, so an open file is consistent.
             let tag = tag_of(&file.metadata()?);
             let mut body = Vec::new();
@@ -119,30 +161,14 @@ impl Bucket for Directory {
     }
 
     async fn delete(&self, key: &str) -> Result<(), Trouble> {
-        self.blocking(key, |directory, path| match fs::remove_file(path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => {
-                // A writer of this object may have been killed.
-                remove_left(&directory.root.join(UNFINISHED_DIR));
-                // A folder that others still use is not empty, and a writer makes the folders that
-                // it needs.
-                let _ = path.parent().map(fs::remove_dir);
-                Ok(())
-            }
-        })
-        .await
+        self.blocking(key, Directory::remove).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
         let after = after.map(str::to_owned);
         let prefix = prefix.to_owned();
         self.blocking("", move |directory, _| {
-            let mut keys = Vec::new();
-            directory.collect(&prefix, &mut keys)?;
-            keys.sort_unstable();
-            let start = after.map_or(0, |after| keys.partition_point(|key| *key <= after));
-            let more = start + PAGE_NAMES < keys.len();
-            Ok(Listing { keys: keys.into_iter().skip(start).take(PAGE_NAMES).collect(), more })
+            directory.listings.page(&directory.root, &prefix, after.as_deref())
         })
         .await
     }
@@ -160,29 +186,14 @@ impl Bucket for Directory {
     }
 }
 
-impl Directory {
-    /// All names that begin with a prefix.
-    fn collect(&self, prefix: &str, keys: &mut Vec<String>) -> io::Result<()> {
-        let (dir, _) = prefix.rsplit_once('/').unwrap_or(("", prefix));
-        let entries = match fs::read_dir(self.root.join(dir)) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        for entry in entries {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            let key = if dir.is_empty() { name } else { format!("{dir}/{name}") };
-            if !key.starts_with(prefix) {
-                continue;
-            }
-            if entry.file_type()?.is_dir() {
-                self.collect(&format!("{key}/"), keys)?;
-            } else {
-                keys.push(key);
-            }
+/// `None` if there is no such file. That includes names that are too long for a file.
+fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename) => {
+            Ok(None)
         }
-        Ok(())
+        Err(error) => Err(error),
     }
 }
 
@@ -192,16 +203,6 @@ fn write_new(path: &Path, body: &[u8]) -> io::Result<File> {
     file.write_all(body)?;
     file.sync_all()?;
     Ok(file)
-}
-
-/// Deletes the temporary files of processes that were killed: their locks are free. A writer that
-/// has not locked its file yet fails and tries again.
-fn remove_left(unfinished: &Path) {
-    for entry in fs::read_dir(unfinished).into_iter().flatten().flatten() {
-        if File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
-            let _ = fs::remove_file(entry.path());
-        }
-    }
 }
 
 /// Creates a directory and its parents, and syncs each parent.
@@ -220,11 +221,7 @@ fn make_dir(path: &Path) -> io::Result<()> {
 
 /// The tag of the file that has this name now.
 fn tag(path: &Path) -> io::Result<Option<Tag>> {
-    match fs::metadata(path) {
-        Ok(found) => Ok(Some(tag_of(&found))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(found(fs::metadata(path))?.as_ref().map(tag_of))
 }
 
 /// A rewritten file has another inode and time.
