@@ -279,5 +279,9 @@ impl Bucket for S3Bucket {
 }
 
 fn content_type(key: &str) -> &'static str {
-    if key.ends_with(".ndjson") { "application/x-ndjson" } else { "application/json" }
+    match key.rsplit('.').next() {
+        Some("ndjson") => "application/x-ndjson",
+        Some("zst") => "application/zstd",
+        Some(_) | None => "application/json",
+    }
 }

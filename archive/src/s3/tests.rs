@@ -5,13 +5,16 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use model::api::SessionRow;
 use model::command::Principal;
-use model::config::{ArchiveSettings, Environment};
+use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use services::{Conditions, Lists, MemoryStore, Rate, Rules};
 
+use super::S3Bucket;
+use crate::bucket::Bucket;
 use crate::{Archiver, Browser, Job, JobOutcome};
 
 /// An archiver that has just started.
@@ -61,18 +64,12 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
 
 #[test]
 fn stores_with_rules_of_their_own_get_all_events() {
-    let a_second = Rate { writes: 1, seconds: 1, answer: "429 TooManyRequests" };
-    let five = Rate { writes: 5, seconds: 300, answer: "503 SlowDown" };
     let plain = Rules::PLAIN;
     let stores = [
-        ("Cloudflare R2", Rules { rate: Some(a_second), ..plain }, true),
-        (
-            "Google Cloud Storage",
-            Rules { rate: Some(a_second), conditions: Conditions::Ignored, ..plain },
-            false,
-        ),
-        ("DigitalOcean Spaces", Rules { rate: Some(five), ..plain }, true),
-        ("Backblaze B2", Rules { conditions: Conditions::Refused, ..plain }, false),
+        ("Cloudflare R2", Rules::R2, true),
+        ("Google Cloud Storage", Rules::GOOGLE, false),
+        ("DigitalOcean Spaces", Rules::SPACES, true),
+        ("Backblaze B2", Rules::BACKBLAZE, false),
         ("Object Lock", Rules { wants_checksum: true, ..plain }, true),
         ("Amazon S3 on a busy day", Rules { busy: Some(4), ..plain }, true),
     ];
@@ -89,6 +86,19 @@ fn stores_with_rules_of_their_own_get_all_events() {
         })
     });
     tries.into_iter().for_each(|tried| tried.join().unwrap());
+}
+
+#[test]
+fn the_connections_of_a_restore_are_reused() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let Adapter::S3(settings) = settings(&store, "events").adapter else { panic!("it is S3") };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let bucket = S3Bucket::new(&settings).unwrap();
+    for _ in 0..3 {
+        let found = runtime.block_on(join_all((0..128).map(|_| bucket.get("absent"))));
+        assert!(found.iter().all(|object| matches!(object, Ok(None))));
+    }
+    assert!(store.connections() <= 128, "{}", store.connections());
 }
 
 #[test]

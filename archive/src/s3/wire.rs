@@ -30,8 +30,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND: u64 = 128 * 1024;
 /// The largest response. Other versions store 256 events of any size in one object.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// The most idle connections that are kept.
-const IDLE_MAX: usize = 32;
+/// The most idle connections that are kept. A restore has 128 requests in flight, and all their
+/// connections are idle between two pages.
+const IDLE_MAX: usize = 256;
 
 type Sender = SendRequest<Full<Bytes>>;
 

@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::thread;
 
 pub(crate) struct Request {
+    /// Tells the connections apart.
+    pub(crate) client_port: u16,
     pub(crate) method: String,
     /// The path and the query.
     pub(crate) target: String,
@@ -74,5 +76,6 @@ fn read(reader: &mut BufReader<&TcpStream>) -> io::Result<Option<Request>> {
     let length = headers.get("content-length").map_or(Ok(0), |length| length.parse());
     let mut body = vec![0; length.map_err(io::Error::other)?];
     reader.read_exact(&mut body)?;
-    Ok(Some(Request { method, target, headers, body }))
+    let client_port = reader.get_ref().peer_addr()?.port();
+    Ok(Some(Request { client_port, method, target, headers, body }))
 }

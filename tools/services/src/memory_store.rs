@@ -1,12 +1,12 @@
 //! A mock of an S3 store, with the rules of hosted ones. It can check the key's id and the session
 //! token of each request, but not the signature itself.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use crate::KeyIssuer;
 use crate::http::{self, Request, Response};
+use crate::{Bucket, KeyIssuer};
 
 /// How it treats conditional writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,10 +17,12 @@ pub enum Conditions {
     Refused,
 }
 
-/// How it divides lists into pages of two names.
+/// How it divides lists into pages. A page has two names, unless it is `Full`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lists {
     Plain,
+    /// A page has a thousand names.
+    Full,
     /// Two empty pages come before each page with names.
     Sparse,
     /// Each page is empty, and has the same continuation token.
@@ -55,16 +57,59 @@ impl Rules {
         wants_checksum: false,
         busy: None,
     };
+    /// Cloudflare R2 limits the writes of an object.
+    pub const R2: Rules = Rules {
+        rate: Some(Rate { writes: 1, seconds: 1, answer: "429 TooManyRequests" }),
+        ..Rules::PLAIN
+    };
+    /// Google Cloud Storage does the same, and ignores the conditions of S3.
+    pub const GOOGLE: Rules = Rules { conditions: Conditions::Ignored, ..Rules::R2 };
+    /// Backblaze B2 rejects conditions.
+    pub const BACKBLAZE: Rules = Rules { conditions: Conditions::Refused, ..Rules::PLAIN };
+    /// DigitalOcean Spaces limits the writes of an object over minutes.
+    pub const SPACES: Rules = Rules {
+        rate: Some(Rate { writes: 5, seconds: 300, answer: "503 SlowDown" }),
+        ..Rules::PLAIN
+    };
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     objects: BTreeMap<String, (Vec<u8>, u64)>,
     writes: HashMap<String, Vec<Instant>>,
-    /// Methods and paths.
+    /// Methods and targets.
     requests: Vec<String>,
+    /// The number of all requests so far, which also tags the objects.
+    served: usize,
     /// Requests whose keys were refused.
     refusals: usize,
+    client_ports: HashSet<u16>,
+    hold: Hold,
+    /// The bodies of the requests that wait for their release.
+    held: Vec<Vec<u8>>,
+}
+
+/// Which requests wait before they take effect.
+#[derive(Debug, Default)]
+enum Hold {
+    #[default]
+    None,
+    /// The writes with this key id.
+    Writes(String),
+    All,
+}
+
+impl Hold {
+    fn applies_to(&self, request: &Request) -> bool {
+        match self {
+            Hold::None => false,
+            Hold::Writes(key_id) => {
+                let signature = request.header("authorization").unwrap_or_default();
+                request.method == "PUT" && signature.contains(&format!("Credential={key_id}/"))
+            }
+            Hold::All => true,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -74,6 +119,8 @@ pub struct MemoryStore {
     /// The issuer of the only keys that it accepts.
     issuer: Option<KeyIssuer>,
     inner: Arc<Mutex<Inner>>,
+    /// Signals a release, and each held request that has taken effect.
+    changed: Arc<Condvar>,
 }
 
 impl MemoryStore {
@@ -88,7 +135,8 @@ impl MemoryStore {
     }
 
     fn listen(rules: Rules, issuer: Option<KeyIssuer>) -> MemoryStore {
-        let store = MemoryStore { port: 0, rules, issuer, inner: Arc::default() };
+        let store =
+            MemoryStore { port: 0, rules, issuer, inner: Arc::default(), changed: Arc::default() };
         let shared = store.clone();
         MemoryStore { port: http::listen(move |request| shared.respond(request)), ..store }
     }
@@ -97,15 +145,34 @@ impl MemoryStore {
         format!("http://127.0.0.1:{}", self.port)
     }
 
+    /// A bucket, with keys that a store without an issuer accepts.
+    pub fn bucket(&self, name: &str) -> Bucket {
+        Bucket {
+            name: name.to_owned(),
+            endpoint: self.url(),
+            access_key_id: "key".to_owned(),
+            secret_access_key: "secret".to_owned(),
+        }
+    }
+
     /// How many requests it has refused for their keys.
     pub fn refusals(&self) -> usize {
         self.inner().refusals
     }
 
-    /// How many requests had this in their method or path since the last call.
+    /// How many connections have sent a request.
+    pub fn connections(&self) -> usize {
+        self.inner().client_ports.len()
+    }
+
+    /// How many requests had this in their method or target since the last call.
     pub fn take_requests(&self, with: &str) -> usize {
-        let requests = std::mem::take(&mut self.inner().requests);
-        requests.iter().filter(|request| request.contains(with)).count()
+        self.take_all_requests().iter().filter(|request| request.contains(with)).count()
+    }
+
+    /// Method and target of each request since the last call.
+    pub fn take_all_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.inner().requests)
     }
 
     pub fn insert(&self, path: &str, text: &str) {
@@ -116,6 +183,34 @@ impl MemoryStore {
     pub fn keys(&self, with: &str) -> Vec<String> {
         let inner = self.inner();
         inner.objects.keys().filter(|key| key.contains(with)).cloned().collect()
+    }
+
+    /// The contents of all objects.
+    pub fn bodies(&self) -> Vec<Vec<u8>> {
+        self.inner().objects.values().map(|(body, _)| body.clone()).collect()
+    }
+
+    /// Delays the writes of a client until [`MemoryStore::release`], even if it disconnects.
+    pub fn hold_writes(&self, key_id: &str) {
+        self.inner().hold = Hold::Writes(key_id.to_owned());
+    }
+
+    /// Delays all requests in the same way.
+    pub fn hold_all(&self) {
+        self.inner().hold = Hold::All;
+    }
+
+    /// The bodies of the delayed requests.
+    pub fn held_writes(&self) -> Vec<Vec<u8>> {
+        self.inner().held.clone()
+    }
+
+    /// Returns when the delayed requests have taken effect.
+    pub fn release(&self) {
+        let mut inner = self.inner();
+        inner.hold = Hold::None;
+        self.changed.notify_all();
+        drop(self.changed.wait_while(inner, |inner| !inner.held.is_empty()));
     }
 
     pub fn copy(&self, from: &str, to: &str) {
@@ -157,7 +252,8 @@ impl MemoryStore {
         let keys = inner.objects.keys().filter_map(|key| key.strip_prefix(&bucket));
         let mut keys = keys.filter(|key| key.starts_with(&prefix) && after.as_str() < *key);
         let name = |key: &str| ["<Contents><Key>", key, "</Key></Contents>"].concat();
-        let names: String = keys.by_ref().take(2).map(name).collect();
+        let size = if self.rules.lists == Lists::Full { 1_000 } else { 2 };
+        let names: String = keys.by_ref().take(size).map(name).collect();
         page(&names, keys.next().map(|_| "more"))
     }
 
@@ -170,14 +266,23 @@ impl MemoryStore {
             Response::new(status, error)
         };
         let mut inner = self.inner();
+        if inner.hold.applies_to(request) {
+            inner.held.push(request.body.clone());
+            let released = self.changed.wait_while(inner, |inner| inner.hold.applies_to(request));
+            inner = released.expect("no test has failed");
+            inner.held.pop();
+            self.changed.notify_all();
+        }
         if let Some(Err(status)) = self.issuer.as_ref().map(|issuer| issuer.check(request)) {
             inner.refusals += 1;
             return refused(status);
         }
         let (method, rest) = (request.method.as_str(), request.target.as_str());
         let key = rest.split_once('?').map_or(rest, |(path, _)| path).to_owned();
-        inner.requests.push(format!("{method} {key}"));
-        let number = inner.requests.len();
+        inner.requests.push(format!("{method} {rest}"));
+        inner.client_ports.insert(request.client_port);
+        inner.served += 1;
+        let number = inner.served;
         if self.rules.busy.is_some_and(|busy| number.is_multiple_of(busy)) {
             return refused("503 SlowDown");
         }
