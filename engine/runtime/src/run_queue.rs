@@ -52,8 +52,9 @@ const LOW_PRIORITY_SLICE: Duration = Duration::from_micros(100);
 const LOW_PRIORITY_SHARE: u32 = 3;
 /// Intake tasks that are admitted together. They share a turn of the shard and a write of the log.
 const INTAKE_TASKS: usize = 64;
-/// The longest time between two admissions, while other tasks keep the core busy.
-const INTAKE_WITHIN: Duration = Duration::from_millis(2);
+/// The longest time between two admissions, while other tasks keep the core busy. It must be well
+/// above the time that the admitted tasks cause, about 2 ms, or the queues grow.
+const INTAKE_WITHIN: Duration = Duration::from_millis(8);
 /// Runnable tasks that do not hold intake back. A flush or a replay stays runnable for seconds.
 const LONG_TASKS: usize = 3;
 /// The address of no ticket.
