@@ -3,16 +3,19 @@
 use std::time::Duration;
 
 use model::api::SessionRow;
+use model::archived::Point;
 use model::config::Adapter;
 use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Seq, SessionId};
-use model::life::Life;
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::context::ContextDocument;
+use objects::deletion::DeletionMark;
 use objects::event::Line;
+use objects::ownership::OwnerNote;
+use objects::record::RecordDocument;
 use objects::session::SessionDocument;
-use objects::store::{Identity, Sessions, Store, Stored, Trouble};
+use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
@@ -59,6 +62,18 @@ macro_rules! dispatch {
     };
 }
 
+/// Evaluates the first expression for a bucket or a directory, and the second for a database.
+macro_rules! with_objects {
+    ($any:expr, $objects:ident => $call:expr, else $database:expr) => {
+        match $any {
+            AnyStore::Local($objects) => $call,
+            AnyStore::S3($objects, _) => $call,
+            AnyStore::Postgres(_) => $database,
+        }
+    };
+}
+pub(crate) use with_objects;
+
 impl AnyStore {
     /// Advice to the operator about a working archive.
     pub(crate) fn advice(&self) -> Option<String> {
@@ -87,46 +102,103 @@ impl AnyStore {
 }
 
 impl Store for AnyStore {
+    fn upgrade(&self) {
+        dispatch!(self, store => store.upgrade());
+    }
+
     async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
         dispatch!(self, store => store.identify(known).await)
     }
 
     async fn write(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         lines: &[Line],
     ) -> Result<Stored, Trouble> {
-        dispatch!(self, store => store.write(row, number, lines).await)
+        dispatch!(self, store => store.write(life, row, lines).await)
     }
 
-    async fn write_session(&self, row: &SessionRow, number: u64) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_session(row, number).await)
+    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble> {
+        dispatch!(self, store => store.write_session(life, row).await)
     }
 
     async fn write_context(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         state: &ContextState,
     ) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_context(row, number, state).await)
+        dispatch!(self, store => store.write_context(life, row, state).await)
     }
 
-    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
-        dispatch!(self, store => store.context(session).await)
+    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble> {
+        dispatch!(self, store => store.write_record(record).await)
     }
 
-    async fn read(&self, life: &Life, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble> {
-        dispatch!(self, store => store.read(life, first, last).await)
+    async fn read(
+        &self,
+        life: &NumberedLife,
+        stored: Option<Point>,
+        first: Seq,
+        last: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
+        dispatch!(self, store => store.read(life, stored, first, last).await)
+    }
+
+    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble> {
+        dispatch!(self, store => store.mark_deleted(mark).await)
+    }
+
+    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+        dispatch!(self, store => store.is_deleted(life).await)
+    }
+
+    async fn is_undisputed(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+        dispatch!(self, store => store.is_undisputed(life).await)
     }
 
     async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
         dispatch!(self, store => store.erase(life).await)
     }
 
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+        dispatch!(self, store => store.sweep(now, after).await)
+    }
+
+    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
+        dispatch!(self, store => store.set_owner(note).await)
+    }
+
+    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
+        dispatch!(self, store => store.owner().await)
+    }
+
+    async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
+        dispatch!(self, store => store.id().await)
+    }
+
+    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble> {
+        dispatch!(self, store => store.deletions(session).await)
+    }
+
+    async fn all_deletions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble> {
+        dispatch!(self, store => store.all_deletions(after).await)
+    }
+
     async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
         dispatch!(self, store => store.session(session).await)
+    }
+
+    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
+        dispatch!(self, store => store.context(session).await)
+    }
+
+    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble> {
+        dispatch!(self, store => store.record(session).await)
     }
 
     async fn browse(
@@ -138,11 +210,7 @@ impl Store for AnyStore {
         dispatch!(self, store => store.browse(session, first, last).await)
     }
 
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
-        dispatch!(self, store => store.id().await)
-    }
-
-    async fn sessions(&self, after: Option<&str>) -> Result<Sessions, Trouble> {
+    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble> {
         dispatch!(self, store => store.sessions(after).await)
     }
 

@@ -10,6 +10,7 @@ use model::ending::NumberedLife;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use rustix::process::nice;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{JoinSet, LocalSet};
 
@@ -31,6 +32,8 @@ pub struct Archiver {
     queue: UnboundedSender<Work>,
     load: Arc<Mutex<Load>>,
     board: Arc<StatusBoard>,
+    /// Makes the thread check the archive at once.
+    check: Arc<Notify>,
 }
 
 struct Work {
@@ -61,7 +64,13 @@ impl Archiver {
         let board = Arc::new(StatusBoard::new(&settings.adapter, store.credentials()));
         let (queue, received) = unbounded_channel();
         let load = Arc::new(Mutex::new(Load::default()));
-        let archiver = Archiver { queue, load: Arc::clone(&load), board: Arc::clone(&board) };
+        let check = Arc::new(Notify::new());
+        let archiver = Archiver {
+            queue,
+            load: Arc::clone(&load),
+            board: Arc::clone(&board),
+            check: Arc::clone(&check),
+        };
         let settings = settings.clone();
         let work = move || {
             // Appends have priority, also over the threads that this one starts.
@@ -70,7 +79,7 @@ impl Archiver {
             }
             let cleanup = Duration::from_millis(settings.read_cache.cleanup_interval_ms);
             let worker = Rc::new(Worker::new(store, &settings, board));
-            run(&runtime, received, &load, worker, cleanup);
+            run(&runtime, received, &load, worker, (cleanup, check));
         };
         let thread = thread::Builder::new().name("archiver".to_owned()).spawn(work);
         thread.map_err(|error| format!("cannot start the archiver's thread: {error}"))?;
@@ -99,6 +108,13 @@ impl Archiver {
         Ok(())
     }
 
+    /// Tells that all nodes of the cluster speak protocol 5. From then on the archive gets an owner,
+    /// checksums, and the configured layout.
+    pub fn upgrade(&self, cluster: u64) {
+        self.board.upgrade(cluster);
+        self.check.notify_one();
+    }
+
     pub fn status(&self) -> Status {
         self.board.status()
     }
@@ -125,11 +141,11 @@ fn run(
     mut received: UnboundedReceiver<Work>,
     load: &Arc<Mutex<Load>>,
     worker: Rc<Worker>,
-    cleanup: Duration,
+    (cleanup, check): (Duration, Arc<Notify>),
 ) {
     LocalSet::new().block_on(runtime, async {
         let (watcher, cleaner) = (Rc::clone(&worker), Rc::clone(&worker));
-        tokio::task::spawn_local(async move { watcher.watch().await });
+        tokio::task::spawn_local(async move { watcher.watch(&check).await });
         tokio::task::spawn_local(async move { cleaner.clean(cleanup).await });
         let mut under_way = JoinSet::new();
         while let Some(Work { job, done }) = received.recv().await {
@@ -138,8 +154,8 @@ fn run(
             under_way.spawn_local(async move {
                 let bytes = job.bytes();
                 let ahead = match &job {
-                    Job::Read { life, last, ahead, .. } if last < ahead => {
-                        Some((life.clone(), *last, *ahead))
+                    Job::Read { life, stored, last, ahead, .. } if last < ahead => {
+                        Some((life.clone(), *stored, *last, *ahead))
                     }
                     _ => None,
                 };
@@ -151,8 +167,8 @@ fn run(
                     load.bytes -= bytes;
                 }
                 done(outcome);
-                if let Some((life, last, ahead)) = ahead {
-                    worker.read_ahead(&life, last, ahead).await;
+                if let Some((life, stored, last, ahead)) = ahead {
+                    worker.read_ahead((&life, stored), last, ahead).await;
                 }
             });
         }

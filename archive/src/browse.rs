@@ -1,23 +1,88 @@
-//! Reading an archive without a server. Nothing is written, so another program's archive can be
-//! read too.
+//! Reading an archive without a server. Only the methods that say so write, so another program's
+//! archive can be read too.
 
-use std::fmt;
+mod reader;
+mod upkeep;
+
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::mpsc::sync_channel;
+use std::{fmt, thread};
 
 use model::api::{Event, SessionRow};
+use model::archived::Point;
 use model::config::ArchiveSettings;
-use model::ids::{ArchiveId, Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::context::ContextDocument;
-use objects::store::{Sessions, Store, Trouble};
-use tokio::runtime::{Builder, Runtime};
+use objects::deletion::DeletionMark;
+use objects::store::{Layout, Store, Trouble};
+use reader::Reader;
+use tokio::runtime::Builder;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::LocalSet;
 
 use crate::any_store::AnyStore;
-use crate::{event::Line, keys};
 
-/// A read-only client of an archive. Its methods block, and fail if the archive cannot be read or
-/// its data is damaged.
+/// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
+/// or its data is damaged. The requests of several threads are in flight together. Sessions with a
+/// deletion mark do not exist for it.
 pub struct Browser {
-    store: AnyStore,
-    runtime: Runtime,
+    /// Holds at most one call for each thread.
+    calls: UnboundedSender<Call>,
+}
+
+type Call = Box<dyn FnOnce(Rc<Reader>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
+
+/// A session's last event in a record, and the record.
+type Record = (Seq, Box<[u8]>);
+
+/// A page of sessions.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Sessions {
+    /// The sessions, in the archive's own order. Their `last_seq` is 0: see [`Browser::bounds`].
+    pub rows: Vec<SessionRow>,
+    /// Descriptions of unreadable data.
+    pub damaged: Vec<String>,
+    /// Where the next page begins; `None` after the last.
+    pub next: Option<String>,
+}
+
+/// The same, with what a restore needs.
+#[derive(Debug, Default)]
+pub struct Attachments {
+    pub sessions: Vec<Attachment>,
+    pub damaged: Vec<String>,
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Attachment {
+    /// Its `last_seq` is the newest archived event, or 0 if `packed` is `None`.
+    pub row: SessionRow,
+    pub generation: u64,
+    /// `None` if the session must be copied.
+    pub packed: Option<Packed>,
+}
+
+/// A session that a server can restore without reading its objects.
+#[derive(Debug, Clone)]
+pub struct Packed {
+    pub record: Box<[u8]>,
+    /// The end of the events in the session's objects.
+    pub stored: Point,
+    /// The later events, from packs.
+    pub tail: Vec<Event>,
+}
+
+/// The result of converting a page of sessions.
+#[derive(Debug, Default)]
+pub struct Repacked {
+    pub sessions: u64,
+    pub events: u64,
+    /// Why other sessions stay as they are.
+    pub faults: Vec<String>,
+    pub next: Option<String>,
 }
 
 impl fmt::Debug for Browser {
@@ -33,45 +98,137 @@ impl Browser {
         let store = AnyStore::new(&settings.adapter)?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
-        Ok(Browser { store, runtime })
+        let (calls, mut received) = unbounded_channel::<Call>();
+        let serve = move || {
+            LocalSet::new().block_on(&runtime, async {
+                let reader = Rc::new(Reader::new(store));
+                while let Some(call) = received.recv().await {
+                    tokio::task::spawn_local(call(Rc::clone(&reader)));
+                }
+            });
+        };
+        let thread = thread::Builder::new().name("archive".to_owned()).spawn(serve);
+        thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Browser { calls })
     }
 
     /// The archive's id; `None` if no server of this version has written to it.
     pub fn id(&self) -> Result<Option<ArchiveId>, String> {
-        self.wait(self.store.id())
+        self.wait(async |reader| reader.store.id().await)
     }
 
-    /// A page of sessions. The first page has `after: None`.
+    pub fn layout(&self) -> Result<Layout, String> {
+        self.wait(async |reader| reader.present_layout().await)
+    }
+
+    /// A page of sessions. The first page has `after: None`. A page may be empty.
     pub fn sessions(&self, after: Option<&str>) -> Result<Sessions, String> {
-        self.wait(self.store.sessions(after))
+        let Attachments { sessions, damaged, next } = self.attachments(after)?;
+        let rows = sessions.into_iter().map(|it| SessionRow { last_seq: Seq(0), ..it.row });
+        Ok(Sessions { rows: rows.collect(), damaged, next })
     }
 
-    /// The session that has an id in the archive, as [`Browser::sessions`] shows it. Events that
-    /// were read before this call belong to that life.
+    pub fn attachments(&self, after: Option<&str>) -> Result<Attachments, String> {
+        let after = after.map(str::to_owned);
+        self.wait(async move |reader| reader.page(after.as_deref()).await)
+    }
+
+    /// The session that has an id in the archive. Events that were read before this call belong to
+    /// that life.
     pub fn session(&self, session: &SessionId) -> Result<Option<SessionRow>, String> {
-        let row = self.wait(self.store.session(session))?.map(|document| document.row(Seq(0)));
-        row.transpose().map_err(|error| format!("session {session} is damaged: {error}"))
+        self.about(session, async |reader, id| Ok(reader.row(id).await?.map(|(row, _)| row)))
+    }
+
+    pub fn attachment(&self, session: &SessionId) -> Result<Option<Attachment>, String> {
+        self.about(session, async |reader, id| reader.attachment(id).await)
     }
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
     pub fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, String> {
-        self.wait(self.store.context(session))
+        self.about(session, async |reader, id| reader.context(id).await)
+    }
+
+    /// The newest record of a session, and its last event. In the layout `v1` and in PostgreSQL the
+    /// archive may end before that event, or after it.
+    pub fn record(&self, session: &SessionId) -> Result<Option<Record>, String> {
+        self.about(session, async |reader, id| reader.record(id).await)
     }
 
     /// The first and the last event of a session; `None` if it has none.
     pub fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, String> {
-        self.wait(self.store.bounds(session))
+        self.about(session, async |reader, id| reader.bounds(id).await)
     }
 
-    /// The events from `first` on, up to the end of the 256 that it belongs to.
+    /// Some events from `first` on, at most up to the end of the 256 that it belongs to.
     pub fn events(&self, session: &SessionId, first: Seq) -> Result<Vec<Event>, String> {
-        let lines = self.wait(self.store.browse(session, first, keys::object_end(first)))?;
-        let wanted = lines.into_iter().filter(|line| first <= line.seq);
-        Ok(wanted.map(|Line { seq, json }| Event { seq, json }).collect())
+        self.about(session, async move |reader, id| reader.events(id, first).await)
     }
 
-    fn wait<T>(&self, work: impl Future<Output = Result<T, Trouble>>) -> Result<T, String> {
-        self.runtime.block_on(work).map_err(|trouble| trouble.to_string())
+    /// The faults of a session that reading its events does not show.
+    pub fn verify(&self, session: &SessionId) -> Result<Vec<String>, String> {
+        self.about(session, async |reader, id| reader.verify(id).await)
+    }
+
+    /// The deletion marks of all lives of an id.
+    pub fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, String> {
+        self.about(session, async |reader, id| reader.store.deletions(id).await)
+    }
+
+    pub fn all_deletions(&self) -> Result<Vec<DeletionMark>, String> {
+        self.wait(async |reader| reader.all_deletions().await)
+    }
+
+    /// Converts a page of sessions from the layout `v1`. It writes.
+    pub fn repack(&self, after: Option<&str>) -> Result<Repacked, String> {
+        let after = after.map(str::to_owned);
+        self.wait(async move |reader| upkeep::repack(reader, after.as_deref()).await)
+    }
+
+    /// Records that no session of `v1` is left, if that is so. Returns whether it is.
+    pub fn finish_repacking(&self) -> Result<bool, String> {
+        self.wait(async |reader| upkeep::finish_repacking(reader).await)
+    }
+
+    /// Makes a cluster the owner, although the present owner may still run.
+    pub fn give_to(&self, cluster: u64) -> Result<(), String> {
+        self.wait(async move |reader| upkeep::give_to(reader, cluster).await)
+    }
+
+    /// Marks a life as deleted, and erases it.
+    pub fn erase(&self, life: &NumberedLife, now: Micros) -> Result<(), String> {
+        let mark = DeletionMark { life: life.clone(), deleted_at: now, is_erasable: true };
+        self.wait(async move |reader| upkeep::erase(reader, &mark).await)
+    }
+
+    /// Erases the marked lives that a lost cluster has left. `is_needed` names those whose events
+    /// the present cluster may still be copying for forks.
+    pub fn finish_deletions(
+        &self,
+        is_needed: impl Fn(&NumberedLife) -> bool,
+    ) -> Result<(), String> {
+        let mut marks = self.all_deletions()?;
+        marks.retain(|mark| !mark.is_erasable && !is_needed(&mark.life));
+        self.wait(async move |reader| upkeep::finish_deletions(reader, marks).await)
+    }
+
+    fn about<T: Send + 'static>(
+        &self,
+        session: &SessionId,
+        work: impl AsyncFnOnce(&Reader, &SessionId) -> Result<T, Trouble> + Send + 'static,
+    ) -> Result<T, String> {
+        let session = session.clone();
+        self.wait(async move |reader| work(reader, &session).await)
+    }
+
+    fn wait<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&Reader) -> Result<T, Trouble> + Send + 'static,
+    ) -> Result<T, String> {
+        let (done, result) = sync_channel(1);
+        let call: Call =
+            Box::new(move |reader| Box::pin(async move { drop(done.send(work(&reader).await)) }));
+        assert!(self.calls.send(call).is_ok(), "the thread lives as long as the browser");
+        result.recv().expect("a panic ends the process").map_err(|trouble| trouble.to_string())
     }
 }

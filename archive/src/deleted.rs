@@ -17,14 +17,17 @@ pub(crate) struct DeletedSessions {
 }
 
 impl DeletedSessions {
-    pub(crate) fn add(&mut self, life: NumberedLife) {
+    /// Returns whether the session is new here.
+    pub(crate) fn add(&mut self, life: NumberedLife) -> bool {
         let is_old = |(at, _): &mut (Instant, NumberedLife)| MEMORY <= at.elapsed();
         while let Some((_, life)) = self.order.pop_front_if(is_old) {
             self.known.remove(&life);
         }
-        if self.known.insert(life.clone()) {
+        let is_new = self.known.insert(life.clone());
+        if is_new {
             self.order.push_back((Instant::now(), life));
         }
+        is_new
     }
 
     pub(crate) fn has(&self, life: &NumberedLife) -> bool {

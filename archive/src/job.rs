@@ -4,12 +4,15 @@ use std::fmt;
 
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
+use model::archived::{Forget, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Seq};
+use model::ids::{ArchiveId, Micros, Seq};
+use objects::packed::jobs::{PackedJob, PackedOutcome};
+use objects::record::RecordDocument;
 
 /// An idempotent operation of the archive.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Job {
     /// Stores events; answered by [`JobOutcome::Written`].
     ///
@@ -19,8 +22,7 @@ pub enum Job {
     Write {
         /// The session's current state.
         row: Box<SessionRow>,
-        /// The number of the row's [life](NumberedLife).
-        number: u64,
+        life: NumberedLife,
         first: Seq,
         /// The events' JSON objects as clients see them: at least one, in order, without a gap.
         events: Vec<Bytes>,
@@ -30,17 +32,26 @@ pub enum Job {
     Session {
         /// The session's current state.
         row: Box<SessionRow>,
-        /// The number of the row's [life](NumberedLife).
-        number: u64,
+        life: NumberedLife,
         /// Its state apart from its log, if it is a context or a conversation.
         context: Option<Box<ContextState>>,
     },
+    /// Follows the two jobs above: stores the session's record, and undoes their writes if the
+    /// session was deleted meanwhile; answered by [`JobOutcome::SessionWritten`].
+    EndTurn { life: NumberedLife, record: Option<Box<RecordDocument>> },
+    /// Writes to the layout `packed`; answered by [`JobOutcome::Packed`].
+    Packed { archive: ArchiveId, job: PackedJob },
+    /// Erases what late writers have left of a page of deleted sessions; answered by
+    /// [`JobOutcome::Swept`].
+    Sweep { now: Micros, after: Option<String> },
     /// Reads events; answered by [`JobOutcome::Events`], or by [`JobOutcome::Conflict`] if the
     /// archive holds another life of the id.
     Read {
         /// The expected archive, if that matters.
         archive: Option<ArchiveId>,
         life: NumberedLife,
+        /// The end of the session's objects in the layout `packed`, here and below.
+        stored: Option<Point>,
         /// The first event wanted.
         first: Seq,
         /// The last event wanted.
@@ -53,16 +64,12 @@ pub enum Job {
         /// The expected archive.
         archive: ArchiveId,
         life: NumberedLife,
+        stored: Option<Point>,
         /// At least one event, in order, without a gap.
         events: Vec<Event>,
     },
-    /// Writes nothing more of a deleted session, whatever is queued; answered by
-    /// [`JobOutcome::Forgotten`].
-    Forget {
-        life: NumberedLife,
-        /// The archive from which all of it is to be deleted; `None` to leave archives as they are.
-        archive: Option<ArchiveId>,
-    },
+    /// Takes a step in the deletion of a session; answered by [`JobOutcome::Forgotten`].
+    Forget { life: NumberedLife, what: Forget },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +85,9 @@ pub enum JobOutcome {
     },
     /// The archive has the session's state from the job, or a newer one.
     SessionWritten,
+    Packed(PackedOutcome),
+    /// Where the next page begins; `None` after the last.
+    Swept(Option<String>),
     /// The first of the wanted events, in order, without a gap: at least one, at most
     /// [`ARCHIVE_READ_EVENTS_MAX`](model::limits::ARCHIVE_READ_EVENTS_MAX), and fewer if they are
     /// large. Line breaks between tokens may have become spaces.
@@ -88,7 +98,9 @@ pub enum JobOutcome {
     Forgotten,
     /// The archive holds another event, another session, or nothing at this seq. No event of the
     /// session may be marked as archived or evicted. `seq` is 0 for the session itself.
-    Conflict { seq: Seq },
+    Conflict {
+        seq: Seq,
+    },
     /// The job failed for now, with the reason for the log.
     Unavailable(String),
 }
@@ -121,6 +133,9 @@ impl Job {
                 Job::Session { row, context, .. } => {
                     row.bytes() + context.as_ref().map_or(0, |context| context.bytes())
                 }
+                Job::EndTurn { record, .. } => record.as_ref().map_or(0, |it| it.record.len()),
+                Job::Packed { job, .. } => job.bytes(),
+                Job::Sweep { .. } => 0,
                 Job::Read { life, .. } | Job::Forget { life, .. } => life.session().as_str().len(),
                 Job::Compare { life, events, .. } => {
                     let events = events.iter().map(|event| event.json.len() + EVENT);

@@ -9,7 +9,8 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 use model::metric::Metric;
-use objects::store::Identity;
+use objects::ownership::Ownership;
+use objects::store::{Identity, Layout};
 
 use crate::s3::Credentials;
 
@@ -25,9 +26,14 @@ pub struct Status {
     pub place: String,
     /// Its id, once it was reached.
     pub id: Option<ArchiveId>,
-    /// Whether it supports conditional writes, once that is known. If it does not, only complete
-    /// objects are archived, so the last events of each session wait.
+    /// Whether it supports conditional writes, once that is known. If it does not, the layout `v1`
+    /// gets only complete objects, so the last events of each session wait.
     pub conditional: Option<bool>,
+    /// Its layout, once it was reached.
+    pub layout: Option<Layout>,
+    /// The server's own cluster, once all its nodes speak protocol 5.
+    pub cluster: Option<u64>,
+    pub ownership: Ownership,
     /// Why it is unavailable; `None` if it is available.
     pub error: Option<String>,
     /// Advice to the operator about a working archive.
@@ -36,6 +42,19 @@ pub struct Status {
     pub since: SystemTime,
     /// Sessions of which the archive holds other events; not all of them if there are very many.
     pub conflicts: Vec<SessionId>,
+}
+
+impl Status {
+    /// Whether a session's newest events may leave the disk. The layout `v1` extends its newest
+    /// object from them.
+    pub fn has_tails(&self) -> bool {
+        self.kind == "postgres" || self.layout.is_some_and(|layout| layout != Layout::V1)
+    }
+
+    /// Whether the server may write, evict and erase.
+    pub fn is_owner(&self) -> bool {
+        self.cluster.is_none() || self.ownership == Ownership::Owner
+    }
 }
 
 /// The status, updated by the archiver's thread.
@@ -65,6 +84,8 @@ struct Inner {
 pub(crate) enum ArchiveOperation {
     /// Reading the archive's identity.
     Identify,
+    /// Reading who owns it.
+    Owner,
     Write,
     Read,
 }
@@ -76,6 +97,9 @@ impl StatusBoard {
             place: adapter.to_string(),
             id: None,
             conditional: None,
+            layout: None,
+            cluster: None,
+            ownership: Ownership::Unknown,
             error: None,
             advice: None,
             since: SystemTime::now(),
@@ -180,9 +204,14 @@ impl StatusBoard {
         let mut inner = self.inner();
         let known = inner.status.id.replace(identity.id);
         inner.status.conditional = Some(identity.conditional);
+        let layout = inner.status.layout.replace(identity.layout);
         if known == Some(identity.id) {
+            if layout != Some(identity.layout) {
+                tracing::info!(layout = identity.layout.name(), "the archive's layout has changed");
+            }
             return;
         }
+        inner.status.ownership = Ownership::Unknown;
         inner.conflicts.clear();
         inner.differing.clear();
         inner.count_conflicts();
@@ -191,21 +220,44 @@ impl StatusBoard {
         if let Some(known) = known {
             tracing::warn!(id = %identity.id, before = %known, "the archive was emptied or replaced");
         }
-        if !identity.conditional {
-            tracing::warn!(
-                archive = inner.status.place,
-                "the store does not support conditional writes: only complete objects of 256 events are archived"
-            );
-        }
     }
 
     /// Records advice to the operator.
     pub(crate) fn advise(&self, advice: Option<String>) {
         let mut inner = self.inner();
-        if let Some(advice) = &advice {
+        if let Some(advice) = advice.as_ref().filter(|_| inner.status.advice != advice) {
             tracing::warn!(archive = inner.status.place, "{advice}");
         }
         inner.status.advice = advice;
+    }
+
+    pub(crate) fn upgrade(&self, cluster: u64) {
+        self.inner().status.cluster = Some(cluster);
+    }
+
+    pub(crate) fn cluster(&self) -> Option<u64> {
+        self.inner().status.cluster
+    }
+
+    pub(crate) fn set_ownership(&self, ownership: Ownership) {
+        let mut inner = self.inner();
+        let before = std::mem::replace(&mut inner.status.ownership, ownership);
+        let archive = &inner.status.place;
+        match (before, ownership) {
+            _ if before == ownership => {}
+            (_, Ownership::Claiming { owner }) => tracing::info!(
+                archive,
+                owner = format!("{owner:016x}"),
+                "the archive belongs to another cluster; this one takes it over if the other has stopped"
+            ),
+            (_, Ownership::Rejected { owner }) => tracing::error!(
+                archive,
+                owner = format!("{owner:016x}"),
+                "another cluster owns the archive; this server archives, evicts and erases nothing"
+            ),
+            (Ownership::Unknown, _) => {}
+            _ => tracing::info!(archive, "this cluster has taken the archive over"),
+        }
     }
 
     /// Records whether the archive holds other events of a session.

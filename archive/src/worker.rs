@@ -1,40 +1,42 @@
-//! Runs jobs on the archiver's thread, with retries and a read cache, and updates the archive's
-//! status.
+//! Runs jobs on the archiver's thread, with retries, and updates the archive's status.
+
+mod checks;
+mod reading;
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{self, StreamExt};
 use model::api::{Event, SessionRow};
-use model::config::ArchiveSettings;
+use model::archived::{Forget, Point};
+use model::config::{ArchiveLayout, ArchiveSettings};
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::{
-    ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_EVENTS_MAX, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE,
-    ARCHIVE_WRITES_AT_ONCE, PAGE_BYTES_MAX,
+    ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
 };
-use model::metric::Metric;
-use objects::store::{Identity, Store, Stored, Trouble};
-use tokio::sync::{Mutex, Semaphore};
+use objects::ownership::CHECK_MAX;
+use objects::packed::jobs::{PackedJob, PackedOutcome};
+use objects::packed::packs::PackWatch;
+use objects::store::{Store, Trouble};
+use objects::{comparing, forgetting};
+use tokio::sync::{Mutex, RwLock, Semaphore};
 
-use crate::any_store::AnyStore;
+use crate::any_store::{AnyStore, with_objects};
 use crate::cache::ReadCache;
+use crate::counting::count_write;
 use crate::deleted::DeletedSessions;
 use crate::event::Line;
 use crate::job::{Job, JobOutcome};
+use crate::retry;
 use crate::status::{ArchiveOperation, StatusBoard};
-use crate::{chunk, keys, retry};
+use checks::{Known, KnownOwner};
 
 /// Attempts of one job, while the archive is considered available.
 const TRIES: u32 = 5;
 /// The number of locks that sessions share by hash. Jobs of one session run one after another.
 const TURNS: usize = 256;
-/// Objects that one read fetches concurrently, if they are small.
-const OBJECTS_AHEAD: usize = 4;
-/// Larger objects are fetched one by one.
-const SMALL_OBJECT_BYTES: usize = 1024 * 1024;
 /// Why nothing more of a session is written.
 const DELETED: &str = "the session was deleted";
 
@@ -42,11 +44,18 @@ const DELETED: &str = "the session was deleted";
 pub(crate) struct Worker {
     store: AnyStore,
     board: Arc<StatusBoard>,
+    wants_packed: bool,
+    /// The time between two checks of the archive's owner.
+    check_pause: Duration,
     cache: RefCell<ReadCache>,
     deleted: RefCell<DeletedSessions>,
     known: RefCell<Known>,
     /// Held while the archive's identity is read.
     identifying: Mutex<()>,
+    owner: Mutex<KnownOwner>,
+    packs: Mutex<PackWatch>,
+    /// Held while a pack is written, which is the turn of all its sessions.
+    packing: RwLock<()>,
     turns: Vec<Mutex<()>>,
     /// Objects share these in the same way: concurrent readers of an object cause one request.
     reading: Vec<Mutex<()>>,
@@ -56,45 +65,32 @@ pub(crate) struct Worker {
     compares: Semaphore,
 }
 
-/// The known identity of the archive.
-#[derive(Debug, Default)]
-struct Known {
-    identity: Option<Identity>,
-    looked: Option<Instant>,
-    /// The last check failed: the error, the number of failures in a row, and when to check again.
-    failed: Option<(Trouble, u32, Instant)>,
-}
-
 impl Worker {
     pub(crate) fn new(
         store: AnyStore,
         settings: &ArchiveSettings,
         board: Arc<StatusBoard>,
     ) -> Worker {
+        let interval = Duration::from_millis(settings.flush_interval_ms);
+        let is_database = matches!(store, AnyStore::Postgres(_));
         Worker {
             store,
             board,
+            wants_packed: settings.layout == ArchiveLayout::Packed && !is_database,
+            check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
             cache: RefCell::new(ReadCache::new(settings.read_cache)),
             deleted: RefCell::default(),
             known: RefCell::default(),
             identifying: Mutex::new(()),
+            owner: Mutex::default(),
+            packs: Mutex::default(),
+            packing: RwLock::default(),
             turns: (0..TURNS).map(|_| Mutex::new(())).collect(),
             reading: (0..TURNS).map(|_| Mutex::new(())).collect(),
             writes: Semaphore::new(ARCHIVE_WRITES_AT_ONCE),
             reads: Semaphore::new(ARCHIVE_READS_AT_ONCE),
             reads_ahead: Semaphore::new(ARCHIVE_READS_AT_ONCE),
             compares: Semaphore::new(ARCHIVE_COMPARES_AT_ONCE),
-        }
-    }
-
-    /// Checks the archive at once and then periodically, so that the status is current even without
-    /// jobs.
-    pub(crate) async fn watch(&self) {
-        loop {
-            // The attempt itself logs failures.
-            let _ = self.attempts(ArchiveOperation::Identify, async |_| Ok(())).await;
-            self.board.measure_renewal();
-            tokio::time::sleep(self.store.recheck().max(Duration::from_secs(5))).await;
         }
     }
 
@@ -108,34 +104,39 @@ impl Worker {
 
     pub(crate) async fn perform(&self, job: Job) -> JobOutcome {
         let done = match job {
-            Job::Write { row, number, first, events } => {
+            Job::Write { row, life, first, events } => {
                 let seqs = (first.0..).map(Seq);
                 let lines: Vec<Line> =
                     seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json)).collect();
                 assert!(!lines.is_empty(), "a write has events");
-                self.write(&row, number, &lines).await
+                self.write(&life, &row, &lines).await
             }
-            Job::Session { row, number, context } => {
-                let life = NumberedLife::of(&row, number);
-                let _turn = self.turn(&row.id).lock().await;
-                if self.deleted.borrow().has(&life) {
-                    return JobOutcome::Unavailable(DELETED.to_owned());
-                }
-                let _permit = self.writes.acquire().await;
+            Job::Session { row, life, context } => {
                 let write = async |_| match &context {
-                    Some(context) => self.store.write_context(&row, number, context).await,
-                    None => self.store.write_session(&row, number).await,
+                    Some(context) => self.store.write_context(&life, &row, context).await,
+                    None => self.store.write_session(&life, &row).await,
                 };
-                let written = self.attempts(ArchiveOperation::Write, write).await;
-                self.report_conflict(&life, written.as_ref().err());
-                written.map(|()| JobOutcome::SessionWritten)
+                self.in_turn(&life, write).await.map(|()| JobOutcome::SessionWritten)
             }
-            Job::Read { archive, life, first, last, .. } => {
+            Job::EndTurn { .. } if self.board.cluster().is_none() => Ok(JobOutcome::SessionWritten),
+            Job::EndTurn { life, record } => {
+                let end =
+                    async |_| forgetting::end_turn(&self.store, &life, record.as_deref()).await;
+                self.in_turn(&life, end).await.map(|()| JobOutcome::SessionWritten)
+            }
+            Job::Packed { archive, job } => {
+                self.packed(archive, &job).await.map(JobOutcome::Packed)
+            }
+            Job::Sweep { now, after } => {
+                let sweep = async |_| self.store.sweep(now, after.as_deref()).await;
+                self.change(sweep).await.map(JobOutcome::Swept)
+            }
+            Job::Read { archive, life, stored, first, last, .. } => {
                 let timeout = Duration::from_secs(ARCHIVE_READ_SECONDS);
                 let read = async {
                     let _permit = self.reads.acquire().await;
                     self.check_archive(archive).await?;
-                    let events = self.read(&life, first, last).await;
+                    let events = self.read((&life, stored), first, last).await;
                     if matches!(events, Err(Trouble::Conflict(_))) {
                         self.board.differs(&life);
                     }
@@ -147,11 +148,11 @@ impl Worker {
                     Err(Trouble::Passing("timeout while reading from the archive".to_owned()))
                 })
             }
-            Job::Compare { archive, life, events } => {
+            Job::Compare { archive, life, stored, events } => {
                 let _permit = self.compares.acquire().await;
-                self.compare(archive, &life, events).await
+                self.compare(archive, &life, stored, events).await
             }
-            Job::Forget { life, archive } => self.forget(&life, archive).await,
+            Job::Forget { life, what } => self.forget(&life, what).await,
         };
         done.unwrap_or_else(|trouble| match trouble {
             Trouble::Conflict(seq) => JobOutcome::Conflict { seq },
@@ -161,44 +162,116 @@ impl Worker {
 
     async fn write(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         lines: &[Line],
     ) -> Result<JobOutcome, Trouble> {
-        let life = NumberedLife::of(row, number);
-        let _turn = self.turn(&row.id).lock().await;
-        if self.deleted.borrow().has(&life) {
-            return Err(Trouble::Broken(DELETED.to_owned()));
-        }
-        let _permit = self.writes.acquire().await;
         let start = Instant::now();
-        let write = async |archive| Ok((archive, self.store.write(row, number, lines).await?));
-        let written = self.attempts(ArchiveOperation::Write, write).await;
-        let stored = written.as_ref().ok().map(|(_, stored)| *stored);
-        count_write(&row.creator.tenant_id, lines, stored, start.elapsed());
-        self.report_conflict(&life, written.as_ref().err());
+        let write = async |archive| Ok((archive, self.store.write(life, row, lines).await?));
+        let written = self.in_turn(life, write).await;
+        let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
+        let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
+        count_write(&row.creator.tenant_id, &sizes, inserted, start.elapsed());
         let (archive, stored) = written?;
         Ok(JobOutcome::Written { archive, last: stored.last })
     }
 
-    /// Refuses all later writes of a deleted session, after those that have begun, and then deletes
-    /// what the archive has of it.
-    async fn forget(
+    /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier jobs.
+    async fn in_turn<T>(
         &self,
         life: &NumberedLife,
-        archive: Option<ArchiveId>,
-    ) -> Result<JobOutcome, Trouble> {
+        write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
         let _turn = self.turn(life.session()).lock().await;
-        self.deleted.borrow_mut().add(life.clone());
-        self.cache.borrow_mut().forget(life);
-        self.board.dismiss(life);
-        if archive.is_some() {
-            self.check_archive(archive).await?;
-            let _permit = self.writes.acquire().await;
-            let erase = async |_| self.store.erase(life).await;
-            self.attempts(ArchiveOperation::Write, erase).await?;
+        if self.deleted.borrow().has(life) {
+            return Err(Trouble::Broken(DELETED.to_owned()));
         }
+        let mut written = self.change(&write).await;
+        if matches!(written, Err(Trouble::Conflict(_))) && self.board.cluster().is_some() {
+            self.change(async |_| forgetting::erase_marked(&self.store, life.session()).await)
+                .await?;
+            written = self.change(&write).await;
+        }
+        self.report_conflict(life, written.as_ref().err());
+        written
+    }
+
+    /// Runs an operation that changes the archive.
+    async fn change<T>(
+        &self,
+        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let _permit = self.writes.acquire().await;
+        self.must_own().await?;
+        self.attempts(ArchiveOperation::Write, work).await
+    }
+
+    async fn packed(&self, archive: ArchiveId, job: &PackedJob) -> Result<PackedOutcome, Trouble> {
+        let run = async |_| {
+            let is_forgotten = |life: &NumberedLife| self.deleted.borrow().has(life);
+            let no_layout = || Err(Trouble::Broken("a database has no packs".to_owned()));
+            with_objects!(&self.store, it => job.run(it, is_forgotten).await, else no_layout())
+        };
+        let write = async || {
+            self.check_archive(Some(archive)).await?;
+            self.change(&run).await
+        };
+        match job {
+            PackedJob::Encode(_) => run(archive).await,
+            PackedJob::Confirm => self.confirm_archive(archive).await.map(|()| PackedOutcome::Done),
+            PackedJob::PutPack { .. } => {
+                let _turns = self.packing.read().await;
+                write().await
+            }
+            PackedJob::PutObject(part) => {
+                let _turn = self.turn(part.life.session()).lock().await;
+                write().await
+            }
+            PackedJob::RemovePack(_) | PackedJob::EraseIfDeleted(_) | PackedJob::Adopt { .. } => {
+                let outcome = write().await?;
+                if let PackedOutcome::Adopted(adopted) = &outcome {
+                    for damage in &adopted.damage {
+                        tracing::error!(damage, "a pack was damaged; its intact parts were kept");
+                    }
+                }
+                Ok(outcome)
+            }
+        }
+    }
+
+    /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
+    /// step of its deletion.
+    async fn forget(&self, life: &NumberedLife, what: Forget) -> Result<JobOutcome, Trouble> {
+        let asked = retry::clock();
+        let _turn = self.turn(life.session()).lock().await;
+        if self.deleted.borrow_mut().add(life.clone()) || what == Forget::Writes {
+            drop(self.packing.write().await);
+            self.cache.borrow_mut().forget(life);
+            self.board.dismiss(life);
+        }
+        let Some(archive) = what.archive() else { return Ok(JobOutcome::Forgotten) };
+        self.check_archive(Some(archive)).await?;
+        let has_mark = !matches!(what, Forget::All { deleted_at: None, .. });
+        if has_mark && self.board.cluster().is_none() {
+            return Err(Trouble::Passing("the archive's owner is not known yet".to_owned()));
+        }
+        if let Forget::All { waited_micros, .. } = what {
+            // This node may not know yet that another one writes packs.
+            let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
+            if has_mark && !self.are_packs_gone(moment).await? {
+                return Ok(JobOutcome::Unavailable("packs may still hold the session".to_owned()));
+            }
+        }
+        self.change(async |_| forgetting::forget(&self.store, life, what).await).await?;
         Ok(JobOutcome::Forgotten)
+    }
+
+    async fn are_packs_gone(&self, moment: Duration) -> Result<bool, Trouble> {
+        let are_gone = async |_| {
+            let (mut packs, pause) = (self.packs.lock().await, self.check_pause);
+            with_objects!(&self.store, it => packs.are_gone(it.bucket(), moment, pause).await, else Ok(true))
+        };
+        self.attempts(ArchiveOperation::Read, are_gone).await
     }
 
     /// Whether the archive, not the cache, holds exactly these events.
@@ -206,67 +279,20 @@ impl Worker {
         &self,
         archive: ArchiveId,
         life: &NumberedLife,
+        stored: Option<Point>,
         events: Vec<Event>,
     ) -> Result<JobOutcome, Trouble> {
         self.check_archive(Some(archive)).await?;
         let lines: Vec<Line> =
             events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
-        for some in
-            lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
-        {
-            let found = match self.read_whole(life, some[0].seq, some[some.len() - 1].seq).await {
-                // Other sessions can still be evicted.
-                Err(Trouble::Conflict(_) | Trouble::Broken(_)) => Vec::new(),
-                found => found?,
-            };
-            if let Some(other) = chunk::first_missing(&found, some) {
-                self.board.differs(life);
-                return Err(Trouble::Conflict(other.seq));
-            }
+        let compare = async |_| comparing::first_to_keep(&self.store, life, stored, &lines).await;
+        if let Some(seq) = self.attempts(ArchiveOperation::Read, compare).await? {
+            self.board.differs(life);
+            return Err(Trouble::Conflict(seq));
         }
         // The disk copies will be deleted for good, so the events must be in this archive.
         self.confirm_archive(archive).await?;
-        Ok(JobOutcome::Same)
-    }
-
-    /// Reads events of the same 256 with as many reads as needed: each may return only a part.
-    async fn read_whole(
-        &self,
-        life: &NumberedLife,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
-        let (mut found, mut next): (Vec<Line>, Seq) = (Vec::new(), first);
-        loop {
-            let read = async |_| self.store.read(&life.life, next, last).await;
-            let some = self.attempts(ArchiveOperation::Read, read).await?;
-            found.extend(some.into_iter().filter(|line| next <= line.seq));
-            match found.last().map(|line| line.seq.next()) {
-                Some(after) if next < after && after <= last => next = after,
-                Some(_) | None => return Ok(found),
-            }
-        }
-    }
-
-    /// Events that were evicted to one archive are in no other.
-    async fn check_archive(&self, archive: Option<ArchiveId>) -> Result<(), Trouble> {
-        let Some(archive) = archive else { return Ok(()) };
-        let found = self.identity().await?.id;
-        if found == archive {
-            return Ok(());
-        }
-        Err(Trouble::Broken(format!("the events are in archive {archive}; this one is {found}")))
-    }
-
-    /// Reads the following objects into the cache, some of them concurrently, unless there are many
-    /// such reads already.
-    pub(crate) async fn read_ahead(&self, life: &NumberedLife, after: Seq, last: Seq) {
-        let Ok(_place) = self.reads_ahead.try_acquire() else { return };
-        let reads = later_objects(after, last)
-            .take(OBJECTS_AHEAD)
-            .map(|start| self.read_chunk(life, start, last.min(keys::object_end(start))));
-        // A later read reports the error.
-        stream::iter(reads).buffer_unordered(OBJECTS_AHEAD).for_each(async |_| {}).await;
+        self.must_own().await.map(|()| JobOutcome::Same)
     }
 
     fn report_conflict(&self, life: &NumberedLife, trouble: Option<&Trouble>) {
@@ -281,71 +307,6 @@ impl Worker {
                 | Trouble::Vanished(_),
             ) => {}
         }
-    }
-
-    async fn read(
-        &self,
-        life: &NumberedLife,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Event>, Trouble> {
-        assert!(1 <= first.0 && first <= last, "a read has a valid range");
-        let last = last.min(Seq(first.0 + ARCHIVE_READ_EVENTS_MAX - 1));
-        let chunk_last = |first: Seq| last.min(keys::object_end(first));
-        let mut page = Page::default();
-        let lines = self.read_chunk(life, first, chunk_last(first)).await?;
-        let small = lines.iter().map(|line| line.json.len()).sum::<usize>() <= SMALL_OBJECT_BYTES;
-        let mut more = page.take(lines);
-        let others =
-            later_objects(first, last).map(|start| self.read_chunk(life, start, chunk_last(start)));
-        let mut others =
-            std::pin::pin!(stream::iter(others).buffered(if small { OBJECTS_AHEAD } else { 1 }));
-        while more && page.next().is_some_and(|next| next <= last) {
-            let Some(lines) = others.next().await else { break };
-            // Events that were read already are returned in spite of the error.
-            let Ok(lines) = lines else { break };
-            more = page.take(lines);
-        }
-        Ok(page.events)
-    }
-
-    /// Events of the same 256, from `first` to `last` or to the first gap; at least one.
-    async fn read_chunk(
-        &self,
-        life: &NumberedLife,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
-        let start = keys::object_start(first);
-        // A read-ahead and a read of the same object cause one request.
-        let _one = self.reading[place_of(&(life, start.0))].lock().await;
-        let mut lines = self.cache.borrow_mut().get(life, start);
-        let here =
-            |lines: &[Line], seq: Seq| lines.binary_search_by_key(&seq, |line| line.seq).is_ok();
-        let hit = here(&lines, first) && here(&lines, last);
-        let result = if hit { "hit" } else { "miss" };
-        metrics::counter!(Metric::ArchiveReadCacheLookups.name(), "result" => result).increment(1);
-        if !hit {
-            let from = if here(&lines, first) { lines[lines.len() - 1].seq.next() } else { first };
-            let read = async |archive| {
-                let found = self.store.read(&life.life, from, last).await?;
-                self.confirm_archive(archive).await.map(|()| found)
-            };
-            let found = self.attempts(ArchiveOperation::Read, read).await?;
-            if let Some(found_first) = found.first().map(|line| line.seq) {
-                lines.truncate(lines.partition_point(|line| line.seq < found_first));
-                lines.extend(found);
-            }
-            lines = chunk::run_around(lines, first);
-            if lines.is_empty() {
-                let session = life.session();
-                let text = format!("the archive lacks event {first} of session {session}");
-                return Err(Trouble::Broken(text));
-            }
-            self.cache.borrow_mut().put(life, start, &lines);
-        }
-        lines.retain(|line| first <= line.seq && line.seq <= last);
-        Ok(lines)
     }
 
     /// Runs an operation, with retries if it may succeed later, and updates the status.
@@ -392,69 +353,9 @@ impl Worker {
         }
     }
 
-    /// The archive's identity, checked again if the last check is too old.
-    async fn identity(&self) -> Result<Identity, Trouble> {
-        let now = Instant::now();
-        self.identity_since(now.checked_sub(self.store.recheck()).unwrap_or(now)).await
-    }
-
-    /// The archive's identity, from a check that began at `since` or later.
-    async fn identity_since(&self, since: Instant) -> Result<Identity, Trouble> {
-        if let Some(identity) = self.identity_known(since) {
-            return identity;
-        }
-        let _one = self.identifying.lock().await;
-        if let Some(identity) = self.identity_known(since) {
-            return identity;
-        }
-        let (before, began) = (self.known.borrow().identity, Instant::now());
-        let found = self.store.identify(before).await;
-        let mut known = self.known.borrow_mut();
-        known.looked = Some(began);
-        match &found {
-            Ok(identity) => {
-                known.failed = None;
-                if known.identity.replace(*identity) != Some(*identity) {
-                    self.cache.borrow_mut().clear();
-                    self.board.is(*identity);
-                    self.board.advise(self.store.advice());
-                }
-            }
-            Err(trouble) => {
-                let times = known.failed.as_ref().map_or(0, |(_, times, _)| *times) + 1;
-                known.failed = Some((trouble.clone(), times, Instant::now() + retry::wait(times)));
-            }
-        }
-        found
-    }
-
-    fn identity_known(&self, since: Instant) -> Option<Result<Identity, Trouble>> {
-        let known = self.known.borrow();
-        if let Some((trouble, _, until)) = &known.failed {
-            return (Instant::now() < *until).then(|| Err(trouble.clone()));
-        }
-        let is_fresh = known.looked.is_some_and(|looked| since <= looked);
-        known.identity.filter(|_| is_fresh).map(Ok)
-    }
-
-    /// Confirms that the data was read from this archive, which may have been replaced since the
-    /// last check.
-    async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
-        if self.identity_since(Instant::now()).await?.id == archive {
-            return Ok(());
-        }
-        Err(Trouble::Passing("the archive was replaced during a read".to_owned()))
-    }
-
     fn turn(&self, session: &SessionId) -> &Mutex<()> {
         &self.turns[place_of(&session.as_str())]
     }
-}
-
-/// The first seq of each object after the one that holds `seq`, up to `last`.
-fn later_objects(seq: Seq, last: Seq) -> impl Iterator<Item = Seq> {
-    let next = |seq: &Seq| Some(keys::object_end(*seq).next());
-    std::iter::successors(next(&seq), next).take_while(move |start| *start <= last)
 }
 
 /// The index of a lock, by hash.
@@ -462,55 +363,4 @@ fn place_of(name: &impl Hash) -> usize {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     usize::try_from(hasher.finish() % TURNS as u64).expect("it is small")
-}
-
-/// The events of one response, within its limits.
-#[derive(Default)]
-struct Page {
-    events: Vec<Event>,
-    bytes: usize,
-}
-
-impl Page {
-    /// Appends lines that follow without a gap; returns false at the first that does not follow or
-    /// fit.
-    fn take(&mut self, lines: Vec<Line>) -> bool {
-        for Line { seq, json } in lines {
-            let follows = self.next().is_none_or(|next| next == seq);
-            let fits = self.events.is_empty() || self.bytes + json.len() <= PAGE_BYTES_MAX;
-            if !follows || !fits {
-                return false;
-            }
-            self.bytes += json.len();
-            self.events.push(Event { seq, json });
-        }
-        true
-    }
-
-    fn next(&self) -> Option<Seq> {
-        self.events.last().map(|event| event.seq.next())
-    }
-}
-
-fn count_write(tenant: &str, lines: &[Line], stored: Option<Stored>, took: Duration) {
-    let bytes = |lines: &[Line]| lines.iter().map(|line| line.json.len() as u64).sum::<u64>();
-    let rows = lines.len() as u64;
-    metrics::counter!(Metric::ArchiveAttempted.name()).increment(rows);
-    metrics::counter!(Metric::ArchiveBytesAttempted.name()).increment(bytes(lines));
-    metrics::histogram!(Metric::ArchiveFlushDuration.name()).record(took.as_secs_f64() * 1000.0);
-    let Some(stored) = stored else { return };
-    // New events follow the existing ones.
-    let new = &lines[lines.len() - stored.inserted.min(lines.len())..];
-    metrics::counter!(Metric::ArchiveInserted.name()).increment(new.len() as u64);
-    metrics::counter!(Metric::ArchiveBytesInserted.name()).increment(bytes(new));
-    if new.is_empty() {
-        return;
-    }
-    let labels = [("tenant_id", tenant.to_owned())];
-    metrics::histogram!(Metric::ArchiveBatchRows.name(), &labels).record(new.len() as f64);
-    metrics::histogram!(Metric::ArchiveBatchBytes.name(), &labels).record(bytes(new) as f64);
-    let sizes = metrics::histogram!(Metric::ArchiveEventBytes.name(), &labels);
-    for line in new {
-        sizes.record(line.json.len() as f64);
-    }
 }

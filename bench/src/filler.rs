@@ -10,6 +10,7 @@ use ::archive::{Archiver, Job, JobOutcome, object_start};
 use model::api::SessionRow;
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
+use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::scenario::until;
@@ -119,7 +120,8 @@ fn fill(
                     other => _ = tally.failure.get_or_insert(format!("not archived: {other:?}")),
                 }
             });
-            let taken = archiver.submit(Job::Write { row, number: 0, first, events }, done);
+            let life = NumberedLife::of(&row, 0);
+            let taken = archiver.submit(Job::Write { row, life, first, events }, done);
             taken.map_err(|_| "the archive takes less than is appended".to_owned())?;
         }
         before = last;

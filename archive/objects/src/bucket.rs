@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::store::Trouble;
+
+/// Requests that one operation has in flight together.
+pub(crate) const REQUESTS_AT_ONCE: usize = 16;
 
 /// Object storage. It also supplies time and randomness, so that the code in this crate is
 /// deterministic.
@@ -111,4 +115,24 @@ pub async fn put_if(
         Only::IfUnchanged(tag) => there.as_ref() == Some(tag),
     };
     if holds { bucket.put(key, body, &Only::Always).await } else { Ok(Put::Refused) }
+}
+
+/// All names that begin with a prefix, in byte order.
+pub(crate) async fn list_all(bucket: &impl Bucket, prefix: &str) -> Result<Vec<String>, Trouble> {
+    let mut keys: Vec<String> = Vec::new();
+    loop {
+        let listing = bucket.list(prefix, keys.last().map(String::as_str)).await?;
+        keys.extend(listing.keys);
+        if !listing.more {
+            return Ok(keys);
+        }
+    }
+}
+
+pub(crate) async fn delete_all(bucket: &impl Bucket, keys: &[String]) -> Result<(), Trouble> {
+    for some in keys.chunks(REQUESTS_AT_ONCE) {
+        let deletions = join_all(some.iter().map(|key| bucket.delete(key)));
+        deletions.await.into_iter().collect::<Result<(), Trouble>>()?;
+    }
+    Ok(())
 }

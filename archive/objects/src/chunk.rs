@@ -61,12 +61,17 @@ pub fn merge(there: Vec<Line>, new: &[Line]) -> Result<Vec<Line>, Trouble> {
 /// How many of the lines fit in one object: all, unless events are very large. Every writer splits
 /// at the same event, however many events it has.
 pub fn fitting(lines: &[Line]) -> usize {
+    within(lines, ARCHIVE_OBJECT_BYTES_MAX).max(1)
+}
+
+/// How many of the lines have at most so many bytes together; at least one if there is any.
+pub(crate) fn within(lines: &[Line], bytes_max: usize) -> usize {
     let mut bytes = 0;
     let fits = |line: &&Line| {
         bytes += line.json.len() + 1;
-        bytes <= ARCHIVE_OBJECT_BYTES_MAX
+        bytes <= bytes_max
     };
-    lines.iter().take_while(fits).count().max(1)
+    lines.iter().take_while(fits).count().max(1).min(lines.len())
 }
 
 /// Whether an object may have been split, so that more of its 256 events are in the next one.

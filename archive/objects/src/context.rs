@@ -5,13 +5,14 @@ use model::api::SessionRow;
 use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipParts};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
+use model::life::Life;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::store::Trouble;
 
 /// The state of a context or a conversation right after its message `last_seq`.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ContextDocument {
     id: String,
     kind: KindWord,
@@ -62,6 +63,10 @@ impl ContextDocument {
         serde_json::to_string(self).expect("text and numbers can be written")
     }
 
+    pub(crate) fn is_of(&self, life: &Life) -> bool {
+        self.id == life.session.as_str() && self.created_at == life.created_at.to_string()
+    }
+
     /// Whether it must replace `other`. A document from before some messages is sufficient, because
     /// those messages determine the window. None of the compared values ever decreases.
     ///
@@ -100,7 +105,7 @@ impl ContextDocument {
 }
 
 /// The state of a context or a conversation apart from its log.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct StateDocument {
     tombstoned: bool,
     version: u64,
@@ -112,7 +117,7 @@ pub struct StateDocument {
     window: Vec<Entry>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct ConfigLine {
     token_budget: u64,
     trigger_ratio: Box<RawValue>,
@@ -121,7 +126,7 @@ struct ConfigLine {
     compaction: Compaction,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Compaction {
     LastN { limit: u32 },
@@ -129,14 +134,14 @@ enum Compaction {
     Manual,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct CompactedLine {
     limit: u32,
     skipped: Option<u64>,
 }
 
 /// A message of a window: its seq in the log, or the message itself.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
     tokens: u32,
     bytes: u32,

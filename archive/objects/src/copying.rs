@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
 use model::context::Kind;
+use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::life::Life;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_OBJECT_EVENTS, PAGE_LIMIT_MAX};
 
 use crate::keys::object_start;
+use crate::record::RecordDocument;
 
 /// Events read at once: several whole objects.
 const PAGE_EVENTS: u32 = 768;
@@ -28,11 +30,10 @@ pub trait Ends {
     async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
 
     /// Writes a session without its events. Returns false if the archive did not store it.
-    /// `number` is that of the row's life.
     async fn write_session(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         context: Option<Box<ContextState>>,
     ) -> bool;
 
@@ -40,27 +41,27 @@ pub trait Ends {
     /// stored nothing.
     async fn write(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         events: Vec<Event>,
     ) -> Option<(ArchiveId, Seq)>;
+
+    /// See [`end_turn`](crate::forgetting::end_turn). Returns whether that succeeded.
+    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool;
 }
 
 /// Copies missing events of a session to the archive, up to a limit. Returns the seq to mark the
 /// session with, or `None` if the mark need not change.
 pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) -> Option<Seq> {
-    let UnarchivedRow {
-        row,
-        life: number,
-        kind,
-        archived_seq,
-        elsewhere,
-        row_changed,
-        context,
-        ..
-    } = session;
+    let life = session.numbered_life();
+    let UnarchivedRow { row, kind, archived_seq, elsewhere, row_changed, context, record, .. } =
+        session;
+    // Another node knows already that the archive has become packed.
+    if session.progress.is_some() {
+        return None;
+    }
     // The mark implies that the session row is archived too.
-    if row_changed && !ends.write_session(&row, number, context).await {
+    if row_changed && !ends.write_session(&life, &row, context).await {
         return None;
     }
     // Events that exist only in another archive cannot be copied from here.
@@ -69,9 +70,11 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
     while done < row.last_seq && done.0 < from.0 + ARCHIVE_EVENTS_PER_SCAN {
         // An object is written as a whole. Starting at its first event costs one request.
         let first = if exact { done.next() } else { object_start(done.next()) };
-        let first = first.max(elsewhere.next());
-        let cursor = Seq(first.0 - 1);
-        let page = EventsPage { session: row.id.clone(), cursor, limit: PAGE_EVENTS };
+        let cursor = Seq(first.max(elsewhere.next()).0 - 1);
+        // A restore is exact if the record ends with the archive's last event.
+        let left = u32::try_from(row.last_seq.0 - cursor.0).ok().filter(|_| record.is_some());
+        let limit = left.map_or(PAGE_EVENTS, |left| left.min(PAGE_EVENTS));
+        let page = EventsPage { session: row.id.clone(), cursor, limit };
         let Some(events) = ends.read(&row.life(), kind, page).await else { break };
         let Some(last) = events.last().map(|event| event.seq) else { break };
         if last <= done {
@@ -79,10 +82,14 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
             exact = true;
             continue;
         }
-        match ends.write(&row, number, events).await {
+        match ends.write(&life, &row, events).await {
             Some((id, last)) if id == archive && done < last => (done, exact) = (last, false),
             Some(_) | None => break,
         }
+    }
+    let record = record.map(|record| RecordDocument::new(life.clone(), &row, record));
+    if (row_changed || from < done) && !ends.end_turn(&life, record).await {
+        return None;
     }
     if from < done {
         return Some(done);

@@ -6,16 +6,22 @@
 //! | a session when it was created | `sessions/v1/<session>.json` |
 //! | a session's current state | `session-states/v1/<session>.json` |
 //! | a context or a conversation without its messages | `context-states/v1/<session>.json` |
-//! | the archive's id | `archive.json` |
-//! | whether the store supports conditional writes | `conditions/<hash of endpoint, bucket and
-//! prefix>.json` |
+//! | a session's record | `records/v1/<session>.json` |
+//! | the checksum of a complete event object | `checksums/v1/<session>/<first seq>.json` |
+//! | a deletion mark | `deletions/v1/<session>/<life>.json`, or `<life>-kept.json` |
+//! | a session's object in the layout `packed` | `events/v2/<session>/<life>-….ndjson.zst` |
+//! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
+//! | the archive's id and layout | `archive.json` |
+//! | the owner, in the layout `v1` | `owner.json` |
+//! | whether the store supports conditional writes | `conditions/<hash of the place>.json` |
 //!
 //! `<session>` is the session's id in URL-safe Base64. If that is too long for a file name, it is
 //! `blake3.` and the id's hash.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::ids::{Seq, SessionId};
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq, SessionId};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 
 use crate::bucket::Place;
@@ -38,6 +44,15 @@ pub const STATES: &str = "session-states/v1/";
 
 /// The prefix of contexts and conversations.
 const CONTEXTS: &str = "context-states/v1/";
+const RECORDS: &str = "records/v1/";
+const CHECKSUMS: &str = "checksums/v1/";
+pub const OWNER: &str = "owner.json";
+pub const MARKS: &str = "deletions/v1/";
+/// The prefix of sessions' objects in the layout `packed`.
+pub const PACKED: &str = "events/v2/";
+pub const PACKS: &str = "packs/v2/";
+/// The prefixes that are followed by a session's name, and hold its text.
+pub(crate) const OF_SESSIONS: [&str; 6] = [PACKED, EVENTS, SESSIONS, STATES, CONTEXTS, RECORDS];
 
 /// The name of the object that records whether the store supports conditional writes.
 pub fn conditions(place: &Place) -> String {
@@ -121,4 +136,46 @@ pub fn state(session: &SessionId) -> String {
 /// The object with a context or a conversation without its messages.
 pub fn context(session: &SessionId) -> String {
     format!("{CONTEXTS}{}.json", name(session))
+}
+
+pub fn record(session: &SessionId) -> String {
+    format!("{RECORDS}{}.json", name(session))
+}
+
+/// The prefix of a session's checksums.
+pub(crate) fn checksums(session: &SessionId) -> String {
+    format!("{CHECKSUMS}{}/", name(session))
+}
+
+pub fn checksum(session: &SessionId, start: Seq) -> String {
+    format!("{}{start}.json", checksums(session))
+}
+
+/// A life as part of a key.
+pub(crate) fn life(life: &NumberedLife) -> String {
+    life_of(life.life.created_at, life.generation)
+}
+
+pub(crate) fn life_of(created_at: Micros, generation: u64) -> String {
+    format!("{:016}-{generation:x}", created_at.0)
+}
+
+/// The prefix of an id's deletion marks.
+pub(crate) fn marks(session: &SessionId) -> String {
+    format!("{MARKS}{}/", name(session))
+}
+
+pub fn mark(of: &NumberedLife, is_erasable: bool) -> String {
+    format!("{}{}{}.json", marks(of.session()), life(of), if is_erasable { "" } else { "-kept" })
+}
+
+/// The prefix of an id's objects in the layout `packed`.
+pub fn packed_folder(session: &SessionId) -> String {
+    format!("{PACKED}{}/", name(session))
+}
+
+/// The session's name in a key with this prefix.
+pub(crate) fn name_in<'a>(prefix: &str, key: &'a str) -> Option<&'a str> {
+    let rest = key.strip_prefix(prefix)?;
+    rest.split_once('/').map(|(name, _)| name).or_else(|| rest.strip_suffix(".json"))
 }

@@ -5,18 +5,29 @@
 //! with a [`bucket`]. [`event`] defines a line, [`chunk`] an object, [`keys`] its name, [`session`]
 //! and [`context`] the data apart from events, [`timestamp`] their times. `open_objects` caches the
 //! objects that are still growing. `paced` delays writes of objects that the store throttles.
-//! [`copying`] copies sessions from a node to the archive.
+//! [`copying`] copies sessions from a node to the archive, with their [`record`]. [`packed`] is the
+//! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and [`ownership`]
+//! says which cluster may do that. [`comparing`] precedes an eviction. [`digest`] and `sealed` detect damage.
 #![forbid(unsafe_code)]
 
 pub mod bucket;
 pub mod chunk;
+pub mod comparing;
 pub mod context;
 pub mod copying;
+pub mod deletion;
+pub mod digest;
 pub mod event;
+pub mod forgetting;
 pub mod keys;
+mod marks;
 mod objects;
 mod open_objects;
+pub mod ownership;
 mod paced;
+pub mod packed;
+pub mod record;
+mod sealed;
 pub mod session;
 pub mod store;
 pub mod timestamp;

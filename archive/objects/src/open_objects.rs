@@ -9,6 +9,7 @@ use model::ids::Seq;
 use model::limits::ARCHIVE_OPEN_OBJECTS_MAX;
 
 use crate::bucket::Tag;
+use crate::objects::checksums::Checksum;
 
 /// Cached sessions without an object: about 2 MB.
 const ROWS_MAX: usize = 16 * 1024;
@@ -22,6 +23,8 @@ pub(crate) struct OpenObject {
     pub(crate) last: Seq,
     pub(crate) bytes: usize,
     pub(crate) hash: blake3::Hash,
+    /// That of its events, which `hash` does not give for a part of them.
+    pub(crate) checksum: Checksum,
     pub(crate) tag: Tag,
     /// The time of the last write, by the bucket's clock.
     pub(crate) written: Duration,

@@ -2,13 +2,14 @@
 
 use model::api::SessionRow;
 use model::command::Principal;
+use model::ending::NumberedLife;
 use model::fork::ForkOrigin;
 use model::ids::{Micros, Seq, SessionId};
-use model::life::Life;
 use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::digest::hex;
 use crate::timestamp;
 
 /// A session as it is archived. Times are text, since other versions write them with other
@@ -23,6 +24,8 @@ pub struct SessionDocument {
     creator_principal: Option<Creator>,
     metadata: Option<Box<RawValue>>,
     created_at: String,
+    #[serde(default, with = "hex", skip_serializing_if = "hex::is_zero")]
+    pub generation: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     updated_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,7 +85,7 @@ struct Wrapped {
 
 impl SessionDocument {
     /// The document of a session's current state.
-    pub fn of(row: &SessionRow) -> SessionDocument {
+    pub fn of(row: &SessionRow, generation: u64) -> SessionDocument {
         let Principal { tenant_id, id, kind } = &row.creator;
         let metadata = row.metadata.replace(['\n', '\r'], " ");
         SessionDocument {
@@ -96,6 +99,7 @@ impl SessionDocument {
             }),
             metadata: Some(RawValue::from_string(metadata).expect("stored metadata is JSON")),
             created_at: row.created_at.to_string(),
+            generation,
             updated_at: Some(row.updated_at.to_string()),
             version: Some(row.version),
             archived: Some(row.hidden),
@@ -149,15 +153,16 @@ impl SessionDocument {
     }
 
     /// Whether both documents belong to the same session. A session with the same id but another
-    /// creation time is a different one.
+    /// creation time or generation is a different one.
     pub fn is_same_session(&self, other: &SessionDocument) -> bool {
-        self.id == other.id && timestamp::is_same(&self.created_at, &other.created_at)
+        (&self.id, self.generation) == (&other.id, other.generation)
+            && timestamp::is_same(&self.created_at, &other.created_at)
     }
 
     /// Whether the document belongs to this life of its id.
-    pub fn is_of(&self, life: &Life) -> bool {
-        self.id == life.session.as_str()
-            && timestamp::is_same(&self.created_at, &life.created_at.to_string())
+    pub fn is_of(&self, life: &NumberedLife) -> bool {
+        (self.id.as_str(), self.generation) == (life.session().as_str(), life.generation)
+            && timestamp::is_same(&self.created_at, &life.life.created_at.to_string())
     }
 
     /// Whether the other document is newer. A session's version and time of change never decrease.

@@ -3,61 +3,122 @@
 use std::fmt;
 
 use model::api::SessionRow;
+use model::archived::Point;
 use model::ending::NumberedLife;
 use model::history::ContextState;
-use model::ids::{ArchiveId, Seq, SessionId};
-use model::life::Life;
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
 use crate::context::ContextDocument;
+use crate::deletion::DeletionMark;
 use crate::event::Line;
+use crate::ownership::OwnerNote;
+use crate::record::RecordDocument;
 use crate::session::SessionDocument;
 
-/// An archive. All operations are idempotent.
+/// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
+/// `generation`, and does not store their `number`.
 #[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
 pub trait Store {
     /// Returns the identity of the archive, and creates an archive if there is none. Cheap if it is
     /// still the known one.
     async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble>;
 
-    /// Stores events: at least one, in order, without a gap. `number` is that of the row's
-    /// [life](NumberedLife), here and in the next two methods.
-    async fn write(&self, row: &SessionRow, number: u64, lines: &[Line])
-    -> Result<Stored, Trouble>;
+    /// Tells that all nodes of the cluster speak protocol 5. Only then may the store write
+    /// checksums, and look for deletion marks when it writes.
+    fn upgrade(&self);
+
+    /// Stores events: at least one, in order, without a gap.
+    ///
+    /// # Errors
+    /// [`Trouble::Conflict`] at seq 0 if the archive holds another life of the id, or an erasable
+    /// mark of this life, here and in the next three methods.
+    async fn write(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        lines: &[Line],
+    ) -> Result<Stored, Trouble>;
 
     /// Stores a session's current state, unless the archive has a newer one.
-    async fn write_session(&self, row: &SessionRow, number: u64) -> Result<(), Trouble>;
+    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble>;
 
     /// Stores the current state of a context or a conversation and its session, unless the archive
     /// has a newer one.
     async fn write_context(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         state: &ContextState,
     ) -> Result<(), Trouble>;
+
+    /// Stores the record of a session that the archive has, unless it has a newer record.
+    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble>;
+
+    /// Returns the stored events of `[first, last]`, which belong to the same 256. May return
+    /// consecutive events around them too. Returns none if the archive lacks the session. `stored`
+    /// is the end of the session's history in the layout `packed`.
+    ///
+    /// # Errors
+    /// [`Trouble::Conflict`] if the archive holds another life of the id, and [`Trouble::Broken`]
+    /// if an event does not match its checksum.
+    async fn read(
+        &self,
+        life: &NumberedLife,
+        stored: Option<Point>,
+        first: Seq,
+        last: Seq,
+    ) -> Result<Vec<Line>, Trouble>;
+
+    /// Stores a deletion mark. One that is not erasable never replaces one that is.
+    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble>;
+
+    /// Whether a life has an erasable mark.
+    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble>;
+
+    /// Whether a life has no mark and only one history, so that the archive will keep it.
+    async fn is_undisputed(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+        Ok(!self.is_deleted(life).await?)
+    }
+
+    /// Deletes all that is stored of a life, but its mark. Another life of the id is left alone.
+    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble>;
+
+    /// Erases what late writers have left of the lives of a page of erasable marks, and drops the
+    /// outdated marks. Returns where the next page begins; `None` after the last.
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble>;
+
+    /// Replaces the note about the owner, unconditionally.
+    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble>;
+
+    /// The note about the owner, if there is one. This method and the following ones write nothing,
+    /// and work with archives of earlier versions.
+    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble>;
+
+    /// The archive's id, if it has one.
+    async fn id(&self) -> Result<Option<ArchiveId>, Trouble>;
+
+    /// The deletion marks of all lives of an id.
+    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble>;
+
+    /// A page of all deletion marks, and where the next page begins.
+    async fn all_deletions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble>;
+
+    /// The current state of the session that has an id in the archive. This method and the
+    /// following ones do not look at deletion marks, nor at the layout `packed`.
+    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble>;
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
     async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble>;
 
-    /// Returns the stored events of `[first, last]`, which belong to the same 256. May return
-    /// others of these 256 too. Returns none if the archive lacks the session.
-    ///
-    /// # Errors
-    /// [`Trouble::Conflict`] if the archive holds another life of the id.
-    async fn read(&self, life: &Life, first: Seq, last: Seq) -> Result<Vec<Line>, Trouble>;
+    /// The newest record that has an id in the archive.
+    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble>;
 
-    /// Deletes all that is stored of a life. Another life of the id is left alone.
-    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble>;
-
-    /// The archive's id, if it has one. This method and the following ones write nothing.
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble>;
-
-    /// The current state of the session that has an id in the archive, in any layout.
-    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble>;
-
-    /// Like [`Store::read`], but for whichever life the archive holds, in any layout. It is for
-    /// commands that show an archive; a server never calls it.
+    /// Like [`Store::read`], but for whichever life the archive holds. It is for commands that show
+    /// an archive; a server never calls it.
     async fn browse(
         &self,
         session: &SessionId,
@@ -65,10 +126,29 @@ pub trait Store {
         last: Seq,
     ) -> Result<Vec<Line>, Trouble>;
 
-    async fn sessions(&self, after: Option<&str>) -> Result<Sessions, Trouble>;
+    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble>;
 
     /// The seqs of a session's first and last event.
     async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble>;
+}
+
+/// How a bucket or a directory holds sessions. PostgreSQL counts as `V1`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    V1,
+    /// Written as `packed`, with sessions of `v1` that are not repacked yet.
+    Mixed,
+    Packed,
+}
+
+impl Layout {
+    pub fn name(self) -> &'static str {
+        match self {
+            Layout::V1 => "v1",
+            Layout::Mixed => "mixed",
+            Layout::Packed => "packed",
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +157,7 @@ pub struct Identity {
     /// Whether it supports conditional writes: of several writers that create one object, exactly
     /// one succeeds.
     pub conditional: bool,
+    pub layout: Layout,
 }
 
 /// The result of a write.
@@ -121,12 +202,20 @@ impl fmt::Display for Trouble {
     }
 }
 
+/// A page of sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Sessions {
-    /// The sessions, in the archive's own order. Their `last_seq` is 0: see [`Store::bounds`].
-    pub rows: Vec<SessionRow>,
+pub struct Listed {
+    /// The sessions with their generations, in the archive's own order. Their `last_seq` is 0: see
+    /// [`Store::bounds`].
+    pub rows: Vec<(SessionRow, u64)>,
     /// Descriptions of unreadable data.
     pub damaged: Vec<String>,
     /// Where the next page begins; `None` after the last.
     pub next: Option<String>,
+}
+
+impl Trouble {
+    pub(crate) fn damaged(key: &str, why: &str) -> Trouble {
+        Trouble::Broken(format!("object {key} is damaged: {why}"))
+    }
 }

@@ -3,9 +3,10 @@
 
 use std::borrow::Cow;
 
+use model::ending::NumberedLife;
 use model::ids::SessionId;
 use objects::store::Trouble;
-use objects::timestamp;
+use objects::{digest, timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio_postgres::types::{ToSql, Type};
@@ -36,6 +37,7 @@ pub(super) struct Columns {
     idempotency_key: Vec<Option<String>>,
     inserted_at: Vec<String>,
     event_json: Vec<String>,
+    checksum: Vec<i64>,
 }
 
 #[derive(Deserialize)]
@@ -83,12 +85,13 @@ impl Columns {
             columns.idempotency_key.push(event.idempotency_key);
             columns.inserted_at.push(utc.unwrap_or(event.inserted_at));
             columns.event_json.push(text.to_owned());
+            columns.checksum.push(checksum(&line.json));
         }
         Ok(columns)
     }
 
     /// In the order of the insert statement.
-    pub(super) fn all(&self) -> [Parameter<'_>; 13] {
+    pub(super) fn all(&self) -> [Parameter<'_>; 14] {
         [
             (&self.seq, Type::INT8_ARRAY),
             (&self.kind, Type::TEXT_ARRAY),
@@ -103,6 +106,7 @@ impl Columns {
             (&self.idempotency_key, Type::TEXT_ARRAY),
             (&self.inserted_at, Type::TEXT_ARRAY),
             (&self.event_json, Type::TEXT_ARRAY),
+            (&self.checksum, Type::INT8_ARRAY),
         ]
     }
 }
@@ -115,6 +119,16 @@ pub(super) fn key(session: &SessionId) -> String {
         return id.to_owned();
     }
     format!("blake3.{}", blake3::hash(id.as_bytes()).to_hex())
+}
+
+/// What tells a life from the other lives of its id.
+pub(super) fn life_key(life: &NumberedLife) -> String {
+    format!("{}.{:016x}", life.life.created_at.0, life.generation)
+}
+
+/// The digest of an event's exact text, as a `bigint`.
+pub(super) fn checksum(json: &[u8]) -> i64 {
+    digest::of_bytes(json).cast_signed()
 }
 
 /// Text without NUL characters, which a column cannot hold.

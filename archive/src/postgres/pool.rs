@@ -8,8 +8,9 @@ use objects::store::Trouble;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, Row};
 
+use super::columns::Parameter;
 use super::target::{Link, Target};
 
 /// The timeout of a statement, and of closing an abandoned connection.
@@ -30,6 +31,23 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(target: Target, size: usize) -> Pool {
         Pool { target, permits: Arc::new(Semaphore::new(size)), idle: RefCell::default() }
+    }
+
+    pub(super) async fn query(
+        &self,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Trouble> {
+        self.run(async |client| client.query_typed(statement, parameters).await).await
+    }
+
+    /// Returns the number of changed rows.
+    pub(super) async fn execute(
+        &self,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<u64, Trouble> {
+        self.run(async |client| client.execute_typed(statement, parameters).await).await
     }
 
     /// Runs `work` with a connection. If it fails, the connection is closed, because it may be in

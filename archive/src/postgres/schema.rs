@@ -19,19 +19,21 @@ struct Table {
     later: &'static [(&'static str, &'static str)],
 }
 
-const TABLES: [Table; 3] = [
+const TABLES: [Table; 4] = [
     Table {
         name: "events",
         create: "create table if not exists events (
             session_id text not null, seq bigint not null, type text not null, payload jsonb not null,
             actor text not null, producer_id text, producer_seq bigint, tenant_id text, source text,
             metadata jsonb not null default '{}', refs jsonb not null default '{}', idempotency_key text,
-            inserted_at timestamp not null, event_json text, primary key (session_id, seq))",
+            inserted_at timestamp not null, event_json text, checksum bigint,
+            primary key (session_id, seq))",
         later: &[
             ("producer_id", "text"),
             ("producer_seq", "bigint"),
             ("tenant_id", "text"),
             ("event_json", "text"),
+            ("checksum", "bigint"),
         ],
     },
     Table {
@@ -39,7 +41,8 @@ const TABLES: [Table; 3] = [
         create: "create table if not exists sessions (
             id text primary key, title text, tenant_id text, metadata jsonb not null default '{}',
             creator_id text, creator_type text, created_at timestamp not null, updated_at timestamptz,
-            version bigint, archived boolean, session_json text, context_json text)",
+            version bigint, archived boolean, session_json text, context_json text,
+            record_json text, erasing boolean)",
         later: &[
             ("tenant_id", "text"),
             ("creator_id", "text"),
@@ -49,15 +52,72 @@ const TABLES: [Table; 3] = [
             ("archived", "boolean"),
             ("session_json", "text"),
             ("context_json", "text"),
+            ("record_json", "text"),
+            ("erasing", "boolean"),
         ],
     },
     Table {
         name: "starcite_archive",
         create: "create table if not exists starcite_archive (
-            single boolean primary key default true check (single), id text not null)",
+            single boolean primary key default true check (single), id text not null,
+            owner_json text)",
+        later: &[("owner_json", "text")],
+    },
+    Table {
+        name: "starcite_deletions",
+        create: "create table if not exists starcite_deletions (
+            session_id text not null, life text not null, erasable boolean not null,
+            mark_json text not null, primary key (session_id, life))",
         later: &[],
     },
 ];
+
+/// What the database has. With `MIGRATE_ON_BOOT` off, and for commands, any of it may be missing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Schema {
+    pub(super) has_id: bool,
+    pub(super) has_sessions: bool,
+    pub(super) has_events: bool,
+    /// The columns with the exact texts, which only the predecessor's tables lack.
+    has_exact: bool,
+    pub(super) has_contexts: bool,
+    /// All that 0.2.0 lacks: checksums, records, deletion marks and the owner.
+    pub(super) has_lives: bool,
+}
+
+impl Schema {
+    pub(super) async fn read(pool: &Pool) -> Result<Schema, Trouble> {
+        let columns = columns(pool).await?;
+        let has =
+            |table: &str, column: &str| columns.iter().any(|(t, c)| t == table && c == column);
+        Ok(Schema {
+            has_id: has("starcite_archive", "id"),
+            has_sessions: has("sessions", "id"),
+            has_events: has("events", "seq"),
+            has_exact: has("events", "event_json") && has("sessions", "session_json"),
+            has_contexts: has("sessions", "context_json"),
+            has_lives: has("events", "checksum")
+                && has("sessions", "record_json")
+                && has("sessions", "erasing")
+                && has("starcite_archive", "owner_json")
+                && has("starcite_deletions", "mark_json"),
+        })
+    }
+
+    pub(super) fn is_complete(self) -> bool {
+        self.has_exact && self.has_contexts && self.has_lives
+    }
+
+    /// An expression for a column with exact text.
+    pub(super) fn exact(self, column: &'static str) -> &'static str {
+        if self.has_exact { column } else { "null::text" }
+    }
+
+    /// An expression for whether the erasure of a session has begun.
+    pub(super) fn erasing(self) -> &'static str {
+        if self.has_lives { "(erasing is true)" } else { "false" }
+    }
+}
 
 /// Lets one node at a time continue. The advisory lock is held to the end of the transaction; its
 /// number is `starcite` in ASCII. While a change of a table waits for other sessions, all other
@@ -82,8 +142,23 @@ do $$ begin
     end if;
 end $$;";
 
-/// Advice to the operator if a table prevents the creation of that view.
+/// Advice to the operator about missing columns, and about the view.
 pub(super) async fn advice(pool: &Pool) -> Result<Option<String>, Trouble> {
+    let changes = changes(pool).await?.join("; ");
+    let migration = (!changes.is_empty()).then(|| {
+        let changes: Vec<&str> = changes.split_whitespace().collect();
+        format!(
+            "MIGRATE_ON_BOOT is off and the tables are outdated, so the archive may lack checksums, \
+             records, deletion marks and an owner; run: {}",
+            changes.join(" ")
+        )
+    });
+    let all: Vec<String> = migration.into_iter().chain(view_advice(pool).await?).collect();
+    Ok((!all.is_empty()).then(|| all.join("; also, ")))
+}
+
+/// Advice to the operator if a table prevents the creation of the view `messages`.
+async fn view_advice(pool: &Pool) -> Result<Option<String>, Trouble> {
     let select = "select from pg_class c join pg_attribute on attrelid = c.oid
         where c.oid = to_regclass('messages') and relkind in ('r', 'p')
             and attname in ('context_id', 'conversation_id') and not attisdropped limit 1";
@@ -98,10 +173,7 @@ pub(super) async fn advice(pool: &Pool) -> Result<Option<String>, Trouble> {
 
 /// Creates whatever is missing, including the archive's id, and returns the id.
 pub(super) async fn make(pool: &Pool) -> Result<ArchiveId, Trouble> {
-    let mut changes = Vec::new();
-    for table in &TABLES {
-        changes.extend(table.change(&columns(pool, table.name).await?));
-    }
+    let changes = changes(pool).await?;
     if !changes.is_empty() {
         let script = format!("{BEGIN}{};\ncommit;", changes.join(";\n"));
         let made = pool.run(async |client| client.batch_execute(&script).await).await;
@@ -125,13 +197,21 @@ pub(super) async fn make(pool: &Pool) -> Result<ArchiveId, Trouble> {
     id(pool).await?.ok_or_else(|| Trouble::Vanished("the archive's id".to_owned()))
 }
 
+/// The statements that create what is missing.
+async fn changes(pool: &Pool) -> Result<Vec<String>, Trouble> {
+    let columns = columns(pool).await?;
+    Ok(TABLES.iter().filter_map(|table| table.change(&columns)).collect())
+}
+
 impl Table {
     /// The statement that creates or completes the table, if it is needed.
-    fn change(&self, columns: &[String]) -> Option<String> {
+    fn change(&self, all: &[(String, String)]) -> Option<String> {
+        let own = all.iter().filter(|(table, _)| table == self.name);
+        let columns: Vec<&str> = own.map(|(_, column)| column.as_str()).collect();
         if columns.is_empty() {
             return Some(self.create.to_owned());
         }
-        let is_missing = |(name, _): &&(&str, &str)| !columns.iter().any(|column| column == name);
+        let is_missing = |(name, _): &&(&str, &str)| !columns.contains(name);
         let missing = self.later.iter().filter(is_missing);
         let added = missing.map(|(name, kind)| format!("add column if not exists {name} {kind}"));
         let added: Vec<String> = added.collect();
@@ -139,20 +219,17 @@ impl Table {
     }
 }
 
-/// The names of a table's columns; none if it does not exist.
-async fn columns(pool: &Pool, table: &str) -> Result<Vec<String>, Trouble> {
-    let select = "select attname::text from pg_attribute
-        where attrelid = to_regclass($1::text) and 0 < attnum and not attisdropped";
-    let parameters: [Parameter<'_>; 1] = [(&table, Type::TEXT)];
-    let rows = pool.run(async |client| client.query_typed(select, &parameters).await).await?;
-    Ok(rows.iter().map(|row| row.get(0)).collect())
+/// Table and name of each column that the archive's tables have.
+async fn columns(pool: &Pool) -> Result<Vec<(String, String)>, Trouble> {
+    let select = "select wanted, attname::text from unnest($1::text[]) as wanted, pg_attribute
+        where attrelid = to_regclass(wanted) and 0 < attnum and not attisdropped";
+    let names: Vec<&str> = TABLES.iter().map(|table| table.name).collect();
+    let rows = pool.query(select, &[(&names, Type::TEXT_ARRAY)]).await?;
+    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
-/// The archive's id, if it has one.
+/// The id in the table `starcite_archive`, if it has one.
 pub(super) async fn id(pool: &Pool) -> Result<Option<ArchiveId>, Trouble> {
-    if !has(pool, "starcite_archive").await? {
-        return Ok(None);
-    }
     let select = "select id from starcite_archive";
     let Some(row) = pool.run(async |client| client.query_typed_opt(select, &[]).await).await?
     else {
@@ -164,14 +241,9 @@ pub(super) async fn id(pool: &Pool) -> Result<Option<ArchiveId>, Trouble> {
 }
 
 /// Whether a table or a view exists.
-pub(super) async fn has(pool: &Pool, table: &str) -> Result<bool, Trouble> {
+async fn has(pool: &Pool, table: &str) -> Result<bool, Trouble> {
     let select = "select to_regclass($1::text) is not null";
     let parameters: [Parameter<'_>; 1] = [(&table, Type::TEXT)];
     let row = pool.run(async |client| client.query_typed_one(select, &parameters).await).await?;
     Ok(row.get(0))
-}
-
-/// Whether the sessions table has a column for the state of contexts.
-pub(super) async fn has_contexts(pool: &Pool) -> Result<bool, Trouble> {
-    Ok(columns(pool, "sessions").await?.iter().any(|column| column == "context_json"))
 }

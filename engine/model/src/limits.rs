@@ -601,6 +601,20 @@ pub const ARCHIVE_OBJECT_EVENTS: u64 = 256;
 /// Bytes of one such object. Events that exceed it go to the next object, so that 256 of the
 /// largest do not need 4 GiB of memory. A single event may exceed it.
 pub const ARCHIVE_OBJECT_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of JSON after which a session gets an object of its own in the layout `packed`, and after
+/// which the next object begins. A reader unpacks a whole object.
+pub const ARCHIVE_PART_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes to which such an object may unpack: its last page of events, the repeated ones, the
+/// session's state, and the session's id in each line.
+pub const ARCHIVE_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Events that a session's newest object has at least, so that it alone opens the chat.
+pub const ARCHIVE_OVERLAP_EVENTS: usize = 100;
+/// Compressed bytes after which a node begins another pack within one flush interval.
+pub const ARCHIVE_PACK_BYTES: usize = 16 * 1024 * 1024;
+/// Bytes of other nodes' packs that a node covers at a time. A single pack may exceed it.
+pub const ARCHIVE_ORPHAN_BYTES: usize = 32 * 1024 * 1024;
+/// Sessions that wait for their own objects on one node: some 25 MB.
+pub const ARCHIVE_WAITING_SESSIONS_MAX: usize = 128 * 1024;
 /// Jobs for the archive that wait or are in progress.
 pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;
 /// Bytes of those. A single job may exceed it.

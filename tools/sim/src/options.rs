@@ -65,6 +65,8 @@ pub(crate) struct Options {
     /// After how many thousandths of the safety phase the nodes learn that all of them speak
     /// protocol 5, unless a doubling comes first. `None` for the first order of an operator.
     pub(crate) upgrade: Option<u64>,
+    /// Whether an archive gets the layout `packed` with the upgrade.
+    pub(crate) is_packed: bool,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -152,6 +154,7 @@ impl Options {
         options.reuse = dice.permille(300);
         let mut dice = Dice::new(seed, Concern::Upgrade);
         options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
+        options.is_packed = dice.permille(600);
         options
     }
 
@@ -213,6 +216,7 @@ impl Options {
             ("imports", |options| options.imports = false),
             ("reuse", |options| options.reuse = false),
             ("upgrade", |options| options.upgrade = None),
+            ("packed", |options| options.is_packed = false),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -299,6 +303,7 @@ impl Options {
             zones: 0,
             doublings: 0,
             upgrade: None,
+            is_packed: false,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -351,8 +356,9 @@ impl Options {
             "extras" if value == "old" => *self = Options::extended(self.seed),
             "archive" if value == "none" => *self = Options::without_archive(self.seed),
             "archive" if value == "on" => self.archive(),
+            "packed" if value == "on" => self.is_packed = true,
             "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse" | "upgrade"
+            | "reuse" | "upgrade" | "packed"
                 if value == "none" =>
             {
                 self.leave_out(name)

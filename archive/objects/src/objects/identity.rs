@@ -1,53 +1,150 @@
-//! The identity of the archive in a bucket.
+//! The identity of the archive in a bucket: its id, its layout and its owner.
 
 use model::ids::ArchiveId;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::conditions;
 use crate::bucket::{Bucket, Only, put_if};
 use crate::keys;
-use crate::store::{Identity, Trouble};
+use crate::ownership::OwnerNote;
+use crate::store::{Identity, Layout, Trouble};
 
-/// Reads the archive's id, and creates one for a new archive.
+/// The content of `archive.json`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Label {
+    pub(super) id: ArchiveId,
+    pub(super) layout: Layout,
+    /// `None` in the layout `v1`, which has the owner in another object.
+    pub(super) owner: Option<OwnerNote>,
+}
+
+/// A packed archive has its id under another name, so that releases without that layout refuse the
+/// archive and do not restore only a part of it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Document {
+    format: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    layout: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<OwnerNote>,
+}
+
+impl Label {
+    fn json(&self) -> String {
+        let id = Some(self.id.to_string());
+        let document = match self.layout {
+            Layout::V1 => Document { format: 1, id, ..Document::default() },
+            Layout::Mixed | Layout::Packed => {
+                let layout = Some(self.layout.name().to_owned());
+                Document { format: 2, id: None, archive_id: id, layout, owner: self.owner }
+            }
+        };
+        serde_json::to_string(&document).expect("text and numbers can be written")
+    }
+
+    fn parse(json: &[u8]) -> Result<Label, &'static str> {
+        let document: Document = serde_json::from_slice(json).map_err(|_| "holds no id")?;
+        let mut layouts = [Layout::Mixed, Layout::Packed].into_iter();
+        let layout = match &document.layout {
+            Some(name) => layouts.find(|layout| layout.name() == name),
+            None => Some(Layout::V1),
+        };
+        let id = document.id.or(document.archive_id);
+        let id = id.and_then(|id| u64::from_str_radix(&id, 16).ok()).filter(|id| *id != 0);
+        Ok(Label {
+            id: ArchiveId(id.ok_or("holds no id")?),
+            layout: layout.ok_or("names a layout that this release does not know")?,
+            owner: document.owner,
+        })
+    }
+}
+
+/// Reads the archive's identity, and creates an id for a new archive.
 pub(super) async fn find(
     bucket: &impl Bucket,
     known: Option<Identity>,
 ) -> Result<Identity, Trouble> {
-    let id = read(bucket).await?;
-    if let Some(known) = known.filter(|known| Some(known.id) == id) {
-        return Ok(known);
+    let found = label(bucket).await?;
+    if let Some((known, label)) = known.zip(found).filter(|(known, label)| known.id == label.id) {
+        return Ok(Identity { layout: label.layout, ..known });
     }
     let conditional = conditions::are_kept(bucket).await?;
     // The test of conditions takes long. A store without conditions would let this node overwrite
     // an id that another node has created meanwhile.
-    let id = if id.is_none() { read(bucket).await? } else { id };
-    let id = match id {
-        Some(id) => id,
-        None => make(bucket).await?,
+    let found = if found.is_none() { label(bucket).await? } else { found };
+    let Label { id, layout, .. } = match found {
+        Some(label) => label,
+        None => create(bucket).await?,
     };
-    Ok(Identity { id, conditional })
+    Ok(Identity { id, conditional, layout })
 }
 
 /// The id, if the archive has one.
 pub(super) async fn read(bucket: &impl Bucket) -> Result<Option<ArchiveId>, Trouble> {
-    let Some(object) = bucket.get(keys::ARCHIVE).await? else { return Ok(None) };
-    let document: Option<Value> = serde_json::from_slice(&object.body).ok();
-    let id = document.as_ref().and_then(|document| document.get("id")?.as_str());
-    let id = id.and_then(|id| u64::from_str_radix(id, 16).ok()).filter(|id| *id != 0);
-    let damaged = || Trouble::Lasting(format!("object {} holds no id", keys::ARCHIVE));
-    id.map(ArchiveId).map(Some).ok_or_else(damaged)
+    Ok(label(bucket).await?.map(|label| label.id))
 }
 
-async fn make(bucket: &impl Bucket) -> Result<ArchiveId, Trouble> {
-    let id = ArchiveId(bucket.random().max(1));
-    let document = json!({ "format": 1, "id": id.to_string() }).to_string();
-    match put_if(bucket, keys::ARCHIVE, document.into(), &Only::IfAbsent).await {
+pub(super) async fn label(bucket: &impl Bucket) -> Result<Option<Label>, Trouble> {
+    bucket.get(keys::ARCHIVE).await?.map(|object| parse(&object.body)).transpose()
+}
+
+fn parse(json: &[u8]) -> Result<Label, Trouble> {
+    Label::parse(json).map_err(|why| Trouble::Lasting(format!("object {} {why}", keys::ARCHIVE)))
+}
+
+async fn create(bucket: &impl Bucket) -> Result<Label, Trouble> {
+    let new = Label { id: ArchiveId(bucket.random().max(1)), layout: Layout::V1, owner: None };
+    match put_if(bucket, keys::ARCHIVE, new.json().into(), &Only::IfAbsent).await {
         // Another node is writing it now.
         Ok(_) | Err(Trouble::Throttled(_)) => {}
         Err(trouble) => return Err(trouble),
     }
     // Another node may have been faster. Without conditional writes the last one wins, and nodes
     // that read an earlier id notice it at their next check.
-    let vanished = || Trouble::Vanished(format!("object {}", keys::ARCHIVE));
-    read(bucket).await?.ok_or_else(vanished)
+    label(bucket).await?.ok_or_else(vanished)
+}
+
+/// Changes the label, unless another writer changes it meanwhile: the caller's next check shows
+/// that. `changed` returns `None` to leave the label as it is.
+pub(super) async fn change(
+    bucket: &impl Bucket,
+    changed: impl AsyncFnOnce(Label) -> Result<Option<Label>, Trouble>,
+) -> Result<(), Trouble> {
+    let object = bucket.get(keys::ARCHIVE).await?.ok_or_else(vanished)?;
+    let Some(label) = changed(parse(&object.body)?).await? else { return Ok(()) };
+    let only = Only::IfUnchanged(object.tag);
+    put_if(bucket, keys::ARCHIVE, label.json().into(), &only).await.map(drop)
+}
+
+pub(super) async fn owner(
+    bucket: &impl Bucket,
+    layout: Option<Layout>,
+) -> Result<Option<OwnerNote>, Trouble> {
+    if layout != Some(Layout::V1)
+        && let Some(label) = label(bucket).await?.filter(|label| label.layout != Layout::V1)
+    {
+        return Ok(label.owner);
+    }
+    let Some(object) = bucket.get(keys::OWNER).await? else { return Ok(None) };
+    let damaged = |why| Trouble::Lasting(format!("object {} is damaged: {why}", keys::OWNER));
+    OwnerNote::parse(&object.body).map(Some).map_err(damaged)
+}
+
+pub(super) async fn set_owner(bucket: &impl Bucket, note: OwnerNote) -> Result<(), Trouble> {
+    let changed = async |label: Label| match label.layout {
+        Layout::V1 => {
+            bucket.put(keys::OWNER, note.json().into(), &Only::Always).await.map(|_| None)
+        }
+        Layout::Mixed | Layout::Packed => Ok(Some(Label { owner: Some(note), ..label })),
+    };
+    change(bucket, changed).await
+}
+
+fn vanished() -> Trouble {
+    Trouble::Vanished(format!("object {}", keys::ARCHIVE))
 }

@@ -2,31 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use model::ids::Seq;
+use futures_util::future::join_all;
+use model::ids::{Seq, SessionId};
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
 use crate::keys;
 use crate::session::SessionDocument;
-use crate::store::{Sessions, Trouble};
+use crate::store::{Listed, Trouble};
 
 /// A page of sessions in their current state.
-pub(super) async fn sessions(
-    bucket: &impl Bucket,
-    after: Option<&str>,
-) -> Result<Sessions, Trouble> {
+pub(super) async fn sessions(bucket: &impl Bucket, after: Option<&str>) -> Result<Listed, Trouble> {
     let listing = bucket.list(keys::SESSIONS, after).await?;
     let (Some(first), Some(last)) = (listing.keys.first(), listing.keys.last()) else {
-        return Ok(Sessions::default());
+        return Ok(Listed::default());
     };
     let changed = changed_between(bucket, first, last).await?;
-    let mut page = Sessions::default();
-    for key in &listing.keys {
-        let state = state_of(key);
-        let key = if changed.contains(&state) { &state } else { key };
-        let Some(object) = bucket.get(key).await? else { continue };
-        match SessionDocument::parse(&object.body).and_then(|document| document.row(Seq(0))) {
-            Ok(row) => page.rows.push(row),
-            Err(error) => page.damaged.push(format!("object {key} is damaged: {error}")),
+    let mut page = Listed::default();
+    let current = |key: &String| Some(state_of(key)).filter(|it| changed.contains(it));
+    let keys: Vec<String> =
+        listing.keys.iter().map(|key| current(key).unwrap_or_else(|| key.clone())).collect();
+    for some in keys.chunks(REQUESTS_AT_ONCE) {
+        let objects = join_all(some.iter().map(|key| bucket.get(key))).await;
+        for (key, object) in some.iter().zip(objects) {
+            let Some(object) = object? else { continue };
+            let document = SessionDocument::parse(&object.body);
+            match document.and_then(|it| Ok((it.row(Seq(0))?, it.generation))) {
+                Ok(row) => page.rows.push(row),
+                Err(error) => page.damaged.push(Trouble::damaged(key, &error).to_string()),
+            }
         }
     }
     page.next = listing.more.then(|| last.clone());
@@ -61,15 +64,21 @@ fn state_of(session_key: &str) -> String {
 
 /// The seqs in the names of a session's objects, ascending.
 pub(super) async fn starts(bucket: &impl Bucket, folder: &str) -> Result<Vec<Seq>, Trouble> {
-    let mut starts = Vec::new();
-    let mut after: Option<String> = None;
-    loop {
-        let listing = bucket.list(folder, after.as_deref()).await?;
-        starts.extend(listing.keys.iter().filter_map(|key| keys::start_in(folder, key)));
-        after = listing.keys.last().cloned();
-        if !listing.more {
-            starts.sort_unstable();
-            return Ok(starts);
-        }
-    }
+    let keys = list_all(bucket, folder).await?;
+    let mut starts: Vec<Seq> = keys.iter().filter_map(|key| keys::start_in(folder, key)).collect();
+    starts.sort_unstable();
+    Ok(starts)
+}
+
+/// The same for the objects that have a checksum of their own.
+pub(super) async fn checksum_starts(
+    bucket: &impl Bucket,
+    session: &SessionId,
+) -> Result<Vec<Seq>, Trouble> {
+    let folder = keys::checksums(session);
+    let start = |key: &String| key.strip_prefix(&folder)?.strip_suffix(".json")?.parse().ok();
+    let keys = list_all(bucket, &folder).await?;
+    let mut starts: Vec<Seq> = keys.iter().filter_map(start).map(Seq).collect();
+    starts.sort_unstable();
+    Ok(starts)
 }

@@ -6,7 +6,6 @@
 use model::api::SessionRow;
 use model::history::ContextState;
 use model::ids::{Seq, SessionId};
-use model::life::Life;
 
 use crate::bucket::{Bucket, Object, Only, Put, put_if};
 use crate::context::ContextDocument;
@@ -15,16 +14,16 @@ use crate::session::SessionDocument;
 use crate::store::Trouble;
 
 /// Attempts of a write that conflicts with other writers.
-const TRIES: usize = 4;
+pub(super) const TRIES: usize = 4;
 
 /// Stores a session's current state, unless a newer one is there. `is_conditional` says whether the
 /// store supports conditional writes.
 pub(super) async fn write(
     bucket: &impl Bucket,
-    row: &SessionRow,
+    (row, generation): (&SessionRow, u64),
     is_conditional: bool,
 ) -> Result<(), Trouble> {
-    let document = SessionDocument::of(row);
+    let document = SessionDocument::of(row, generation);
     let first = keys::session(&row.id);
     let create = || put_if(bucket, &first, document.as_made().into(), &Only::IfAbsent);
     // The first object says which life the archive holds, so no other life may overwrite it.
@@ -79,7 +78,7 @@ fn same(there: Option<&SessionDocument>, document: &SessionDocument) -> Result<(
 /// context implies a stored session.
 pub(super) async fn write_context(
     bucket: &impl Bucket,
-    row: &SessionRow,
+    (row, generation): (&SessionRow, u64),
     state: &ContextState,
     is_conditional: bool,
 ) -> Result<(), Trouble> {
@@ -97,7 +96,7 @@ pub(super) async fn write_context(
             }
         };
         if !has_session {
-            write(bucket, row, is_conditional).await?;
+            write(bucket, (row, generation), is_conditional).await?;
             has_session = true;
         }
         if let Put::Done(_) = put_if(bucket, &key, document.json().into(), &only).await? {
@@ -125,38 +124,15 @@ pub(super) async fn document(
     bucket.get(key).await?.map(|object| read_session(key, &object)).transpose()
 }
 
-/// Whether the stored session of this id is another life.
-pub(super) async fn is_other(bucket: &impl Bucket, life: &Life) -> Result<bool, Trouble> {
-    for key in [keys::session(&life.session), keys::state(&life.session)] {
-        if document(bucket, &key).await?.is_some_and(|document| !document.is_of(life)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Deletes the objects of a session apart from its events.
-pub(super) async fn erase(bucket: &impl Bucket, session: &SessionId) -> Result<(), Trouble> {
-    // Those by which a repetition recognizes the session come last.
-    for key in [keys::context(session), keys::state(session), keys::session(session)] {
-        bucket.delete(&key).await?;
-    }
-    Ok(())
-}
-
 /// Every attempt conflicted with another writer.
-fn always_conflicts(key: &str) -> Trouble {
+pub(super) fn always_conflicts(key: &str) -> Trouble {
     Trouble::Passing(format!("{TRIES} writes of {key} lost races against other writers"))
 }
 
 fn read_session(key: &str, object: &Object) -> Result<SessionDocument, Trouble> {
-    SessionDocument::parse(&object.body).map_err(|error| damaged(key, &error))
+    SessionDocument::parse(&object.body).map_err(|error| Trouble::damaged(key, &error))
 }
 
 fn read_context(key: &str, object: &Object) -> Result<ContextDocument, Trouble> {
-    ContextDocument::parse(&object.body).map_err(|error| damaged(key, &error))
-}
-
-fn damaged(key: &str, error: &str) -> Trouble {
-    Trouble::Broken(format!("object {key} is damaged: {error}"))
+    ContextDocument::parse(&object.body).map_err(|error| Trouble::damaged(key, &error))
 }

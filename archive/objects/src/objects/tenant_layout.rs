@@ -1,11 +1,12 @@
 //! Sessions that later versions of the reference implementation stored in a folder of their tenant.
 //! This version reads and erases them, and never writes there.
 
+use model::ending::NumberedLife;
 use model::ids::SessionId;
-use model::life::Life;
 use serde::Deserialize;
 
-use super::{erase_folder, listing, sessions};
+use super::erasure::erase_folder;
+use super::{listing, sessions};
 use crate::bucket::Bucket;
 use crate::keys;
 use crate::store::Trouble;
@@ -37,8 +38,8 @@ pub(super) async fn find(
 
 /// Deletes the objects of a life that was restored from this layout. Any client can create a
 /// session with the id of one that was never restored, so the id proves nothing.
-pub(super) async fn erase(bucket: &impl Bucket, life: &Life) -> Result<(), Trouble> {
-    let Some(names) = find(bucket, &life.session).await? else { return Ok(()) };
+pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+    let Some(names) = find(bucket, life.session()).await? else { return Ok(()) };
     let is_own = match sessions::document(bucket, &names.session).await? {
         Some(document) => document.is_of(life),
         // An interrupted erasure leaves only the index.

@@ -9,11 +9,13 @@ use std::time::Duration;
 use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
 use model::command::Principal;
 use model::context::Kind;
+use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
 
 use crate::copying::{Ends, Lingering, Round, copy, in_turns};
+use crate::record::RecordDocument;
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 
@@ -51,14 +53,28 @@ impl Ends for Taking {
         Some(seqs.map(|seq| Event { seq: Seq(seq), json: "{}".into() }).collect())
     }
 
-    async fn write_session(&self, _: &SessionRow, _: u64, _: Option<Box<ContextState>>) -> bool {
+    async fn write_session(
+        &self,
+        _: &NumberedLife,
+        _: &SessionRow,
+        _: Option<Box<ContextState>>,
+    ) -> bool {
         self.rows
     }
 
-    async fn write(&self, _: &SessionRow, _: u64, events: Vec<Event>) -> Option<(ArchiveId, Seq)> {
+    async fn write(
+        &self,
+        _: &NumberedLife,
+        _: &SessionRow,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)> {
         let (first, last) = (events[0].seq, events[events.len() - 1].seq);
         self.given.borrow_mut().push((first.0, last.0));
         Some((ARCHIVE, last.min(Seq(self.last))))
+    }
+
+    async fn end_turn(&self, _: &NumberedLife, _: Option<RecordDocument>) -> bool {
+        true
     }
 }
 

@@ -5,18 +5,18 @@ use model::api::Event;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use node::storage::archive::{Archive, OnAnswer};
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Forget};
+use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared};
 
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
     fn read(&self, ask: ArchiveRead, answer: OnAnswer<Result<Vec<Event>, String>>) {
-        let ArchiveRead { archive, life, first, last: ahead, .. } = ask;
+        let ArchiveRead { archive, life, stored, first, last: ahead, .. } = ask;
         // One object at a time: the following ones are read ahead while the client receives this
         // one.
         let last = ahead.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
-        let job = Job::Read { archive: Some(archive), life, first, last, ahead };
+        let job = Job::Read { archive: Some(archive), life, stored, first, last, ahead };
         self.ask(job, |outcome| {
             answer(match outcome {
                 JobOutcome::Events(events) => Ok(events),
@@ -30,8 +30,8 @@ impl Archive for ArchiveAccess {
     }
 
     fn compare(&self, ask: ArchiveCompare, answer: OnAnswer<Compared>) {
-        let ArchiveCompare { archive, life, events, .. } = ask;
-        self.ask(Job::Compare { archive, life, events }, |outcome| {
+        let ArchiveCompare { archive, life, stored, events, .. } = ask;
+        self.ask(Job::Compare { archive, life, stored, events }, |outcome| {
             answer(match outcome {
                 JobOutcome::Same => Compared::Same,
                 JobOutcome::Conflict { .. } => Compared::Different,
@@ -42,11 +42,7 @@ impl Archive for ArchiveAccess {
 
     fn forget(&self, ask: ArchiveForget, answer: OnAnswer<bool>) {
         let ArchiveForget { life, what, .. } = ask;
-        let archive = match what {
-            Forget::Writes | Forget::Mark { .. } => None,
-            Forget::Objects { archive, .. } | Forget::All { archive, .. } => Some(archive),
-        };
-        self.ask(Job::Forget { life, archive }, |outcome| {
+        self.ask(Job::Forget { life, what }, |outcome| {
             answer(outcome == JobOutcome::Forgotten);
         });
     }

@@ -1,5 +1,6 @@
-//! Copies committed events to the archive. Each core copies the sessions that its shards lead. The
-//! archive's requests run on a separate thread.
+//! Copies committed events to the archive. In the layout `v1` and for PostgreSQL, each core copies
+//! the sessions that its shards lead; [`packing`] has the other layout. The archive's requests run
+//! on a separate thread.
 //!
 //! ```text
 //!  shard: what is missing? -> events from memory or disk -> archive -> mark, replicated -> shard
@@ -8,20 +9,24 @@
 //! If the archive is unavailable, the next round tries again. No client request waits for the
 //! archive.
 
+mod calls;
 mod conflicts;
+mod packing;
+mod sweeping;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use archive::copying::{Ends, Lingering, Round, copy, in_turns};
-use archive::{Archiver, Job, JobOutcome};
-use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedRow};
-use model::ask::{ContextQuery, Query};
+use archive::packed::copier::Pace;
+use archive::{Archiver, Job, JobOutcome, Layout, RecordDocument};
+use calls::{POLL, ask, read_events};
+use model::api::{Event, EventsPage, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
+use model::cluster::PROTOCOL_5;
 use model::context::Kind;
-use model::ending::LifeMark;
+use model::ending::{LifeMark, NumberedLife};
 use model::history::ContextState;
 use model::ids::{ArchiveId, Seq};
 use model::life::Life;
@@ -33,9 +38,9 @@ use shard::effect::EvictionOrder;
 
 use crate::server::disk_budget::DiskBudget;
 
-/// The first and the longest pause between checks for a result of the archiver.
-const POLL: Duration = Duration::from_millis(2);
-const POLL_MAX: Duration = Duration::from_millis(50);
+/// How long a starting node waits for its cluster to record protocol 5, before it archives as older
+/// nodes do.
+const UPGRADE_WAIT: Duration = Duration::from_secs(5);
 /// The longest time between the writes of two sessions. Writing all of them at once would delay
 /// appends.
 const SESSION_PACE: Duration = Duration::from_millis(50);
@@ -54,6 +59,10 @@ pub(crate) struct Archiving {
     pub(crate) interval: Duration,
     /// How long a session's events wait for more events before they are archived.
     pub(crate) linger: Duration,
+    /// Whether the settings ask for the layout `packed`, of an archive that can have it.
+    pub(crate) wants_packed: bool,
+    pub(crate) erase_within: Duration,
+    pub(crate) cluster: u64,
     /// The limit of the node's disk usage.
     pub(crate) budget: DiskBudget,
     /// The archives that hold the only copy of events of this node, as of its start.
@@ -66,6 +75,7 @@ struct Core {
     archiver: Archiver,
     interval: Duration,
     linger: Duration,
+    wants_packed: bool,
     lingering: RefCell<Lingering>,
     began: Instant,
 }
@@ -73,24 +83,46 @@ struct Core {
 impl Archiving {
     /// Archives events until the server stops.
     pub(crate) async fn run(self, gateway: Gateway) {
-        let Archiving { archiver, interval, linger, budget, needed } = self;
+        let Archiving {
+            archiver,
+            interval,
+            linger,
+            wants_packed,
+            erase_within,
+            cluster,
+            budget,
+            needed,
+        } = self;
         if gateway.core() == 0 {
             rt::spawn_local(log_missing_archives(needed, gateway.clone(), archiver.clone()));
             rt::spawn_local(conflicts::dismiss_ended(gateway.clone(), archiver.clone()));
+            rt::spawn_local(tell_upgrade(gateway.clone(), archiver.clone(), cluster));
+            rt::spawn_local(sweeping::run(gateway.clone(), archiver.clone(), erase_within));
+            let pace = Pace::new(interval, erase_within);
+            rt::spawn_local(packing::run(gateway.clone(), archiver.clone(), budget.clone(), pace));
         }
         rt::spawn_local(evict(gateway.clone(), archiver.clone(), budget));
         let (lingering, began) = (RefCell::default(), Instant::now());
-        let core = Rc::new(Core { gateway, archiver, interval, linger, lingering, began });
+        let core =
+            Rc::new(Core { gateway, archiver, interval, linger, wants_packed, lingering, began });
         let mut next = Instant::now() + interval;
-        let mut is_behind = false;
+        let (mut is_behind, was_copying) = (false, Cell::new(false));
         while !core.gateway.stopping() {
             let now = Instant::now();
             if now < next {
                 rt::sleep(STOP_POLL.min(next - now)).await;
                 continue;
             }
+            let Some(id) = core.archive() else {
+                next = now + interval.min(STOP_POLL);
+                // The first core shows the backlog of a packed archive for all.
+                if was_copying.take() {
+                    show_backlog(&core.gateway, &UnarchivedPage::default());
+                }
+                continue;
+            };
             next = now + interval;
-            let Some(id) = core.archiver.status().id else { continue };
+            was_copying.set(true);
             is_behind = run_round(&core, id, is_behind).await;
             if is_behind {
                 // Otherwise a session that receives more events than one round copies would never
@@ -98,6 +130,16 @@ impl Archiving {
                 next = Instant::now();
             }
         }
+    }
+}
+
+/// Tells the archiver once the cluster has recorded that all its nodes speak protocol 5.
+async fn tell_upgrade(gateway: Gateway, archiver: Archiver, cluster: u64) {
+    while !gateway.stopping() {
+        if PROTOCOL_5 <= gateway.protocol() {
+            return archiver.upgrade(cluster);
+        }
+        rt::sleep(STOP_POLL / 4).await;
     }
 }
 
@@ -134,8 +176,9 @@ async fn evict(gateway: Gateway, archiver: Archiver, budget: DiskBudget) {
             continue;
         }
         let status = archiver.status();
-        if let Some(archive) = status.id.filter(|_| status.error.is_none()) {
-            gateway.evict(EvictionOrder { archive, bytes: measured.excess, has_tails: false });
+        if let Some(archive) = status.id.filter(|_| status.error.is_none() && status.is_owner()) {
+            let has_tails = status.has_tails();
+            gateway.evict(EvictionOrder { archive, bytes: measured.excess, has_tails });
         }
     }
 }
@@ -144,20 +187,14 @@ async fn evict(gateway: Gateway, archiver: Archiver, budget: DiskBudget) {
 /// over time unless the previous round `was_behind`. Returns whether a session has more events than
 /// one round copies.
 async fn run_round(core: &Rc<Core>, archive: ArchiveId, was_behind: bool) -> bool {
-    // Exact up to 2^53.
-    let gauge = |metric: Metric, value: u64| {
-        let number = core.gateway.core().to_string();
-        metrics::gauge!(metric.name(), "core" => number).set(value as f64);
-    };
     // Between rounds only whole objects are written. Others would cost a request each time.
     let linger = if was_behind { core.linger.max(core.interval) } else { core.linger };
     let time = if was_behind { Duration::ZERO } else { ROUND_PACE.min(core.interval / 2) };
     let (mut round, mut is_behind) = (Round::default(), false);
     loop {
-        let ask = Unarchived { archive, limit: ARCHIVE_SESSIONS_PER_SCAN };
-        let page = core.gateway.unarchived(ask).await;
-        gauge(Metric::ArchivePendingSessions, page.sessions);
-        gauge(Metric::ArchivePendingRows, page.events);
+        let limit = ARCHIVE_SESSIONS_PER_SCAN;
+        let page = core.gateway.unarchived(Unarchived { archive, limit }).await;
+        show_backlog(&core.gateway, &page);
         let (all, rows) = (page.sessions, round.take(page));
         let time = round.share(time, rows.len());
         let due = core.lingering.borrow_mut().due(rows, all, linger, core.began.elapsed());
@@ -254,67 +291,66 @@ async fn copy_page(
 
 impl Ends for Core {
     async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
-        let request = match kind {
-            None => Query::Events(page),
-            Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
-        };
-        match self.gateway.call(life.ask(request)).await {
-            Reply::Events { events, .. } => Some(events),
-            _ => None,
-        }
+        read_events(&self.gateway, life, kind, page).await
     }
 
     async fn write_session(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         context: Option<Box<ContextState>>,
     ) -> bool {
-        let job = Job::Session { row: Box::new(row.clone()), number, context };
-        matches!(self.ask(job).await, Some(JobOutcome::SessionWritten))
+        let job = Job::Session { row: Box::new(row.clone()), life: life.clone(), context };
+        ask(&self.archiver, job).await == Some(JobOutcome::SessionWritten)
     }
 
     async fn write(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         events: Vec<Event>,
     ) -> Option<(ArchiveId, Seq)> {
         let first = events.first()?.seq;
         let events = events.into_iter().map(|event| event.json).collect();
-        match self.ask(Job::Write { row: Box::new(row.clone()), number, first, events }).await {
+        let job = Job::Write { row: Box::new(row.clone()), life: life.clone(), first, events };
+        match ask(&self.archiver, job).await {
             Some(JobOutcome::Written { archive, last }) => Some((archive, last)),
             _ => None,
         }
     }
+
+    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
+        let job = Job::EndTurn { life: life.clone(), record: record.map(Box::new) };
+        ask(&self.archiver, job).await == Some(JobOutcome::SessionWritten)
+    }
 }
 
 impl Core {
-    /// Whether this archive is the configured one, and is available.
-    fn can_use(&self, archive: ArchiveId) -> bool {
+    /// The archive that takes this core's rounds now, if there is one.
+    fn archive(&self) -> Option<ArchiveId> {
         let status = self.archiver.status();
-        status.error.is_none() && status.id == Some(archive)
+        // A new cluster learns within seconds that it has no older nodes.
+        let waits = match status.cluster {
+            None => self.began.elapsed() < UPGRADE_WAIT,
+            Some(_) => self.wants_packed,
+        };
+        status.id.filter(|_| !waits && status.is_owner() && status.layout == Some(Layout::V1))
     }
 
-    /// Runs a job of the archiver; `None` if its queue is full.
-    async fn ask(&self, job: Job) -> Option<JobOutcome> {
-        let answer = Arc::new(Mutex::new(None));
-        let there = Arc::clone(&answer);
-        let done = move |outcome| {
-            *there.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
-        };
-        self.archiver.submit(job, Box::new(done)).ok()?;
-        let mut wait = POLL;
-        loop {
-            rt::sleep(wait).await;
-            if let Some(outcome) = answer.lock().unwrap_or_else(PoisonError::into_inner).take() {
-                return Some(outcome);
-            }
-            // The callback was dropped without a call: the archiver has ended.
-            if Arc::strong_count(&answer) == 1 {
-                return None;
-            }
-            wait = (wait * 2).min(POLL_MAX);
-        }
+    /// Whether this archive is the configured one, and is available.
+    fn can_use(&self, archive: ArchiveId) -> bool {
+        self.archiver.status().error.is_none() && self.archive() == Some(archive)
+    }
+}
+
+/// Updates the metrics of what waits for the archive.
+fn show_backlog(gateway: &Gateway, page: &UnarchivedPage) {
+    let gauges = [
+        (Metric::ArchivePendingSessions, page.sessions),
+        (Metric::ArchivePendingRows, page.events),
+    ];
+    for (metric, value) in gauges {
+        // Exact up to 2^53.
+        metrics::gauge!(metric.name(), "core" => gateway.core().to_string()).set(value as f64);
     }
 }

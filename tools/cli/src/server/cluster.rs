@@ -98,6 +98,11 @@ pub(crate) fn join(
 }
 
 impl Membership {
+    /// The random number that all nodes of the cluster share.
+    pub(crate) fn cluster(&self) -> u64 {
+        self.founding.cluster
+    }
+
     pub(crate) fn startup(&self) -> Startup {
         self.startup
     }

@@ -163,7 +163,7 @@ fn serve_configured(
     // Opening has freed a segment for each core, and applying the log allocates as much again.
     runtime::allocator::release_freed_memory();
     let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
-    let archiving = start_archiver(&config, data_dir.path(), needed)?;
+    let archiving = start_archiver(&config, data_dir.path(), membership.cluster(), needed)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
     let settings = Settings {
         data_dir: data_dir.path().to_owned(),
@@ -283,6 +283,7 @@ fn startup_listener(
 fn start_archiver(
     config: &ServeConfig,
     data_dir: &Path,
+    cluster: u64,
     needed: BTreeSet<ArchiveId>,
 ) -> Result<Option<Archiving>, Failure> {
     let settings = &config.archive;
@@ -296,6 +297,10 @@ fn start_archiver(
         archiver,
         interval: Duration::from_millis(settings.flush_interval_ms),
         linger: Duration::from_millis(settings.linger_ms),
+        wants_packed: settings.layout == config::ArchiveLayout::Packed
+            && !matches!(settings.adapter, Adapter::Postgres(_)),
+        erase_within: config.erase_within,
+        cluster,
         budget: DiskBudget::start(data_dir, settings.disk_max_bytes).map_err(Failure::failed)?,
         needed,
     }))

@@ -3,9 +3,10 @@
 //! replaced by an empty one, and restored later.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
-use objects::bucket::{Listing, Object, Only, Put, Tag};
+use objects::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use objects::store::Trouble;
 
 use crate::base::count::{Counters, Fault};
@@ -125,9 +126,18 @@ impl ArchiveStore {
         self.stores[0].get(key).map(|(body, _)| body)
     }
 
-    /// Whether a text is in an object of the first store.
-    pub(crate) fn has_text(&self, text: &str) -> bool {
-        self.stores[0].values().any(|(body, _)| has_text(body, text))
+    /// The objects of the first store that hold a text, packed or not.
+    pub(crate) fn objects_with(&self, text: &str) -> Vec<&String> {
+        let has = |key: &str, body: &Bytes| match key.ends_with(".zst") {
+            true => has_text(&zstd::decode_all(&body[..]).expect("no object rots"), text),
+            false => has_text(body, text),
+        };
+        self.stores[0].iter().filter(|(key, (body, _))| has(key, body)).map(|it| it.0).collect()
+    }
+
+    /// The first store as it is at this moment, to read it without faults.
+    pub(crate) fn frozen(&self) -> impl Bucket {
+        Frozen(&self.stores[0])
     }
 
     /// Handles a request.
@@ -178,5 +188,36 @@ impl ArchiveStore {
                 Given::Names(page, names.next().is_some())
             }
         }
+    }
+}
+
+struct Frozen<'a>(&'a BTreeMap<String, (Bytes, u64)>);
+
+impl Bucket for Frozen<'_> {
+    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+        Ok(self.0.get(key).map(|(body, _)| Object { body: body.clone(), tag: Tag("".into()) }))
+    }
+
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+        let is_listed = |key: &&String| key.starts_with(prefix) && after < Some(key.as_str());
+        Ok(Listing { keys: self.0.keys().filter(is_listed).cloned().collect(), more: false })
+    }
+
+    async fn put(&self, key: &str, _: Bytes, _: &Only) -> Result<Put, Trouble> {
+        unreachable!("a reader writes {key}")
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+        unreachable!("a reader deletes {key}")
+    }
+
+    async fn pause(&self, _: u32) {}
+
+    fn clock(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn random(&self) -> u64 {
+        0
     }
 }

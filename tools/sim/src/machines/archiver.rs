@@ -2,6 +2,8 @@
 //! reads events that have left the disks. The shipped code decides what is copied, how it is
 //! stored, and what counts as equal.
 
+pub(crate) mod packing;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedRow};
+use model::archived::{Forget, Point};
 use model::ask::{ContextQuery, Query};
 use model::context::Kind;
 use model::ending::{LifeMark, NumberedLife, mark_archived};
@@ -18,9 +21,11 @@ use model::life::Life;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use objects::bucket::{Bucket, Listing, Object, Only, Put};
 use objects::event::Line;
-use objects::keys::{object_end, object_start};
-use objects::store::{Identity, Store, Trouble};
-use objects::{Objects, chunk, copying};
+use objects::keys::object_start;
+use objects::packed::packs::PackWatch;
+use objects::record::RecordDocument;
+use objects::store::{Identity, Layout, Store, Trouble};
+use objects::{Objects, chunk, comparing, copying, forgetting};
 use shard::effect::{
     ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, EvictionOrder,
 };
@@ -39,6 +44,8 @@ const SESSIONS: u32 = 8;
 /// Lives of reused ids that are read again, and the microseconds between two such reads.
 const LIVES_READ: usize = 4;
 const LIFE_READ_INTERVAL: u64 = 50 * MILLI;
+/// Microseconds between two sweeps for what late writers have left.
+const SWEEP_INTERVAL: u64 = 3 * SECOND;
 
 #[derive(Debug)]
 pub(crate) struct Archiver {
@@ -56,7 +63,15 @@ pub(crate) struct Archiver {
     /// Deleted sessions, of which nothing is written.
     deleted: RefCell<BTreeSet<NumberedLife>>,
     /// The last lives of reused ids that it wrote, each with its archive and its first event.
-    written: RefCell<VecDeque<(ArchiveId, Life, Line)>>,
+    written: RefCell<VecDeque<(ArchiveId, NumberedLife, Line)>>,
+    /// Whether the node knows that all nodes speak protocol 5.
+    is_upgraded: Cell<bool>,
+    /// Packs that are being written.
+    packing: Cell<u32>,
+    /// `None` while a deletion is listing the packs.
+    packs: RefCell<Option<PackWatch>>,
+    /// The last marks that it had replicated for a packed archive.
+    promised: RefCell<VecDeque<(NumberedLife, Seq)>>,
 }
 
 /// The turn of one job of a session.
@@ -101,9 +116,8 @@ impl Bucket for Way {
         self.desk.rest(50 * MILLI * u64::from(failed)).await;
     }
 
-    /// No event here is large enough to have to wait.
     fn clock(&self) -> Duration {
-        Duration::ZERO
+        self.desk.now().0
     }
 
     fn random(&self) -> u64 {
@@ -122,7 +136,7 @@ impl Archiver {
         let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
         let objects = Objects::new(way, 4);
         let (known, is_fresh) = (Cell::new(None), Cell::new(false));
-        let (busy, deleted, written) = Default::default();
+        let (busy, deleted, written, is_upgraded, packing, promised) = Default::default();
         Rc::new(Archiver {
             desk,
             objects,
@@ -133,7 +147,31 @@ impl Archiver {
             busy,
             deleted,
             written,
+            is_upgraded,
+            packing,
+            packs: RefCell::new(Some(PackWatch::default())),
+            promised,
         })
+    }
+
+    pub(crate) fn upgrade(&self) {
+        self.is_upgraded.set(true);
+        self.objects.upgrade();
+    }
+
+    /// Erases what late writers have left, repeatedly.
+    pub(crate) async fn sweep(self: Rc<Archiver>) {
+        let mut after: Option<String> = None;
+        loop {
+            if after.is_none() {
+                self.desk.rest(SWEEP_INTERVAL).await;
+            }
+            if self.is_upgraded.get() {
+                let sweep = async |_| self.objects.sweep(self.desk.now().1, after.as_deref()).await;
+                let next = self.attempts(sweep).await;
+                after = next.unwrap_or_default();
+            }
+        }
     }
 
     /// Checks the archive's identity repeatedly.
@@ -150,7 +188,7 @@ impl Archiver {
     pub(crate) async fn copy_all(self: Rc<Archiver>, shard: u32, interval: u64) {
         loop {
             self.desk.rest(interval).await;
-            let Some(Identity { id, .. }) = self.known.get() else { continue };
+            let Some(Identity { id, layout: Layout::V1, .. }) = self.known.get() else { continue };
             let mut round = copying::Round::default();
             while !round.is_over() {
                 let ask = Query::Unarchived(Unarchived { archive: id, limit: SESSIONS }).into();
@@ -182,15 +220,16 @@ impl Archiver {
             self.desk.rest(LIFE_READ_INTERVAL).await;
             let next = self.written.borrow().get(turn % LIVES_READ).cloned();
             let Some((archive, life, line)) = next else { continue };
-            if let Ok(events) = self.read_events(archive, &life, (line.seq, line.seq)).await {
+            if let Ok(events) = self.read_events(archive, (&life, None), (line.seq, line.seq)).await
+            {
                 assert!(events[0].json == line.json, "{life:?} has the event of another life");
             }
         }
     }
 
-    fn note_written(&self, archive: ArchiveId, life: Life, first: &Line) {
+    fn note_written(&self, archive: ArchiveId, life: NumberedLife, first: &Line) {
         let mut written = self.written.borrow_mut();
-        let is_reused = life.session.as_str().starts_with(marks::NAME);
+        let is_reused = life.session().as_str().starts_with(marks::NAME);
         if is_reused && written.iter().all(|(_, known, _)| *known != life) {
             written.push_front((archive, life, first.clone()));
             written.truncate(LIVES_READ);
@@ -202,14 +241,14 @@ impl Archiver {
         loop {
             self.desk.rest(interval).await;
             let bytes = self.desk.excess().await;
-            let Some(Identity { id, .. }) = self.known.get().filter(|_| 0 < bytes) else {
+            let Some(Identity { id, layout, .. }) = self.known.get().filter(|_| 0 < bytes) else {
                 continue;
             };
             let shards = self.placement.shards();
             let order = EvictionOrder {
                 archive: id,
                 bytes: bytes.div_ceil(u64::from(shards)),
-                has_tails: false,
+                has_tails: layout != Layout::V1,
             };
             (0..shards).for_each(|shard| self.desk.tell(shard, Word::Evict(order)));
         }
@@ -217,8 +256,8 @@ impl Archiver {
 
     /// Reads events for a shard that only the archive has.
     pub(crate) async fn read(self: Rc<Archiver>, shard: u32, ask: ArchiveRead) {
-        let ArchiveRead { read, archive, life, first, last, .. } = ask;
-        let result = self.read_events(archive, &life.life, (first, last)).await;
+        let ArchiveRead { read, archive, life, stored, first, last } = ask;
+        let result = self.read_events(archive, (&life, stored), (first, last)).await;
         let result = result.map_err(|trouble| trouble.to_string());
         self.desk.tell(shard, Word::Done(Completion::ArchiveRead { read, result }));
     }
@@ -226,12 +265,12 @@ impl Archiver {
     async fn read_events(
         &self,
         archive: ArchiveId,
-        life: &Life,
+        (life, stored): (&NumberedLife, Option<Point>),
         (first, last): (Seq, Seq),
     ) -> Result<Vec<Event>, Trouble> {
         let last = last.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
         self.must_be(archive).await?;
-        let read = async |_| self.objects.read(life, first, last).await;
+        let read = async |_| self.objects.read(life, stored, first, last).await;
         let found = self.attempts(read).await?;
         self.must_have_been(archive).await?;
         let mut found = chunk::run_around(found, first);
@@ -249,55 +288,75 @@ impl Archiver {
         Turn(self, session.clone())
     }
 
-    /// Writes nothing more of a deleted session, and may delete what the archive has of it.
+    /// Writes nothing more of a deleted session, and takes a step of its deletion.
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
         let ArchiveForget { number, life, what } = ask;
-        let archive =
-            what.archive().filter(|_| !matches!(what, shard::effect::Forget::Mark { .. }));
+        let asked = self.desk.now().0;
         let turn = self.turn(life.session()).await;
         self.deleted.borrow_mut().insert(life.clone());
-        let is_done = match archive {
-            None => true,
-            Some(archive) => {
-                let erase = async |_| self.objects.erase(&life).await;
-                self.must_be(archive).await.is_ok() && self.attempts(erase).await.is_ok()
-            }
-        };
+        while 0 < self.packing.get() {
+            self.desk.rest(MILLI).await;
+        }
+        let is_done = self.take_step(&life, what, asked).await == Ok(true);
         drop(turn);
         self.desk.tell(shard, Word::Done(Completion::ArchiveForgot { number, is_done }));
     }
 
-    fn is_deleted(&self, row: &SessionRow, number: u64) -> bool {
-        self.deleted.borrow().contains(&NumberedLife::of(row, number))
+    async fn take_step(
+        &self,
+        life: &NumberedLife,
+        what: Forget,
+        asked: Duration,
+    ) -> Result<bool, Trouble> {
+        let Some(archive) = what.archive() else { return Ok(true) };
+        self.must_be(archive).await?;
+        if let Forget::All { deleted_at: Some(_), waited_micros, .. } = what
+            && !self
+                .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
+                .await?
+        {
+            return Ok(false);
+        }
+        self.attempts(async |_| forgetting::forget(&self.objects, life, what).await).await?;
+        Ok(true)
+    }
+
+    /// Runs a write of the layout `v1`, after the session's earlier jobs.
+    async fn in_turn<T>(
+        &self,
+        life: &NumberedLife,
+        write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Option<T> {
+        let _turn = self.turn(life.session()).await;
+        if self.deleted.borrow().contains(life) {
+            return None;
+        }
+        match self.attempts(&write).await {
+            Err(Trouble::Conflict(_)) if self.is_upgraded.get() => {
+                forgetting::erase_marked(&self.objects, life.session()).await.ok()?;
+                self.attempts(&write).await.ok()
+            }
+            written => written.ok(),
+        }
     }
 
     /// Compares events that a shard wants to evict with the archive's.
     pub(crate) async fn compare(self: Rc<Archiver>, shard: u32, ask: ArchiveCompare) {
-        let ArchiveCompare { number, archive, life, events, .. } = ask;
-        let outcome = match self.has_all(archive, &life.life, events).await {
-            Ok(true) => Compared::Same,
-            Ok(false) | Err(Trouble::Conflict(_)) => Compared::Different,
+        let ArchiveCompare { number, archive, life, stored, events } = ask;
+        let lines = lines(events);
+        let compared = async {
+            self.must_be(archive).await?;
+            let compare =
+                async |_| comparing::first_to_keep(&self.objects, &life, stored, &lines).await;
+            let kept = self.attempts(compare).await?;
+            self.must_have_been(archive).await.map(|()| kept)
+        };
+        let outcome = match compared.await {
+            Ok(None) => Compared::Same,
+            Ok(Some(_)) => Compared::Different,
             Err(_) => Compared::Unavailable,
         };
         self.desk.tell(shard, Word::Done(Completion::ArchiveCompared { number, outcome }));
-    }
-
-    async fn has_all(
-        &self,
-        archive: ArchiveId,
-        life: &Life,
-        events: Vec<Event>,
-    ) -> Result<bool, Trouble> {
-        self.must_be(archive).await?;
-        let lines = lines(events);
-        for some in lines.chunk_by(|one, next| object_end(one.seq) == object_end(next.seq)) {
-            let (first, last) = (some[0].seq, some[some.len() - 1].seq);
-            let read = async |_| self.objects.read(life, first, last).await;
-            if chunk::first_missing(&self.attempts(read).await?, some).is_some() {
-                return Ok(false);
-            }
-        }
-        self.must_have_been(archive).await.map(|()| true)
     }
 
     /// Checks the identity again, since another archive may have replaced this one.
@@ -364,39 +423,36 @@ impl copying::Ends for Ends<'_> {
 
     async fn write_session(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         context: Option<Box<ContextState>>,
     ) -> bool {
-        let _turn = self.archiver.turn(&row.id).await;
-        if self.archiver.is_deleted(row, number) {
-            return false;
-        }
         let write = async |_| match &context {
-            Some(state) => self.archiver.objects.write_context(row, number, state).await,
-            None => self.archiver.objects.write_session(row, number).await,
+            Some(state) => self.archiver.objects.write_context(life, row, state).await,
+            None => self.archiver.objects.write_session(life, row).await,
         };
-        self.archiver.attempts(write).await.is_ok()
+        self.archiver.in_turn(life, write).await.is_some()
     }
 
     async fn write(
         &self,
+        life: &NumberedLife,
         row: &SessionRow,
-        number: u64,
         events: Vec<Event>,
     ) -> Option<(ArchiveId, Seq)> {
-        let _turn = self.archiver.turn(&row.id).await;
-        if self.archiver.is_deleted(row, number) {
-            return None;
-        }
         let lines = lines(events);
-        let write =
-            async |id| Ok((id, self.archiver.objects.write(row, number, &lines).await?.last));
-        let (archive, last) = self.archiver.attempts(write).await.ok()?;
+        let write = async |id| Ok((id, self.archiver.objects.write(life, row, &lines).await?.last));
+        let (archive, last) = self.archiver.in_turn(life, write).await?;
         if lines[0].seq <= last {
-            self.archiver.note_written(archive, row.life(), &lines[0]);
+            self.archiver.note_written(archive, life.clone(), &lines[0]);
         }
         Some((archive, last))
+    }
+
+    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
+        let end =
+            async |_| forgetting::end_turn(&self.archiver.objects, life, record.as_ref()).await;
+        !self.archiver.is_upgraded.get() || self.archiver.in_turn(life, end).await.is_some()
     }
 }
 

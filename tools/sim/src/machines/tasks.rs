@@ -12,9 +12,11 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use model::api::Reply;
 use model::ask::Ask;
+use model::ids::{Micros, Now};
 use shard::effect::{Completion, EvictionOrder};
 
 use crate::machines::archive_store::{Asked, StoreReply};
@@ -60,6 +62,8 @@ pub(crate) struct Desk(Rc<RefCell<Board>>);
 #[derive(Debug, Default)]
 struct Board {
     newest: u64,
+    /// The time on the node's clocks, monotonic and wall.
+    now: (Duration, Micros),
     requests: Vec<(u64, TaskRequest)>,
     answers: BTreeMap<u64, TaskReply>,
     words: Vec<(u32, Word)>,
@@ -79,6 +83,10 @@ impl Desk {
             None => Poll::Pending,
         })
         .await
+    }
+
+    pub(crate) fn now(&self) -> (Duration, Micros) {
+        self.0.borrow().now
     }
 
     /// Sleeps.
@@ -144,7 +152,8 @@ impl Tasks {
 
     /// Runs all tasks as far as they can go. Returns their new requests, and their messages to
     /// shards.
-    pub(crate) fn go_on(&mut self) -> (TaskRequests, Words) {
+    pub(crate) fn go_on(&mut self, now: Now) -> (TaskRequests, Words) {
+        self.desk.0.borrow_mut().now = (Duration::from_micros(now.monotonic), now.wall);
         let mut context = Context::from_waker(Waker::noop());
         self.running.retain_mut(|task| task.as_mut().poll(&mut context).is_pending());
         let mut board = self.desk.0.borrow_mut();

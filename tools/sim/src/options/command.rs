@@ -15,7 +15,8 @@ cargo sabotage NAME|all --seeds FROM..TO
   options: nodes=N seconds=N clients=N calm=MILLISECONDS weather=calm pulses=few
            faults=all|none|NAME,NAME... without=NAME,NAME... scenario=NAME theme=NAME extras=none|old
            archive=none|on deletions=none|on runs=none|on zones=none|on forks=none|on
-           doublings=none|on contexts=none|on imports=none|on reuse=none|on features=all";
+           doublings=none|on contexts=none|on imports=none|on reuse=none|on packed=none|on
+           features=all";
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq, Eq)]

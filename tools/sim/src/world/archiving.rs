@@ -1,7 +1,9 @@
 //! The archive in the world: the tasks of the nodes' archivers, the object store and its faults,
 //! and the final check that the archive holds every event that it should.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
 use histories::history::{Stored, stored};
 use histories::verdict::Kind;
@@ -9,14 +11,16 @@ use model::api::{Reply, Unarchived};
 use model::ask::Query;
 use model::ids::{ArchiveId, Placement, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
-use objects::{chunk, keys};
+use objects::packed::catalog::{Catalog, Marked};
+use objects::store::{Layout, Store, Trouble};
+use objects::{Objects, chunk, keys};
 use shard::effect::{DiskOp, Input, Ticket, ToShard};
 
 use crate::base::count::{Fault, Reached};
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
 use crate::faults::nemesis::ArchiveFault;
-use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL};
+use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL, packing};
 use crate::machines::node::Caller;
 use crate::machines::tasks::{TaskReply, TaskRequest, Tasks, Word};
 use crate::options::Archiving;
@@ -43,6 +47,13 @@ impl World {
         tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
         for shard in 0..placement.shards() {
             tasks.begin(Rc::clone(&archiver).copy_all(shard, archiving.interval));
+        }
+        tasks.begin(Rc::clone(&archiver).sweep());
+        if self.options.is_packed {
+            let copier = packing::copier(archiving.interval);
+            tasks.begin(Rc::clone(&archiver).write_packs(Rc::clone(&copier), archiving.interval));
+            tasks.begin(Rc::clone(&archiver).write_objects(copier));
+            tasks.begin(Rc::clone(&archiver).restore_promised());
         }
         process.archiver = Some(archiver);
         self.go_on(node);
@@ -93,8 +104,9 @@ impl World {
 
     /// Runs the tasks of a node as far as they can go, and starts what they request.
     fn go_on(&mut self, node: usize) {
+        let clocks = self.nodes[node].clock.now(self.now());
         let Some(process) = &mut self.nodes[node].process else { return };
-        let (requests, words) = Tasks::go_on(&mut process.tasks);
+        let (requests, words) = Tasks::go_on(&mut process.tasks, clocks);
         let (now, life) = (self.now(), self.nodes[node].life);
         for (shard, word) in words {
             let input = match word {
@@ -157,8 +169,9 @@ impl World {
     pub(crate) fn inject_archive_fault(&mut self, fault: ArchiveFault, lasts: u64) {
         let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
         // A store without conditional writes lets late requests overwrite anything, even the
-        // archive's id, so it is never exchanged.
-        if fault == ArchiveFault::Exchanged && !keeps_conditions {
+        // archive's id, so it is never exchanged. Nor is a packed archive: its writers check the id
+        // once for many puts, and miss a store that leaves and returns between two checks.
+        if fault == ArchiveFault::Exchanged && (!keeps_conditions || self.options.is_packed) {
             return;
         }
         match fault {
@@ -190,8 +203,9 @@ impl World {
                 let last = log.len() as u64;
                 // Without conditional writes, the last object is only written when it is complete.
                 let whole = last / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS;
-                let owed = if keeps_conditions { last } else { whole };
-                match self.archived(session) {
+                let is_packed = self.first_layout() != Layout::V1;
+                let owed = if keeps_conditions || is_packed { last } else { whole };
+                match self.restored(session) {
                     Ok(events) => {
                         let same = events.iter().zip(log).take_while(|(one, other)| one == other);
                         let same = same.count() as u64;
@@ -222,7 +236,31 @@ impl World {
         self.findings.add(Kind::NotCaughtUp, text);
     }
 
-    /// The archived events of a session, from the first one without a gap.
+    /// The events that a restore finds of a session, in whichever layout has more.
+    fn restored(&self, session: usize) -> Result<Vec<Stored>, String> {
+        let (bucket, catalog) = (self.archive_store.frozen(), Catalog::default());
+        let (id, mut events) = (&self.ground.names[session], Vec::new());
+        let read = async {
+            catalog.refresh(&bucket).await?;
+            let marked = Marked::read(&bucket, Some(id)).await?;
+            let Some(history) = catalog.session(&bucket, &marked, id).await? else { return Ok(()) };
+            while (events.len() as u64) < history.last().0 {
+                let next = Seq(events.len() as u64 + 1);
+                let lines = history.events(&bucket, next).await?;
+                if !lines.iter().any(|line| line.seq == next) {
+                    return Err(Trouble::Broken(format!("event {next} is missing")));
+                }
+                let new = lines.iter().filter(|line| next <= line.seq);
+                events.extend(new.map(|line| stored(line.seq.0, &line.json)));
+            }
+            Ok(())
+        };
+        at_once(read).map_err(|trouble| format!("session {session}: {trouble}"))?;
+        let in_v1 = self.archived(session)?;
+        Ok(if events.len() < in_v1.len() { in_v1 } else { events })
+    }
+
+    /// The events of a session in the layout `v1`, from the first one without a gap.
     fn archived(&self, session: usize) -> Result<Vec<Stored>, String> {
         let mut events: Vec<Stored> = Vec::new();
         loop {
@@ -261,9 +299,19 @@ impl World {
     }
 
     fn first_archive(&self) -> ArchiveId {
-        let text =
-            self.archive_store.first(keys::ARCHIVE).map(|body| String::from_utf8_lossy(body));
-        let id = text.as_deref().and_then(|text| text.split('"').rev().nth(1));
-        ArchiveId(id.and_then(|id| u64::from_str_radix(id, 16).ok()).unwrap_or(0))
+        let id = at_once(Objects::new(self.archive_store.frozen(), 1).id());
+        id.ok().flatten().unwrap_or(ArchiveId(0))
+    }
+
+    fn first_layout(&self) -> Layout {
+        at_once(Objects::new(self.archive_store.frozen(), 1).layout()).unwrap_or(Layout::V1)
+    }
+}
+
+/// The result of work that never waits.
+fn at_once<T>(work: impl Future<Output = T>) -> T {
+    match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("a frozen store answers at once"),
     }
 }

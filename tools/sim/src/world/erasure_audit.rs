@@ -41,8 +41,9 @@ impl World {
             return self.counters.reach(Reached::ArchiveErasureExempted);
         }
         self.counters.reach(Reached::ArchiveErasureAudited);
-        if self.archive_store.has_text(MARK) {
-            self.findings.add(Kind::NotErased, "the archive");
+        let objects = self.archive_store.objects_with(MARK);
+        if !objects.is_empty() {
+            self.findings.add(Kind::NotErased, format!("the archive: {objects:?}"));
         }
     }
 

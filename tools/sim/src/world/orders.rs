@@ -137,6 +137,10 @@ impl World {
             doublings: self.doubler.doublings,
             protocol: if is_upgraded { PROTOCOL_5 } else { 0 },
         };
+        let process = self.nodes[node].process.as_ref().filter(|_| is_upgraded);
+        if let Some(archiver) = process.and_then(|process| process.archiver.as_ref()) {
+            archiver.upgrade();
+        }
         for shard in 0..self.nodes[node].shards {
             self.input(node, shard, Input::Targets(targets.clone()));
         }

@@ -1,0 +1,35 @@
+//! The comparison that precedes an eviction.
+
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+
+use crate::event::Line;
+use crate::store::{Store, Trouble};
+use crate::{chunk, keys};
+
+/// The first of these events that must stay on the node, because the archive cannot be trusted to
+/// return it; `None` if all may leave.
+pub async fn first_to_keep(
+    store: &impl Store,
+    life: &NumberedLife,
+    stored: Option<Point>,
+    lines: &[Line],
+) -> Result<Option<Seq>, Trouble> {
+    let mut rest = lines;
+    while let Some(first) = rest.first().map(|line| line.seq) {
+        let some = &rest[..rest.partition_point(|line| line.seq <= keys::object_end(first))];
+        let found = match store.read(life, stored, first, some[some.len() - 1].seq).await {
+            // Other sessions can still be evicted.
+            Err(Trouble::Conflict(_) | Trouble::Broken(_)) => return Ok(Some(first)),
+            found => found?,
+        };
+        let end = found.last().map_or(first, |line| line.seq.max(first));
+        let (compared, later) = rest.split_at(rest.partition_point(|line| line.seq <= end));
+        if let Some(other) = chunk::first_missing(&found, compared) {
+            return Ok(Some(other.seq));
+        }
+        rest = later;
+    }
+    Ok(if store.is_undisputed(life).await? { None } else { lines.first().map(|line| line.seq) })
+}

@@ -1,0 +1,52 @@
+//! The steps of a deletion in any archive, and the undoing of writes that came after them.
+
+use model::archived::Forget;
+use model::ending::NumberedLife;
+use model::ids::{Seq, SessionId};
+
+use crate::deletion::DeletionMark;
+use crate::record::RecordDocument;
+use crate::store::{Store, Trouble};
+
+/// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one of
+/// the two always sees the other.
+pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Result<(), Trouble> {
+    let (deleted_at, is_erasable) = match what {
+        Forget::Writes => return Ok(()),
+        Forget::Mark { deleted_at, .. } => (Some(deleted_at), false),
+        Forget::Objects { deleted_at, .. } => (Some(deleted_at), true),
+        Forget::All { deleted_at, .. } => (deleted_at, true),
+    };
+    if let Some(deleted_at) = deleted_at {
+        store.mark_deleted(&DeletionMark { life: life.clone(), deleted_at, is_erasable }).await?;
+    }
+    if is_erasable { store.erase(life).await } else { Ok(()) }
+}
+
+/// Ends the turn of a session in the layout `v1` or in PostgreSQL: stores its record, and undoes the
+/// turn's writes if the session was deleted meanwhile.
+///
+/// # Errors
+/// [`Trouble::Conflict`] if the life has a mark.
+pub async fn end_turn(
+    store: &impl Store,
+    life: &NumberedLife,
+    record: Option<&RecordDocument>,
+) -> Result<(), Trouble> {
+    let written = match record {
+        Some(record) => store.write_record(record).await,
+        None => Ok(()),
+    };
+    if !store.is_deleted(life).await? {
+        return written;
+    }
+    store.erase(life).await.and(Err(Trouble::Conflict(Seq(0))))
+}
+
+/// Erases what deleted lives of an id have left, which may be the cause of a conflict.
+pub async fn erase_marked(store: &impl Store, session: &SessionId) -> Result<(), Trouble> {
+    for mark in store.deletions(session).await?.iter().filter(|mark| mark.is_erasable) {
+        store.erase(&mark.life).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! Checksums of event objects in the layout `v1`, whose content must stay as other programs read
+//! it. A complete object has its checksum in an object of its own. The session's record has that of
+//! the object that is still growing.
+
+use model::ending::NumberedLife;
+use model::ids::{Seq, SessionId};
+use serde::{Deserialize, Serialize};
+
+use super::records;
+use crate::bucket::{Bucket, Only};
+use crate::digest::{self, hex};
+use crate::event::Line;
+use crate::keys;
+use crate::sealed::{LifeMembers, seal, unseal};
+use crate::store::Trouble;
+
+/// The checksum of an object's events up to `last`. Later events may have been added.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checksum {
+    /// The seq in the object's name.
+    pub(crate) start: u64,
+    pub(crate) last: u64,
+    #[serde(with = "hex")]
+    digest: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Document {
+    #[serde(flatten)]
+    life: LifeMembers,
+    events: Checksum,
+}
+
+impl Checksum {
+    pub(crate) fn of(start: Seq, lines: &[Line]) -> Checksum {
+        let last = lines.last().map_or(0, |line| line.seq.0);
+        Checksum { start: start.0, last, digest: digest::of_lines(lines) }
+    }
+
+    pub(crate) fn matches(&self, lines: &[Line]) -> bool {
+        let covered = &lines[..lines.partition_point(|line| line.seq.0 <= self.last)];
+        Checksum::of(Seq(self.start), covered) == *self
+    }
+}
+
+pub(super) async fn write(
+    bucket: &impl Bucket,
+    life: &NumberedLife,
+    events: Checksum,
+) -> Result<(), Trouble> {
+    let key = keys::checksum(life.session(), Seq(events.start));
+    let document = seal(&Document { life: LifeMembers::of(life), events });
+    bucket.put(&key, document.into(), &Only::Always).await.map(drop)
+}
+
+/// The checksum of a complete object, and the life that wrote it.
+pub(super) async fn of_complete(
+    bucket: &impl Bucket,
+    session: &SessionId,
+    start: Seq,
+) -> Result<Option<(NumberedLife, Checksum)>, Trouble> {
+    let key = keys::checksum(session, start);
+    let Some(object) = bucket.get(&key).await? else { return Ok(None) };
+    let read = unseal(&object.body).and_then(|it: Document| Ok((it.life.life()?, it.events)));
+    read.map(Some).map_err(|why| Trouble::damaged(&key, &why))
+}
+
+/// The same for any object. Objects of earlier versions have no checksum.
+pub(super) async fn find(
+    bucket: &impl Bucket,
+    session: &SessionId,
+    start: Seq,
+) -> Result<Option<(NumberedLife, Checksum)>, Trouble> {
+    if let Some(found) = of_complete(bucket, session, start).await? {
+        return Ok(Some(found));
+    }
+    let Some(record) = records::read(bucket, session).await? else { return Ok(None) };
+    Ok(record.open.filter(|open| open.start == start.0).map(|open| (record.life, open)))
+}

@@ -1,0 +1,113 @@
+//! Reads event objects of the layout `v1`, and checks them.
+
+use model::ending::NumberedLife;
+use model::ids::{Seq, SessionId};
+
+use super::{checksums, listing, records, sessions};
+use crate::bucket::Bucket;
+use crate::event::Line;
+use crate::store::Trouble;
+use crate::{chunk, keys};
+
+/// Reads events of a life that belong to the same 256. Returns none if the layout lacks the id.
+pub(super) async fn of_life(
+    bucket: &impl Bucket,
+    life: &NumberedLife,
+    first: Seq,
+    last: Seq,
+) -> Result<Vec<Line>, Trouble> {
+    let (session, mut is_proven) = (life.session(), true);
+    let checked = async |start| {
+        let (lines, writer) = checked_object(bucket, session, start).await?;
+        let is_own =
+            |it: NumberedLife| (it.life, it.generation) == (life.life.clone(), life.generation);
+        is_proven &= writer.is_some_and(is_own);
+        Ok(lines)
+    };
+    let lines = of_objects(first, last, checked).await?;
+    if is_proven {
+        return Ok(lines);
+    }
+    // The session's object is written before its events and deleted after them. So if it is still
+    // there after the read, no later life has written these lines.
+    match sessions::document(bucket, &keys::session(session)).await? {
+        Some(document) if document.is_of(life) => Ok(lines),
+        Some(_) => Err(Trouble::Conflict(Seq(0))),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Reads events that belong to the same 256, from the objects that `object` returns by their start.
+pub(super) async fn of_objects(
+    first: Seq,
+    last: Seq,
+    mut object: impl AsyncFnMut(Seq) -> Result<Vec<Line>, Trouble>,
+) -> Result<Vec<Line>, Trouble> {
+    let mut lines: Vec<Line> = Vec::new();
+    let mut start = keys::object_start(first);
+    loop {
+        let found = object(start).await?;
+        let bytes: usize = found.iter().map(|line| line.json.len() + 1).sum();
+        let next = chunk::next(&found);
+        lines.extend(found);
+        match next.filter(|_| chunk::may_be_cut(bytes)) {
+            Some(next) if next <= last && next <= keys::object_end(first) => start = next,
+            Some(_) | None => return Ok(lines),
+        }
+    }
+}
+
+/// Reads an object's events; none if it does not exist.
+pub(super) async fn object(
+    bucket: &impl Bucket,
+    folder: &str,
+    start: Seq,
+) -> Result<Vec<Line>, Trouble> {
+    let key = keys::object(folder, start);
+    match bucket.get(&key).await? {
+        Some(object) => chunk::parse(&key, &object.body),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// The same, and the life whose checksum covers all of the events.
+pub(super) async fn checked_object(
+    bucket: &impl Bucket,
+    session: &SessionId,
+    start: Seq,
+) -> Result<(Vec<Line>, Option<NumberedLife>), Trouble> {
+    // The checksum is written after the events, so it is read before them.
+    let checksum = checksums::find(bucket, session, start).await?;
+    let lines = object(bucket, &keys::folder(session), start).await?;
+    let Some(((writer, checksum), last)) = checksum.zip(lines.last().map(|line| line.seq)) else {
+        return Ok((lines, None));
+    };
+    if checksum.matches(&lines) {
+        return Ok((lines, Some(writer).filter(|_| last.0 == checksum.last)));
+    }
+    match sessions::document(bucket, &keys::session(session)).await? {
+        Some(holder) if holder.is_of(&writer) => {
+            let key = keys::events(session, start);
+            Err(Trouble::damaged(&key, "its events do not match their checksum"))
+        }
+        // A late writer of an earlier life has left the checksum.
+        Some(_) | None => Ok((lines, None)),
+    }
+}
+
+/// The faults of a session's objects that reading its events does not show.
+pub(super) async fn verify(
+    bucket: &impl Bucket,
+    session: &SessionId,
+) -> Result<Vec<String>, Trouble> {
+    let Some(first) = sessions::document(bucket, &keys::session(session)).await? else {
+        return Ok(Vec::new());
+    };
+    let record = records::read(bucket, session).await?.filter(|it| first.is_of(&it.life));
+    let mut expected = listing::checksum_starts(bucket, session).await?;
+    expected.extend(record.and_then(|record| record.open).map(|open| Seq(open.start)));
+    expected.dedup();
+    let starts = listing::starts(bucket, &keys::folder(session)).await?;
+    let missing = expected.into_iter().filter(|start| starts.binary_search(start).is_err());
+    Ok(missing.map(|start| format!("object {} is missing", keys::events(session, start))).collect())
+}

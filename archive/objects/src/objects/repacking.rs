@@ -1,0 +1,122 @@
+//! The switch from the layout `v1` to `packed`, and the conversion of a session.
+
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::{Seq, SessionId};
+use model::limits::ARCHIVE_PART_BYTES;
+
+use super::identity::{self, Label};
+use super::{Objects, erasure, tenant_layout};
+use crate::bucket::Bucket;
+use crate::event::Line;
+use crate::packed::folder::{self, Folder};
+use crate::packed::part::{self, Part, State};
+use crate::store::{Layout, Store, Trouble};
+use crate::{digest, keys};
+
+impl<B: Bucket> Objects<B> {
+    /// Has the archive continue in the layout `packed`. Nodes follow at their next check.
+    pub async fn switch_to_packed(&self) -> Result<(), Trouble> {
+        let switched = async |label: Label| {
+            if label.layout != Layout::V1 {
+                return Ok(None);
+            }
+            let layout = if self.has_v1().await? { Layout::Mixed } else { Layout::Packed };
+            let owner = identity::owner(self.bucket(), Some(Layout::V1)).await?;
+            Ok(Some(Label { layout, owner, ..label }))
+        };
+        identity::change(self.bucket(), switched).await
+    }
+
+    /// Records that no session of `v1` is left, if that is so. Returns whether it is.
+    pub async fn finish_repacking(&self) -> Result<bool, Trouble> {
+        if self.has_v1().await? {
+            return Ok(false);
+        }
+        let finished = async |label: Label| {
+            let is_mixed = label.layout == Layout::Mixed;
+            Ok(is_mixed.then_some(Label { layout: Layout::Packed, ..label }))
+        };
+        identity::change(self.bucket(), finished).await.map(|()| true)
+    }
+
+    async fn has_v1(&self) -> Result<bool, Trouble> {
+        Ok(!self.bucket.list(keys::SESSIONS, None).await?.keys.is_empty())
+    }
+
+    /// Converts a session of `v1`, and returns the number of its events. The old objects go only
+    /// after the new ones were read back.
+    pub async fn repack(&self, session: &SessionId) -> Result<u64, Trouble> {
+        let Some(document) = self.session(session).await? else { return Ok(0) };
+        let row = document.row(Seq(0)).map_err(Trouble::Broken)?;
+        let life = NumberedLife::of(&row, 0).with_generation(document.generation);
+        let bounds = self.bounds(session).await?;
+        let (first, last) = bounds.unwrap_or((Seq(1), Seq(0)));
+        let context = self.context(session).await?;
+        let record = self.record(session).await?;
+        let record = record.filter(|it| it.is_of(&life) && it.last_seq == last);
+        let record = record.filter(|it| row.updated_at <= it.updated_at).map(|it| it.record);
+        let state = State { document, context, record, updated_at: row.updated_at };
+        // A server may have written the session anew, or an interrupted conversion.
+        let there = Folder::of_life(self.bucket(), &life).await?;
+        let is_there = there.newest().is_some_and(|newest| last <= newest.end.seq);
+        let end = self.convert(&life, (first, last), Some(state).filter(|_| !is_there)).await?;
+        // The deletion may have removed the old objects before the new ones were there.
+        if self.is_deleted(&life).await? {
+            return self.erase(&life).await.map(|()| 0);
+        }
+        Folder::of_life(self.bucket(), &life).await?.verify_up_to(self.bucket(), end).await?;
+        if self.bounds(session).await? != bounds {
+            return Err(Trouble::Broken(format!("session {session} is still being written")));
+        }
+        self.forget(&life);
+        tenant_layout::erase(&self.bucket, &life).await?;
+        erasure::erase(&self.bucket, &life).await?;
+        Ok(last.0 + 1 - first.0)
+    }
+
+    /// Reads a range of events, and returns the end of their history. With a state, it writes them
+    /// as packed objects too.
+    async fn convert(
+        &self,
+        life: &NumberedLife,
+        (first, last): (Seq, Seq),
+        state: Option<State>,
+    ) -> Result<Point, Trouble> {
+        let mut base = Point { seq: Seq(first.0 - 1), digest: 0 };
+        let mut lines: Vec<Line> = Vec::new();
+        loop {
+            let mut end = lines.last().map_or(base.seq, |line| line.seq).max(base.seq);
+            let mut bytes = 0;
+            while end < last && bytes < ARCHIVE_PART_BYTES {
+                let (next, session) = (end.next(), life.session());
+                let found = self.browse(session, next, keys::object_end(next)).await?;
+                for line in found.into_iter().filter(|line| next <= line.seq && line.seq <= last) {
+                    if line.seq == end.next() {
+                        (end, bytes) = (line.seq, bytes + line.json.len());
+                        lines.push(line);
+                    }
+                }
+                if end < next {
+                    let text = format!("the archive lacks event {next} of session {session}");
+                    return Err(Trouble::Broken(text));
+                }
+            }
+            let new = lines.partition_point(|line| line.seq <= base.seq);
+            let after = digest::after(base, &lines[new..]);
+            if let Some(state) = &state {
+                let state = if end == last { state.clone() } else { state.without_record() };
+                // Any state that a server writes later counts as newer.
+                let captured_at = state.updated_at;
+                let (life, lines) = (life.clone(), lines.clone());
+                let part = Part { life, state, captured_at, base, lines };
+                folder::put(self.bucket(), &part.encode()).await?;
+            }
+            if end == last {
+                return Ok(after);
+            }
+            base = after;
+            lines = part::overlap(lines);
+        }
+    }
+}

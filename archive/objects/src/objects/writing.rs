@@ -1,0 +1,270 @@
+//! Writes event objects of the layout `v1`, each with up to 256 events of one session.
+//!
+//! Only the last object of a session is ever overwritten. All writers of an object have the same
+//! events, since they come from a replicated log. Conditional writes prevent a writer that is
+//! behind from deleting events that another one has added.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+
+use super::checksums::{self, Checksum};
+use super::{Objects, identity};
+use crate::bucket::{Bucket, Only, Put, Tag};
+use crate::event::Line;
+use crate::open_objects::OpenObject;
+use crate::store::{Stored, Trouble};
+use crate::{chunk, keys};
+
+/// An unfinished object above this size is overwritten only once in `LARGE_PAUSE`.
+const LARGE_BYTES: usize = 8 * 1024 * 1024;
+const LARGE_PAUSE: Duration = Duration::from_secs(60);
+
+/// What one object stored of some lines.
+struct Taken {
+    /// The object's last event. Below its first one if nothing was written.
+    last: Seq,
+    inserted: usize,
+    /// Whether the remaining lines belong to the next object.
+    full: bool,
+}
+
+impl<B: Bucket> Objects<B> {
+    pub(super) async fn write_events(
+        &self,
+        life: &NumberedLife,
+        lines: &[Line],
+    ) -> Result<Stored, Trouble> {
+        let mut stored = Stored { last: Seq(lines[0].seq.0 - 1), inserted: 0 };
+        for some in
+            lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
+        {
+            let chunk = match self.write_chunk(life, some).await {
+                // The events written so far count; the rest follows when the object may be written
+                // again.
+                Err(Trouble::Throttled(_)) if lines[0].seq <= stored.last => break,
+                chunk => chunk?,
+            };
+            stored.inserted += chunk.inserted;
+            let wanted = some[some.len() - 1].seq;
+            // Others may have written more events, which were not compared.
+            stored.last = chunk.last.min(wanted);
+            if chunk.last < wanted {
+                break;
+            }
+        }
+        Ok(stored)
+    }
+
+    pub(super) fn conditional(&self) -> bool {
+        self.identity.borrow().is_none_or(|identity| identity.conditional)
+    }
+
+    /// Writes events that belong to the same object, or to several if they are very large.
+    async fn write_chunk(&self, life: &NumberedLife, lines: &[Line]) -> Result<Stored, Trouble> {
+        let chunk = keys::object_start(lines[0].seq);
+        let mut lost = 0;
+        'again: loop {
+            let known = self.open.borrow_mut().get(life).cloned();
+            let known = known.filter(|open| keys::object_start(open.start) == chunk);
+            let mut start = known.as_ref().map_or(chunk, |open| open.start);
+            let mut inserted = 0;
+            // Earlier objects were compared when they were written.
+            let mut rest = &lines[lines.partition_point(|line| line.seq < start)..];
+            let mut known = known;
+            while !rest.is_empty() {
+                let begins = rest[0].seq == start;
+                let known = known.take().filter(|_| begins);
+                let taken = match &known {
+                    Some(open) => self.extend(life, open, rest).await?,
+                    None if begins && self.conditional() => self.create(life, rest).await?,
+                    None => None,
+                };
+                // A cached object that still exists proves that the archive is the same one.
+                let is_proven = known.is_some() && taken.is_some();
+                let taken = match taken {
+                    Some(taken) => Some(taken),
+                    None => self.merge(life, start, rest).await?,
+                };
+                let Some(taken) = taken else {
+                    self.open.borrow_mut().forget(life);
+                    lost += 1;
+                    if lost == self.tries {
+                        let key = keys::events(life.session(), start);
+                        let text =
+                            format!("{lost} writes of {key} lost races against other writers");
+                        return Err(Trouble::Passing(text));
+                    }
+                    self.bucket.pause(lost).await;
+                    continue 'again;
+                };
+                if !is_proven {
+                    self.must_be_the_same().await?;
+                }
+                self.write_checksum(life, start, &taken).await?;
+                inserted += taken.inserted;
+                if !taken.full {
+                    return Ok(Stored { last: taken.last, inserted });
+                }
+                rest = &rest[rest.partition_point(|line| line.seq <= taken.last)..];
+                start = taken.last.next();
+            }
+            let last = lines.last().map_or(chunk, |line| line.seq);
+            return Ok(Stored { last, inserted });
+        }
+    }
+
+    /// Stores the checksum of an object that has become complete.
+    async fn write_checksum(
+        &self,
+        life: &NumberedLife,
+        start: Seq,
+        taken: &Taken,
+    ) -> Result<(), Trouble> {
+        let is_complete =
+            start <= taken.last && (taken.full || taken.last == keys::object_end(taken.last));
+        let checksum = self.open.borrow_mut().get(life).map(|open| open.checksum);
+        match checksum.filter(|it| is_complete && it.start == start.0 && self.is_upgraded.get()) {
+            Some(checksum) => checksums::write(&self.bucket, life, checksum).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Extends an object whose content is cached: the lines begin with it. Returns `None` if the
+    /// object has other content, or another writer was faster.
+    async fn extend(
+        &self,
+        life: &NumberedLife,
+        open: &OpenObject,
+        lines: &[Line],
+    ) -> Result<Option<Taken>, Trouble> {
+        let fitting = chunk::fitting(lines);
+        let (lines, left) = lines.split_at(fitting);
+        let body = chunk::body(lines);
+        let same = body.get(..open.bytes).is_some_and(|there| blake3::hash(there) == open.hash);
+        if !same {
+            return Ok(None);
+        }
+        let last = lines[fitting - 1].seq;
+        let full = !left.is_empty();
+        let done = full || last == keys::object_end(last);
+        let waits =
+            LARGE_BYTES < body.len() && !done && self.bucket.clock() - open.written < LARGE_PAUSE;
+        if body.len() == open.bytes || waits || !(done || self.conditional()) {
+            return Ok(Some(Taken { last: open.last, inserted: 0, full }));
+        }
+        let inserted = lines.iter().filter(|line| open.last < line.seq).count();
+        let only = Only::IfUnchanged(open.tag.clone());
+        let put = self.put(life, open.start, lines, body, &only).await?;
+        Ok(put.then_some(Taken { last, inserted, full }))
+    }
+
+    /// Creates an object. Returns `None` if it exists.
+    async fn create(&self, life: &NumberedLife, lines: &[Line]) -> Result<Option<Taken>, Trouble> {
+        let fitting = chunk::fitting(lines);
+        let (lines, left) = lines.split_at(fitting);
+        let last = lines[fitting - 1].seq;
+        let body = chunk::body(lines);
+        let put = self.put(life, lines[0].seq, lines, body, &Only::IfAbsent).await?;
+        Ok(put.then_some(Taken { last, inserted: fitting, full: !left.is_empty() }))
+    }
+
+    /// Reads an object and adds the missing events. Returns `None` if another writer was faster.
+    async fn merge(
+        &self,
+        life: &NumberedLife,
+        start: Seq,
+        lines: &[Line],
+    ) -> Result<Option<Taken>, Trouble> {
+        let key = keys::events(life.session(), start);
+        let found = self.bucket.get(&key).await?;
+        let (there, only, bytes) = match &found {
+            Some(object) => {
+                let only = Only::IfUnchanged(object.tag.clone());
+                (chunk::parse(&key, &object.body)?, only, object.body.len())
+            }
+            None => (Vec::new(), Only::IfAbsent, 0),
+        };
+        let before = there.len();
+        let known_last = there.last().map(|line| line.seq);
+        let merged = chunk::merge(there, lines)?;
+        let fitting = chunk::fitting(&merged).max(before);
+        let (kept, left) = merged.split_at(fitting.min(merged.len()));
+        let (last, full) = (kept[kept.len() - 1].seq, !left.is_empty());
+        if kept.len() == before {
+            // Nothing is missing. If the object is full, the following events belong to the next
+            // one.
+            if let Some(object) = found {
+                self.remember(life, start, kept, &object.body, object.tag);
+            }
+            return Ok(Some(Taken { last, inserted: 0, full }));
+        }
+        let done = full || last == keys::object_end(last);
+        let is_whole = done && kept[0].seq == start;
+        if !is_whole && !self.conditional() {
+            // All writers write the same content, so an overwrite loses nothing.
+            let last = known_last.unwrap_or(Seq(start.0 - 1));
+            return Ok(Some(Taken { last, inserted: 0, full: false }));
+        }
+        let body = chunk::body(kept);
+        debug_assert!(bytes < body.len(), "an object only grows");
+        let inserted = kept.len() - before;
+        let put = self.put(life, start, kept, body, &only).await?;
+        Ok(put.then_some(Taken { last, inserted, full }))
+    }
+
+    /// Writes an event object; returns false if the condition did not hold.
+    async fn put(
+        &self,
+        life: &NumberedLife,
+        start: Seq,
+        lines: &[Line],
+        body: Vec<u8>,
+        only: &Only,
+    ) -> Result<bool, Trouble> {
+        let body = Bytes::from(body);
+        let key = keys::events(life.session(), start);
+        let only = if self.conditional() { only } else { &Only::Always };
+        match self.bucket.put(&key, body.clone(), only).await? {
+            Put::Done(tag) => {
+                self.remember(life, start, lines, &body, tag);
+                Ok(true)
+            }
+            Put::Refused if matches!(only, Only::IfUnchanged(_)) => {
+                match self.bucket.get(&key).await? {
+                    Some(_) => Ok(false),
+                    None => {
+                        self.open.borrow_mut().forget(life);
+                        Err(Trouble::Vanished(format!("object {key}")))
+                    }
+                }
+            }
+            Put::Refused | Put::Unsupported => Ok(false),
+        }
+    }
+
+    /// Checks that the archive is still the one found last.
+    async fn must_be_the_same(&self) -> Result<(), Trouble> {
+        let known = self.identity.borrow().map(|identity| identity.id);
+        if known.is_none() || identity::read(&self.bucket).await? == known {
+            return Ok(());
+        }
+        self.open.borrow_mut().forget_all();
+        Err(Trouble::Vanished("an object that was written before".to_owned()))
+    }
+
+    fn remember(&self, life: &NumberedLife, start: Seq, lines: &[Line], body: &[u8], tag: Tag) {
+        let checksum = Checksum::of(start, lines);
+        let (bytes, hash, written) = (body.len(), blake3::hash(body), self.bucket.clock());
+        let object =
+            OpenObject { start, last: Seq(checksum.last), bytes, hash, checksum, tag, written };
+        self.open.borrow_mut().put(life.clone(), object);
+    }
+
+    /// Whether nothing is known about a session, so that it may have no session object yet.
+    pub(super) fn is_new(&self, life: &NumberedLife) -> bool {
+        self.open.borrow_mut().get(life).is_none()
+    }
+}

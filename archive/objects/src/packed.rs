@@ -1,0 +1,23 @@
+//! The layout `packed`. Each object is written once, is compressed, and has a hash in its name.
+//!
+//! ```text
+//!  each flush interval   a node --> a pack: one part for each session with news
+//!  minutes later         a node --> a session's own object: one part, from the disks
+//!  then                  the pack is covered, and goes
+//! ```
+//!
+//! In reading order: a [`part`] holds events and the state of one life. [`name`] is what the key of
+//! a session's object says, and a [`folder`] is the chain of those objects. [`packs`] are many parts
+//! in one object. A [`history`] joins both, and the [`catalog`] finds all histories. [`copier`] decides what a node writes and
+//! when, and has it done by [`jobs`]. `orphans` are packs that their writer has not removed.
+
+pub mod catalog;
+pub mod copier;
+pub mod folder;
+pub mod history;
+pub mod jobs;
+pub mod name;
+mod orphans;
+pub mod packs;
+pub mod part;
+mod waiting;

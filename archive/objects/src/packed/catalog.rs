@@ -1,0 +1,189 @@
+//! The sessions of a packed archive, for commands that read it without a server.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
+use model::ending::NumberedLife;
+use model::ids::{Micros, SessionId};
+
+use super::folder::Folder;
+use super::history::History;
+use super::name::Name;
+use super::packs;
+use super::part::Frame;
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
+use crate::deletion::DeletionMark;
+use crate::keys;
+use crate::store::Trouble;
+
+/// Sessions that are read together. At 30 ms a request that is 4,000 sessions a second.
+const SESSIONS_AT_ONCE: usize = 128;
+
+/// The content of the packs that were read. It stays compressed.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    /// The packs, with descriptions of their damage.
+    packs: RefCell<BTreeMap<String, Option<String>>>,
+    /// The parts by the folder of their session.
+    parts: RefCell<BTreeMap<String, Vec<Frame>>>,
+}
+
+/// A page of sessions, in the order of their folders.
+#[derive(Debug, Default)]
+pub struct Histories {
+    pub sessions: Vec<History>,
+    pub damaged: Vec<String>,
+    /// Where the next page begins; `None` after the last.
+    pub next: Option<String>,
+}
+
+/// The keys of deletion marks, without their endings.
+#[derive(Debug, Default)]
+pub struct Marked(BTreeSet<String>);
+
+impl Marked {
+    /// The marks of one id, or all.
+    pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> Result<Marked, Trouble> {
+        let keys = list_all(bucket, &of.map_or(keys::MARKS.to_owned(), keys::marks)).await?;
+        let life = |key: &String| {
+            let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
+            Some(life.strip_suffix("-kept").unwrap_or(life).to_owned())
+        };
+        Ok(Marked(keys.iter().filter_map(life).collect()))
+    }
+
+    pub fn of(marks: &[DeletionMark]) -> Marked {
+        Marked(marks.iter().map(|mark| Marked::key(&mark.life)).collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn contains(&self, life: &NumberedLife) -> bool {
+        self.0.contains(&Marked::key(life))
+    }
+
+    fn key(life: &NumberedLife) -> String {
+        format!("{}/{}", keys::name(life.session()), keys::life(life))
+    }
+
+    fn has(&self, folder: &str, (created_at, generation): (Micros, u64)) -> bool {
+        let name = &folder[keys::PACKED.len()..];
+        self.0.contains(&format!("{name}{}", keys::life_of(created_at, generation)))
+    }
+}
+
+impl Catalog {
+    /// Reads the packs that are new. One call runs at a time.
+    pub async fn refresh(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
+        let mut keys = packs::list(bucket).await?;
+        keys.retain(|key| !self.packs.borrow().contains_key(key));
+        for some in keys.chunks(REQUESTS_AT_ONCE) {
+            let packs = join_all(some.iter().map(|key| packs::get(bucket, key))).await;
+            for (key, pack) in some.iter().zip(packs) {
+                let pack = pack?;
+                self.packs.borrow_mut().insert(key.clone(), pack.damage);
+                for frame in pack.frames {
+                    let folder = keys::packed_folder(frame.life.session());
+                    self.parts.borrow_mut().entry(folder).or_default().push(frame);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Descriptions of damaged packs.
+    pub fn damage(&self) -> Vec<String> {
+        self.packs.borrow().values().flatten().cloned().collect()
+    }
+
+    /// The living session of an id.
+    pub async fn session(
+        &self,
+        bucket: &impl Bucket,
+        marked: &Marked,
+        session: &SessionId,
+    ) -> Result<Option<History>, Trouble> {
+        let folder = keys::packed_folder(session);
+        let keys = list_all(bucket, &folder).await?;
+        let names = keys.iter().filter_map(|key| Name::parse(&key[folder.len()..])).collect();
+        self.living(bucket, marked, folder, names).await
+    }
+
+    /// A page of the living sessions. The first page has `after: None`.
+    pub async fn page(
+        &self,
+        bucket: &impl Bucket,
+        marked: &Marked,
+        after: Option<&str>,
+    ) -> Result<Histories, Trouble> {
+        let (mut folders, next) = list_folders(bucket, after).await?;
+        let is_here = |folder: &&String| next.as_ref().is_none_or(|next| *folder < next);
+        let from = after.unwrap_or_default().to_owned();
+        for folder in self.parts.borrow().range(from..).map(|part| part.0).take_while(is_here) {
+            folders.entry(folder.clone()).or_default();
+        }
+        let reads = folders.into_iter().map(async |(folder, names)| {
+            (folder.clone(), self.living(bucket, marked, folder, names).await)
+        });
+        let mut reads = std::pin::pin!(stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE));
+        let mut page = Histories { next: next.clone(), ..Histories::default() };
+        while let Some((folder, read)) = reads.next().await {
+            match read {
+                Ok(history) => page.sessions.extend(history),
+                Err(Trouble::Broken(why)) => page.damaged.push(format!("{folder}: {why}")),
+                Err(trouble) => return Err(trouble),
+            }
+        }
+        page.sessions.sort_by_cached_key(|history| keys::name(history.life.session()));
+        Ok(page)
+    }
+
+    /// The history of the life without a mark. An id has several such lives only if a cluster was
+    /// restored from an older backup; the life that was written last counts then.
+    async fn living(
+        &self,
+        bucket: &impl Bucket,
+        marked: &Marked,
+        folder: String,
+        mut names: Vec<Name>,
+    ) -> Result<Option<History>, Trouble> {
+        let mut parts = self.parts.borrow().get(&folder).cloned().unwrap_or_default();
+        let all = names.iter().chain(parts.iter().map(|part| &part.name));
+        let living = all.filter(|name| !marked.has(&folder, name.life()));
+        let Some(life) = living.max_by_key(|name| name.captured_at).map(Name::life) else {
+            return Ok(None);
+        };
+        names.retain(|name| name.life() == life);
+        parts.retain(|part| part.name.life() == life);
+        History::read(bucket, Folder::new(folder, names), &parts).await
+    }
+}
+
+/// The names in some whole folders, and where the next ones begin.
+async fn list_folders(
+    bucket: &impl Bucket,
+    after: Option<&str>,
+) -> Result<(BTreeMap<String, Vec<Name>>, Option<String>), Trouble> {
+    let mut folders: BTreeMap<String, Vec<Name>> = BTreeMap::new();
+    let mut after = after.map(str::to_owned);
+    loop {
+        let mut listing = bucket.list(keys::PACKED, after.as_deref()).await?;
+        for (folder, name) in listing.keys.iter().filter_map(|key| key.rsplit_once('/')) {
+            folders.entry(format!("{folder}/")).or_default().extend(Name::parse(name));
+        }
+        if !listing.more {
+            return Ok((folders, None));
+        }
+        // The last folder may continue on the next page. `~` sorts after every name in a folder.
+        if 1 < folders.len() {
+            folders.pop_last();
+            let next = folders.last_key_value().map(|(folder, _)| format!("{folder}~"));
+            return Ok((folders, next));
+        }
+        after = listing.keys.pop();
+    }
+}

@@ -1,0 +1,234 @@
+//! The objects of one life in the layout `packed`.
+//!
+//! Each object names the digest of the history that it continues, so the objects form a chain.
+//! Objects outside the chain come from two writers that copied the same events in different steps,
+//! which is harmless, or from a history that diverged after a backup was restored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+
+use super::name::Name;
+use super::part::{Frame, State};
+use crate::bucket::{Bucket, Only, delete_all, list_all};
+use crate::event::Line;
+use crate::store::Trouble;
+use crate::{digest, keys};
+
+#[derive(Debug, Clone)]
+pub struct Folder {
+    /// The beginning of the objects' keys.
+    prefix: String,
+    /// Sorted by [`Name::recency`].
+    names: Vec<Name>,
+}
+
+/// Stores a part as an object of its session.
+pub async fn put(bucket: &impl Bucket, frame: &Frame) -> Result<(), Trouble> {
+    let key = format!("{}{}", keys::packed_folder(frame.life.session()), frame.name);
+    bucket.put(&key, frame.bytes.clone(), &Only::Always).await.map(drop)
+}
+
+pub(crate) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+    delete_all(bucket, &keys_of(bucket, life).await?).await
+}
+
+async fn keys_of(bucket: &impl Bucket, life: &NumberedLife) -> Result<Vec<String>, Trouble> {
+    let prefix = format!("{}{}-", keys::packed_folder(life.session()), keys::life(life));
+    list_all(bucket, &prefix).await
+}
+
+impl Folder {
+    pub(crate) fn new(prefix: String, mut names: Vec<Name>) -> Folder {
+        names.sort_by_key(Name::recency);
+        Folder { prefix, names }
+    }
+
+    pub async fn of_life(bucket: &impl Bucket, life: &NumberedLife) -> Result<Folder, Trouble> {
+        let (prefix, keys) = (keys::packed_folder(life.session()), keys_of(bucket, life).await?);
+        let names = keys.iter().filter_map(|key| Name::parse(key.strip_prefix(&prefix)?)).collect();
+        Ok(Folder::new(prefix, names))
+    }
+
+    pub(crate) fn newest(&self) -> Option<&Name> {
+        self.names.last()
+    }
+
+    pub(crate) fn key(&self, name: &Name) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// The objects of the history with a digest, the newest first, as far as they are there.
+    pub(crate) fn chain(&self, digest: u64) -> Vec<Name> {
+        let mut by_end: BTreeMap<u64, Vec<&Name>> = BTreeMap::new();
+        // An object with a new state and no new event continues nothing.
+        for name in self.names.iter().filter(|name| name.base != name.end.digest) {
+            by_end.entry(name.end.digest).or_default().push(name);
+        }
+        let (mut chain, mut wanted) = (Vec::new(), digest);
+        while let Some(names) = by_end.remove(&wanted) {
+            let is_linked = |name: &Name| name.base == 0 || by_end.contains_key(&name.base);
+            let best = names.into_iter().max_by_key(|name| is_linked(name));
+            let best = best.expect("an entry has a name");
+            chain.push(*best);
+            wanted = best.base;
+        }
+        chain
+    }
+
+    /// Gets an object, and checks it before it is unpacked.
+    pub(crate) async fn get(
+        &self,
+        bucket: &impl Bucket,
+        name: &Name,
+    ) -> Result<(Frame, State), Trouble> {
+        let key = self.key(name);
+        let missing = || Trouble::Broken(format!("object {key} is missing"));
+        let body = bucket.get(&key).await?.ok_or_else(missing)?.body;
+        if digest::of_bytes(&body) != name.hash {
+            return Err(Trouble::damaged(&key, "its content does not match the hash in its name"));
+        }
+        let (frame, state) = Frame::open(body).map_err(|why| Trouble::damaged(&key, &why))?;
+        if frame.name != *name || keys::packed_folder(frame.life.session()) != self.prefix {
+            return Err(Trouble::damaged(&key, "its content belongs to another name"));
+        }
+        Ok((frame, state))
+    }
+
+    async fn get_lines(
+        &self,
+        bucket: &impl Bucket,
+        name: &Name,
+    ) -> Result<(Frame, Vec<Line>), Trouble> {
+        let (frame, _) = self.get(bucket, name).await?;
+        let lines = frame.lines().map_err(|why| Trouble::damaged(&self.key(name), &why))?;
+        Ok((frame, lines))
+    }
+
+    /// The events of one object that has `seq`; none if there is no such object. `stored` selects
+    /// the history. Without it, or if the archive has lost an object of its chain, the objects must
+    /// agree.
+    pub(crate) async fn read(
+        &self,
+        bucket: &impl Bucket,
+        stored: Option<Point>,
+        seq: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
+        let own = stored.map(|stored| self.chain(stored.digest)).unwrap_or_default();
+        if let Some(name) = own.iter().find(|name| name.has(seq)) {
+            return Ok(self.get_lines(bucket, name).await?.1);
+        }
+        let Some(name) = self.names.iter().rfind(|name| name.has(seq)) else {
+            return Ok(Vec::new());
+        };
+        let chain = self.chain(name.end.digest);
+        // Events that the cluster has compared were stored before any that continue its history.
+        if stored.is_some_and(|stored| stored.seq <= name.end.seq) {
+            return Ok(Vec::new());
+        }
+        self.must_agree(bucket, name, &chain).await?;
+        let name = chain.iter().find(|name| name.has(seq)).unwrap_or(name);
+        Ok(self.get_lines(bucket, name).await?.1)
+    }
+
+    /// The events of the object of a chain that has `seq`.
+    pub(crate) async fn read_chain(
+        &self,
+        bucket: &impl Bucket,
+        chain: &[Name],
+        seq: Seq,
+    ) -> Result<Vec<Line>, Trouble> {
+        match chain.iter().find(|name| name.has(seq)) {
+            Some(name) => Ok(self.get_lines(bucket, name).await?.1),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Whether a chain passes through a point; `None` if it lacks that event.
+    pub(crate) async fn passes(
+        &self,
+        bucket: &impl Bucket,
+        chain: &[Name],
+        point: Point,
+    ) -> Result<Option<bool>, Trouble> {
+        if point.digest == 0 || chain.iter().any(|name| name.end == point) {
+            return Ok(Some(true));
+        }
+        let Some(name) = chain.iter().find(|name| name.has(point.seq)) else { return Ok(None) };
+        let (frame, lines) = self.get_lines(bucket, name).await?;
+        Ok(Some(frame.digest_at(&lines, point.seq) == point.digest))
+    }
+
+    /// Checks that no object up to the end of `head` has other events than the head's chain.
+    pub(crate) async fn must_agree(
+        &self,
+        bucket: &impl Bucket,
+        head: &Name,
+        chain: &[Name],
+    ) -> Result<(), Trouble> {
+        let mut agreeing: BTreeSet<u64> = chain.iter().map(|name| name.end.digest).collect();
+        agreeing.insert(head.end.digest);
+        for name in self.names.iter().rev().filter(|name| name.end.seq <= head.end.seq) {
+            let is_known = agreeing.contains(&name.end.digest);
+            if !is_known && self.passes(bucket, chain, name.end).await? == Some(false) {
+                return Err(branches(&self.key(head), &self.key(name)));
+            }
+            agreeing.extend([name.end.digest, name.base]);
+        }
+        Ok(())
+    }
+
+    /// Checks that the folder holds one history only.
+    pub async fn must_have_one_history(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
+        let Some(head) = self.newest() else { return Ok(()) };
+        self.must_agree(bucket, head, &self.chain(head.end.digest)).await
+    }
+
+    /// Reads the newest history, and checks that it begins with the one that ends at `end`.
+    pub(crate) async fn verify_up_to(
+        &self,
+        bucket: &impl Bucket,
+        end: Point,
+    ) -> Result<(), Trouble> {
+        let lacks = || Trouble::Broken(format!("{} lacks events up to {}", self.prefix, end.seq));
+        let head = self.newest().ok_or_else(lacks)?;
+        let chain = self.chain(head.end.digest);
+        self.get(bucket, head).await?;
+        for name in chain.iter().filter(|name| name.first <= end.seq) {
+            self.get_lines(bucket, name).await?;
+        }
+        let is_whole = chain.last().is_none_or(|oldest| oldest.base == 0);
+        match self.passes(bucket, &chain, end).await? {
+            Some(true) if is_whole => Ok(()),
+            Some(false) => Err(branches(&self.key(head), "the objects of the layout v1")),
+            Some(true) | None => Err(lacks()),
+        }
+    }
+
+    /// The faults of the objects outside a chain.
+    pub(crate) async fn verify_others(
+        &self,
+        bucket: &impl Bucket,
+        chain: &[Name],
+    ) -> Result<Vec<String>, Trouble> {
+        let in_chain: BTreeSet<u64> = chain.iter().map(|name| name.hash).collect();
+        let mut faults = Vec::new();
+        for name in self.names.iter().filter(|name| !in_chain.contains(&name.hash)) {
+            match self.get_lines(bucket, name).await {
+                Ok(_) => {}
+                Err(Trouble::Broken(fault)) => faults.push(fault),
+                Err(trouble) => return Err(trouble),
+            }
+        }
+        Ok(faults)
+    }
+}
+
+pub(crate) fn branches(one: &str, other: &str) -> Trouble {
+    Trouble::Broken(format!(
+        "the archive holds two different histories of the session, in {one} and in {other}; \
+         remove the objects of the history that you do not want"
+    ))
+}

@@ -1,0 +1,125 @@
+//! All that the layout `packed` has of one life: its objects, and the later parts in packs.
+
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+
+use super::folder::{Folder, branches};
+use super::name::Name;
+use super::part::{Frame, State};
+use crate::bucket::Bucket;
+use crate::digest;
+use crate::event::Line;
+use crate::store::Trouble;
+
+#[derive(Debug)]
+pub struct History {
+    pub life: NumberedLife,
+    /// The newest state, and the name of the part that has it.
+    pub state: State,
+    pub(crate) newest: Name,
+    /// The end of the events in the session's objects.
+    pub stored: Point,
+    /// The events after those.
+    pub tail: Vec<Line>,
+    folder: Folder,
+    chain: Vec<Name>,
+}
+
+impl History {
+    /// Joins the objects and the parts of one life. Usually that takes one request. The packs must
+    /// have been read before the folder was listed: a pack goes once objects cover it.
+    ///
+    /// # Errors
+    /// [`Trouble::Broken`] if the life has two histories, or a gap after its objects.
+    pub async fn read(
+        bucket: &impl Bucket,
+        folder: Folder,
+        parts: &[Frame],
+    ) -> Result<Option<History>, Trouble> {
+        let head = folder.newest().copied();
+        let stored = head.map(|head| head.end).unwrap_or_default();
+        let chain = folder.chain(stored.digest);
+        folder.must_have_one_history(bucket).await?;
+        let mut parts: Vec<&Frame> = parts.iter().collect();
+        parts.sort_by_key(|part| part.name.recency());
+        let later = parts.partition_point(|part| part.name.end.seq < stored.seq);
+        let in_objects = head.map_or_else(|| "a pack".to_owned(), |head| folder.key(&head));
+        let (mut end, mut tail) = (stored, Vec::new());
+        // The first events of a session may be in another archive.
+        if let Some(part) = parts.first().filter(|part| head.is_none() && part.name.base == 0) {
+            end.seq = Seq(part.name.first.0 - 1);
+        }
+        // Two writers may have divided the same events differently, so a part can follow one that
+        // ends later.
+        let mut waiting = parts[later..].to_vec();
+        while let Some(place) = waiting.iter().position(|part| part.name.first <= end.seq.next()) {
+            let part = waiting.remove(place);
+            let lines = part.lines().map_err(|why| Trouble::damaged("of a pack", &why))?;
+            let common = end.seq.min(part.name.end.seq);
+            let beyond = &tail[tail.partition_point(|line: &Line| line.seq <= common)..];
+            let own = end.digest.wrapping_sub(digest::of_lines(beyond));
+            if part.digest_at(&lines, common) != own {
+                return Err(branches(&in_objects, &format!("the part {} of a pack", part.name)));
+            }
+            if end.seq < part.name.end.seq {
+                tail.extend(lines.into_iter().filter(|line| end.seq < line.seq));
+                end = part.name.end;
+            }
+        }
+        if let Some(part) = waiting.first() {
+            let (session, first, last) =
+                (part.life.session(), end.seq.next(), part.name.first.0 - 1);
+            let text =
+                format!("the archive lacks the events {first} to {last} of session {session}");
+            return Err(Trouble::Broken(text));
+        }
+        let is_newer =
+            |part: &&&Frame| head.is_none_or(|head| head.recency() < part.name.recency());
+        let (frame, state) = match (parts.last().filter(is_newer), head) {
+            (Some(part), _) => ((*part).clone(), part.state().map_err(Trouble::Broken)?),
+            (None, Some(head)) => folder.get(bucket, &head).await?,
+            (None, None) => return Ok(None),
+        };
+        let (life, newest) = (frame.life, frame.name);
+        Ok(Some(History { life, state, newest, stored, tail, folder, chain }))
+    }
+
+    pub fn last(&self) -> Seq {
+        self.newest.end.seq
+    }
+
+    /// The first event from which on none is missing.
+    pub fn first(&self) -> Seq {
+        let in_objects = self.chain.iter().map(|name| name.first).min();
+        in_objects.or(self.tail.first().map(|line| line.seq)).unwrap_or(self.last().next())
+    }
+
+    /// Consecutive events that include `seq`; none if it is missing.
+    pub async fn events(&self, bucket: &impl Bucket, seq: Seq) -> Result<Vec<Line>, Trouble> {
+        if self.stored.seq < seq {
+            return Ok(self.tail.clone());
+        }
+        self.folder.read_chain(bucket, &self.chain, seq).await
+    }
+
+    /// The faults of the objects that reading its events does not touch.
+    pub async fn verify(&self, bucket: &impl Bucket) -> Result<Vec<String>, Trouble> {
+        self.folder.verify_others(bucket, &self.chain).await
+    }
+
+    /// Whether its objects pass through the end of a part.
+    pub(crate) async fn agrees_with(
+        &self,
+        bucket: &impl Bucket,
+        part: &Name,
+    ) -> Result<bool, Trouble> {
+        let passes = self.folder.passes(bucket, &self.chain, part.end).await?;
+        Ok(self.stored.seq <= part.end.seq || passes == Some(true))
+    }
+
+    /// Whether its objects have the newest state.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.folder.newest().is_some_and(|head| self.newest.recency() <= head.recency())
+    }
+}

@@ -1,0 +1,109 @@
+//! What a node's copier asks of the archive. Compression and requests run on the archive's thread.
+
+use model::ending::NumberedLife;
+use model::ids::Micros;
+
+use super::name::Name;
+use super::part::{Frame, Part};
+use super::{folder, orphans, packs};
+use crate::Objects;
+use crate::bucket::Bucket;
+use crate::store::{Store, Trouble};
+
+/// An idempotent operation.
+#[derive(Debug, Clone)]
+pub enum PackedJob {
+    /// Compresses a part for a pack; answered by [`PackedOutcome::Encoded`].
+    Encode(Box<Part>),
+    /// Answered by [`PackedOutcome::PackWritten`].
+    PutPack {
+        frames: Vec<Frame>,
+        now: Micros,
+    },
+    /// Stores a part as an object of its session; answered by [`PackedOutcome::Stored`].
+    PutObject(Box<Part>),
+    RemovePack(String),
+    /// Erases a life if it has a mark; answered by [`PackedOutcome::IsDeleted`].
+    EraseIfDeleted(NumberedLife),
+    /// Covers and removes packs that are older than `age` microseconds.
+    Adopt {
+        now: Micros,
+        age: u64,
+    },
+    /// Does nothing. Its caller checks that the archive was not replaced since the last check.
+    Confirm,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PackedOutcome {
+    Encoded(Frame),
+    PackWritten(String),
+    Stored(Name),
+    IsDeleted(bool),
+    Adopted(Adopted),
+    Done,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Adopted {
+    /// The lives that the removed packs held.
+    pub lives: Vec<NumberedLife>,
+    /// Descriptions of damaged packs among them.
+    pub damage: Vec<String>,
+    /// Whether more packs are old enough.
+    pub has_more: bool,
+}
+
+impl PackedJob {
+    /// The approximate memory that the job uses.
+    pub fn bytes(&self) -> usize {
+        match self {
+            PackedJob::Encode(part) | PackedJob::PutObject(part) => {
+                let record = part.state.record.as_ref().map_or(0, |record| record.len());
+                record + part.lines.iter().map(|line| line.json.len()).sum::<usize>()
+            }
+            PackedJob::PutPack { frames, .. } => frames.iter().map(|it| it.bytes.len()).sum(),
+            PackedJob::RemovePack(_)
+            | PackedJob::EraseIfDeleted(_)
+            | PackedJob::Adopt { .. }
+            | PackedJob::Confirm => 0,
+        }
+    }
+
+    /// Runs the job. Nothing is written of a life for which `is_forgotten` holds.
+    pub async fn run(
+        &self,
+        objects: &Objects<impl Bucket>,
+        is_forgotten: impl Fn(&NumberedLife) -> bool,
+    ) -> Result<PackedOutcome, Trouble> {
+        let bucket = objects.bucket();
+        Ok(match self {
+            PackedJob::Encode(part) => PackedOutcome::Encoded(part.encode()),
+            PackedJob::PutPack { frames, now } => {
+                let is_living = |frame: &&Frame| !is_forgotten(&frame.life);
+                let frames: Vec<Frame> = frames.iter().filter(is_living).cloned().collect();
+                PackedOutcome::PackWritten(packs::put(bucket, &frames, *now).await?)
+            }
+            PackedJob::PutObject(part) if is_forgotten(&part.life) => {
+                PackedOutcome::IsDeleted(true)
+            }
+            PackedJob::PutObject(part) => {
+                let frame = part.encode();
+                folder::put(bucket, &frame).await?;
+                PackedOutcome::Stored(frame.name)
+            }
+            PackedJob::RemovePack(key) => bucket.delete(key).await.map(|()| PackedOutcome::Done)?,
+            PackedJob::EraseIfDeleted(life) => {
+                let is_deleted = objects.is_deleted(life).await?;
+                if is_deleted {
+                    folder::erase(bucket, life).await?;
+                }
+                PackedOutcome::IsDeleted(is_deleted)
+            }
+            PackedJob::Adopt { now, age } => {
+                PackedOutcome::Adopted(orphans::adopt(bucket, *now, *age).await?)
+            }
+            PackedJob::Confirm => PackedOutcome::Done,
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! The name of a session's object in the layout `packed`. A listing of names shows a life's whole
+//! history and its branches, so a reader gets only the object that it needs.
+
+use std::fmt;
+
+use model::archived::Point;
+use model::ids::{Micros, Seq};
+
+pub(crate) const EXTENSION: &str = ".ndjson.zst";
+
+/// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<captured_at>-<hash>`
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Name {
+    pub created_at: Micros,
+    pub generation: u64,
+    /// The first event. The object may repeat events of the history that it continues.
+    pub first: Seq,
+    /// The history with this object.
+    pub end: Point,
+    /// The digest of the history that it continues; 0 if it is the first object.
+    pub base: u64,
+    /// When the session's state last changed, and when a node read it. The first never decreases.
+    /// The second orders changes that leave the first as it is.
+    pub updated_at: Micros,
+    pub captured_at: Micros,
+    /// The digest of the object's bytes.
+    pub hash: u64,
+}
+
+impl Name {
+    pub fn parse(name: &str) -> Option<Name> {
+        let mut fields = name.strip_suffix(EXTENSION)?.split('-');
+        let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
+        let (created_at, generation) = (Micros(next(10)?), next(16)?);
+        let (first, last, base) = (Seq(next(10)?), Seq(next(10)?), next(16)?);
+        let end = Point { seq: last, digest: next(16)? };
+        let (updated_at, captured_at) = (Micros(next(16)?), Micros(next(16)?));
+        let hash = next(16)?;
+        let is_sound = fields.next().is_none() && 1 <= first.0 && first.0 - 1 <= last.0;
+        let name = Name { created_at, generation, first, end, base, updated_at, captured_at, hash };
+        Some(name).filter(|_| is_sound)
+    }
+
+    /// Orders the states of one life, the newest last.
+    pub(crate) fn recency(&self) -> (Seq, Micros, Micros) {
+        (self.end.seq, self.updated_at, self.captured_at)
+    }
+
+    pub(crate) fn life(&self) -> (Micros, u64) {
+        (self.created_at, self.generation)
+    }
+
+    pub(crate) fn has(&self, seq: Seq) -> bool {
+        self.first <= seq && seq <= self.end.seq
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Name { created_at, generation, first, end, base, updated_at, captured_at, hash } = self;
+        write!(f, "{:016}-{generation:x}-{:012}-{:012}", created_at.0, first.0, end.seq.0)?;
+        write!(f, "-{base:016x}-{:016x}-{:x}-{:x}", end.digest, updated_at.0, captured_at.0)?;
+        write!(f, "-{hash:016x}{EXTENSION}")
+    }
+}

@@ -1,0 +1,157 @@
+//! The sessions whose news a node has put in packs and not yet in their own objects, and the packs
+//! that wait for them. The packs themselves are the durable form of this list: after a restart they
+//! become [orphans](super::orphans).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::ending::NumberedLife;
+use model::limits::{ARCHIVE_PART_BYTES, ARCHIVE_WAITING_SESSIONS_MAX};
+
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    sessions: BTreeMap<NumberedLife, News>,
+    /// The node's packs by their numbers, with the times of their puts.
+    packs: BTreeMap<u64, (String, Duration)>,
+    newest_pack: u64,
+}
+
+/// What a session's own objects lack.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct News {
+    oldest: Duration,
+    newest: Duration,
+    /// Bytes of the events' JSON.
+    bytes: usize,
+    /// The first and the last pack with a part of them.
+    packs: Option<(u64, u64)>,
+    is_urgent: bool,
+    /// After a failure, the time of the next attempt.
+    retry_at: Duration,
+}
+
+/// When a session gets its own object.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Due {
+    pub(super) now: Duration,
+    pub(super) idle: Duration,
+    pub(super) age: Duration,
+}
+
+impl News {
+    fn at(now: Duration) -> News {
+        let retry_at = Duration::ZERO;
+        News { oldest: now, newest: now, bytes: 0, packs: None, is_urgent: false, retry_at }
+    }
+
+    /// Whether a pack waits for it. Otherwise its object may have been written meanwhile.
+    pub(super) fn is_in_packs(&self) -> bool {
+        self.packs.is_some()
+    }
+
+    fn is_due(&self, due: Due) -> bool {
+        let is_ripe = self.newest + due.idle <= due.now || self.oldest + due.age <= due.now;
+        self.retry_at <= due.now && (self.is_urgent || ARCHIVE_PART_BYTES <= self.bytes || is_ripe)
+    }
+
+    fn join(&mut self, other: News) {
+        self.oldest = self.oldest.min(other.oldest);
+        self.newest = self.newest.max(other.newest);
+        self.bytes += other.bytes;
+        let ranges = self.packs.into_iter().chain(other.packs);
+        self.packs = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        self.is_urgent |= other.is_urgent;
+        self.retry_at = self.retry_at.max(other.retry_at);
+    }
+}
+
+impl Waiting {
+    /// Records a pack, and the bytes of JSON that it has of each life. If the list is full, the pack
+    /// is left to become an orphan.
+    pub(super) fn add_pack(
+        &mut self,
+        key: String,
+        parts: impl Iterator<Item = (NumberedLife, usize)>,
+        now: Duration,
+        is_urgent: bool,
+    ) {
+        self.newest_pack += 1;
+        let packs = Some((self.newest_pack, self.newest_pack));
+        let mut are_all_listed = true;
+        for (life, bytes) in parts {
+            are_all_listed &= self.add(life, News { bytes, packs, is_urgent, ..News::at(now) });
+        }
+        if are_all_listed {
+            self.packs.insert(self.newest_pack, (key, now));
+        }
+    }
+
+    /// Makes a session due at once.
+    pub(super) fn hurry(&mut self, life: NumberedLife, now: Duration) {
+        self.add(life, News { is_urgent: true, ..News::at(now) });
+    }
+
+    pub(super) fn is_hurried(&self, life: &NumberedLife) -> bool {
+        self.sessions.get(life).is_some_and(|news| news.is_urgent)
+    }
+
+    /// Returns false if the list is full.
+    fn add(&mut self, life: NumberedLife, news: News) -> bool {
+        let has_room = self.sessions.len() < ARCHIVE_WAITING_SESSIONS_MAX;
+        match self.sessions.get_mut(&life) {
+            Some(known) => known.join(news),
+            None if has_room => drop(self.sessions.insert(life, news)),
+            None => return false,
+        }
+        true
+    }
+
+    /// Takes some sessions that are due, those with the oldest news first. A list that is half full
+    /// makes all of them due.
+    pub(super) fn take(&mut self, due: Due, most: usize) -> Vec<(NumberedLife, News)> {
+        let is_crowded = ARCHIVE_WAITING_SESSIONS_MAX / 2 < self.sessions.len();
+        let due = if is_crowded { Due { idle: Duration::ZERO, ..due } } else { due };
+        let mut found: Vec<_> = self.sessions.iter().filter(|(_, it)| it.is_due(due)).collect();
+        if most < found.len() {
+            found.select_nth_unstable_by_key(most, |(_, news)| news.oldest);
+        }
+        let taken: Vec<_> =
+            found.iter().take(most).map(|(life, it)| ((*life).clone(), **it)).collect();
+        for (life, _) in &taken {
+            self.sessions.remove(life);
+        }
+        taken
+    }
+
+    /// Returns a session whose object could not be written. It is dropped once its packs have
+    /// become orphans: the archiver's backlog or an adoption brings it back.
+    pub(super) fn retry(&mut self, life: NumberedLife, news: News, at: Duration) {
+        let Some((first, last)) = news.packs else { return };
+        if self.packs.range(first..=last).next().is_some()
+            && !self.add(life, News { retry_at: at, ..news })
+        {
+            self.packs.retain(|number, _| !(first..=last).contains(number));
+        }
+    }
+
+    /// Takes the keys of the packs for which no session waits. No session may be taken meanwhile.
+    /// Packs that were written before `abandoned` are left to become orphans.
+    pub(super) fn take_covered(&mut self, abandoned: Duration) -> Vec<String> {
+        let mut ranges: BTreeMap<u64, u64> = BTreeMap::new();
+        for (first, last) in self.sessions.values().filter_map(|news| news.packs) {
+            let known = ranges.entry(first).or_default();
+            *known = last.max(*known);
+        }
+        let (mut ranges, mut held_to, mut covered) = (ranges.into_iter().peekable(), 0, Vec::new());
+        self.packs.retain(|number, (key, at)| {
+            while let Some((_, last)) = ranges.next_if(|(first, _)| first <= number) {
+                held_to = last.max(held_to);
+            }
+            if held_to < *number {
+                covered.push(std::mem::take(key));
+            }
+            *number <= held_to && abandoned <= *at
+        });
+        covered
+    }
+}

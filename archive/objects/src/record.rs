@@ -1,0 +1,74 @@
+//! The record of a session in the layout `v1` and in PostgreSQL: its whole state beside its events,
+//! as bytes that only a shard reads.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use model::api::SessionRow;
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq};
+use serde::{Deserialize, Serialize};
+
+use crate::objects::checksums::Checksum;
+use crate::sealed::{LifeMembers, seal, unseal};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordDocument {
+    /// An archive does not store its `number`.
+    pub life: NumberedLife,
+    /// The session's last event in this state.
+    pub last_seq: Seq,
+    pub updated_at: Micros,
+    pub record: Box<[u8]>,
+    /// In a bucket, the checksum of the session's newest object, which is still growing.
+    pub(crate) open: Option<Checksum>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Document {
+    #[serde(flatten)]
+    life: LifeMembers,
+    last_seq: u64,
+    updated_at: String,
+    record: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    open: Option<Checksum>,
+}
+
+impl RecordDocument {
+    pub fn new(life: NumberedLife, row: &SessionRow, record: Box<[u8]>) -> RecordDocument {
+        let (last_seq, updated_at) = (row.last_seq, row.updated_at);
+        RecordDocument { life, last_seq, updated_at, record, open: None }
+    }
+
+    pub fn is_of(&self, life: &NumberedLife) -> bool {
+        (&self.life.life, self.life.generation) == (&life.life, life.generation)
+    }
+
+    /// Whether another record of the same life is newer. Neither compared value ever decreases.
+    pub fn is_older_than(&self, other: &RecordDocument) -> bool {
+        (self.last_seq, self.updated_at) < (other.last_seq, other.updated_at)
+    }
+
+    pub fn json(&self) -> String {
+        seal(&Document {
+            life: LifeMembers::of(&self.life),
+            last_seq: self.last_seq.0,
+            updated_at: self.updated_at.to_string(),
+            record: STANDARD.encode(&self.record),
+            open: self.open,
+        })
+    }
+
+    /// # Errors
+    /// If the document is damaged.
+    pub fn parse(json: &[u8]) -> Result<RecordDocument, String> {
+        let Document { life, last_seq, updated_at, record, open } = unseal(json)?;
+        Ok(RecordDocument {
+            life: life.life()?,
+            last_seq: Seq(last_seq),
+            updated_at: updated_at.parse()?,
+            record: STANDARD.decode(record).map_err(|error| error.to_string())?.into(),
+            open,
+        })
+    }
+}

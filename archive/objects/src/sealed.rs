@@ -1,0 +1,56 @@
+//! Small JSON documents with a checksum: `{"checksum":"…","content":{…}}`.
+
+use model::ending::NumberedLife;
+use model::ids::SessionId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::digest::{self, hex};
+
+#[derive(Serialize, Deserialize)]
+struct Sealed {
+    #[serde(with = "hex")]
+    checksum: u64,
+    content: Box<RawValue>,
+}
+
+pub(crate) fn seal(content: &impl Serialize) -> String {
+    const PLAIN: &str = "text and numbers can be written";
+    let content = serde_json::value::to_raw_value(content).expect(PLAIN);
+    let checksum = digest::of_bytes(content.get().as_bytes());
+    serde_json::to_string(&Sealed { checksum, content }).expect(PLAIN)
+}
+
+pub(crate) fn unseal<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    let sealed: Sealed = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    if digest::of_bytes(sealed.content.get().as_bytes()) != sealed.checksum {
+        return Err("its checksum does not match".to_owned());
+    }
+    serde_json::from_str(sealed.content.get()).map_err(|error| error.to_string())
+}
+
+/// The members of a document that name a life.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LifeMembers {
+    id: String,
+    created_at: String,
+    #[serde(with = "hex")]
+    generation: u64,
+}
+
+impl LifeMembers {
+    pub(crate) fn of(life: &NumberedLife) -> LifeMembers {
+        LifeMembers {
+            id: life.session().as_str().to_owned(),
+            created_at: life.life.created_at.to_string(),
+            generation: life.generation,
+        }
+    }
+
+    /// The life. Its `number` is 0: an archive does not know it.
+    pub(crate) fn life(&self) -> Result<NumberedLife, String> {
+        let id = SessionId::new(self.id.as_str()).ok_or("the id is empty")?;
+        Ok(NumberedLife::new(id, self.created_at.parse()?, 0).with_generation(self.generation))
+    }
+}

@@ -1,0 +1,322 @@
+//! Finds the layout that holds a session, and reads the session from it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{self, StreamExt};
+use model::api::{Event, SessionRow};
+use model::ending::NumberedLife;
+use model::ids::{Seq, SessionId};
+use objects::context::ContextDocument;
+use objects::deletion::DeletionMark;
+use objects::event::Line;
+use objects::keys;
+use objects::packed::catalog::{Catalog, Histories, Marked};
+use objects::packed::history::History;
+use objects::session::SessionDocument;
+use objects::store::{Layout, Listed, Store, Trouble};
+use tokio::sync::Mutex;
+
+use super::{Attachment, Attachments, Packed, Record};
+use crate::any_store::{AnyStore, with_objects};
+
+/// How long a listing is used again. A cluster may be writing to the archive.
+const FRESH: Duration = Duration::from_secs(1);
+/// Sessions whose place is remembered: one for each thread of a command.
+const SESSIONS_KEPT: usize = 64;
+/// The beginning of the cursors of a listing, which has the packed sessions first.
+const IN_PACKED: &str = "packed:";
+const IN_V1: &str = "v1:";
+
+pub(super) struct Reader {
+    pub(super) store: AnyStore,
+    layout: Cell<Option<Layout>>,
+    catalog: Catalog,
+    /// When the catalog was last refreshed.
+    refreshed: Mutex<Option<Instant>>,
+    /// The marks of the listing that is in progress.
+    marked: RefCell<Option<Rc<Marked>>>,
+    places: RefCell<VecDeque<(SessionId, Instant, Rc<Place>)>>,
+}
+
+/// Where the living session of an id is, if there is one.
+enum Place {
+    /// With the events of the object that was read last.
+    Packed(Box<History>, RefCell<Vec<Line>>),
+    /// With the marks of the id.
+    V1(Marked),
+    /// The layout `v1` holds a deleted life.
+    Deleted,
+}
+
+impl Reader {
+    pub(super) fn new(store: AnyStore) -> Reader {
+        let (layout, catalog, refreshed, marked, places) = Default::default();
+        Reader { store, layout, catalog, refreshed, marked, places }
+    }
+
+    pub(super) async fn present_layout(&self) -> Result<Layout, Trouble> {
+        let layout = with_objects!(&self.store, it => it.layout().await?, else Layout::V1);
+        self.layout.set(Some(layout));
+        Ok(layout)
+    }
+
+    /// Whether the archive is packed. If so, the catalog has its packs.
+    async fn refresh(&self) -> Result<bool, Trouble> {
+        let mut refreshed = self.refreshed.lock().await;
+        if refreshed.is_none_or(|at| FRESH <= at.elapsed()) {
+            let is_packed = self.layout.get().is_some_and(|layout| layout != Layout::V1);
+            if is_packed || self.present_layout().await? != Layout::V1 {
+                with_objects!(&self.store, it => self.catalog.refresh(it.bucket()).await?, else ());
+            }
+            *refreshed = Some(Instant::now());
+        }
+        Ok(self.layout.get() != Some(Layout::V1))
+    }
+
+    async fn marks(&self, of: Option<&SessionId>) -> Result<Marked, Trouble> {
+        with_objects!(&self.store, it => Marked::read(it.bucket(), of).await, else match of {
+            Some(session) => Ok(Marked::of(&self.store.deletions(session).await?)),
+            None => Ok(Marked::of(&self.all_deletions().await?)),
+        })
+    }
+
+    pub(super) async fn all_deletions(&self) -> Result<Vec<DeletionMark>, Trouble> {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let (marks, next) = self.store.all_deletions(after.as_deref()).await?;
+            all.extend(marks);
+            after = next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    async fn place(&self, session: &SessionId) -> Result<Rc<Place>, Trouble> {
+        let is_it = |(id, at, _): &&(SessionId, Instant, _)| id == session && at.elapsed() < FRESH;
+        if let Some((_, _, place)) = self.places.borrow().iter().find(is_it) {
+            return Ok(Rc::clone(place));
+        }
+        let (is_packed, marked) = (self.refresh().await?, self.marks(Some(session)).await?);
+        let history = if is_packed { self.history(&marked, session).await? } else { None };
+        let place = Rc::new(match history {
+            Some(history) => Place::Packed(Box::new(history), RefCell::default()),
+            None if marked.is_empty() => Place::V1(marked),
+            None => match self.store.session(session).await? {
+                Some(document) if marked.contains(&life(&row(&document)?)) => Place::Deleted,
+                Some(_) | None => Place::V1(marked),
+            },
+        });
+        let mut places = self.places.borrow_mut();
+        places.push_front((session.clone(), Instant::now(), Rc::clone(&place)));
+        places.truncate(SESSIONS_KEPT);
+        Ok(place)
+    }
+
+    async fn history(
+        &self,
+        marked: &Marked,
+        session: &SessionId,
+    ) -> Result<Option<History>, Trouble> {
+        let catalog = &self.catalog;
+        let found = with_objects!(&self.store, it => catalog.session(it.bucket(), marked, session).await?, else None);
+        match found {
+            Some(history) if self.is_longer_in_v1(&history).await? => Ok(None),
+            found => Ok(found),
+        }
+    }
+
+    /// Whether a session is still being rewritten from the layout `v1`.
+    async fn is_longer_in_v1(&self, history: &History) -> Result<bool, Trouble> {
+        let session = history.life.session();
+        if history.state.record.is_some() || self.layout.get() != Some(Layout::Mixed) {
+            return Ok(false);
+        }
+        let is_there = self.store.session(session).await?.is_some_and(|it| it.is_of(&history.life));
+        let bounds = if is_there { self.store.bounds(session).await? } else { None };
+        Ok(bounds.is_some_and(|(_, last)| history.last() < last))
+    }
+
+    pub(super) async fn page(&self, after: Option<&str>) -> Result<Attachments, Trouble> {
+        let known = self.marked.borrow().clone().filter(|_| after.is_some());
+        let marked = match known {
+            Some(marked) => marked,
+            None => {
+                self.refresh().await?;
+                Rc::new(self.marks(None).await?)
+            }
+        };
+        self.marked.replace(Some(Rc::clone(&marked)));
+        let is_packed = self.layout.get() != Some(Layout::V1);
+        match after.and_then(|after| after.strip_prefix(IN_V1)) {
+            None if is_packed => {
+                self.packed_page(&marked, after.and_then(|it| it.strip_prefix(IN_PACKED))).await
+            }
+            after => self.v1_page(&marked, after.filter(|it| !it.is_empty()), is_packed).await,
+        }
+    }
+
+    async fn packed_page(
+        &self,
+        marked: &Marked,
+        after: Option<&str>,
+    ) -> Result<Attachments, Trouble> {
+        let catalog = &self.catalog;
+        let Histories { sessions, mut damaged, next } = with_objects!(&self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
+        if after.is_none() {
+            damaged.extend(catalog.damage());
+        }
+        let next = next.map_or(IN_V1.to_owned(), |next| format!("{IN_PACKED}{next}"));
+        let mut page = Attachments { sessions: Vec::new(), damaged, next: Some(next) };
+        for history in sessions {
+            if !self.is_longer_in_v1(&history).await? {
+                page.sessions.push(attachment(&history)?);
+            }
+        }
+        Ok(page)
+    }
+
+    async fn v1_page(
+        &self,
+        marked: &Marked,
+        after: Option<&str>,
+        is_packed: bool,
+    ) -> Result<Attachments, Trouble> {
+        let Listed { rows, damaged, next } = self.store.sessions(after).await?;
+        let next = next.map(|next| format!("{IN_V1}{next}"));
+        let mut page = Attachments { sessions: Vec::new(), damaged, next };
+        let living = rows.into_iter().filter(|row| !marked.contains(&life(row)));
+        let checks = living.map(async |(row, generation)| {
+            let history = if is_packed { self.history(marked, &row.id).await } else { Ok(None) };
+            match history {
+                Ok(None) => Ok(Some(Attachment { row, generation, packed: None })),
+                // An earlier page has shown it, or its damage.
+                Ok(Some(_)) | Err(Trouble::Broken(_)) => Ok(None),
+                Err(trouble) => Err(trouble),
+            }
+        });
+        let mut checks = std::pin::pin!(stream::iter(checks).buffered(SESSIONS_KEPT));
+        while let Some(session) = checks.next().await {
+            page.sessions.extend(session?);
+        }
+        Ok(page)
+    }
+
+    /// A session's row and generation.
+    pub(super) async fn row(
+        &self,
+        session: &SessionId,
+    ) -> Result<Option<(SessionRow, u64)>, Trouble> {
+        match &*self.place(session).await? {
+            Place::Packed(history, _) => row(&history.state.document).map(Some),
+            Place::V1(marked) => {
+                let row = self.store.session(session).await?.as_ref().map(row).transpose()?;
+                Ok(row.filter(|row| !marked.contains(&life(row))))
+            }
+            Place::Deleted => Ok(None),
+        }
+    }
+
+    pub(super) async fn attachment(
+        &self,
+        session: &SessionId,
+    ) -> Result<Option<Attachment>, Trouble> {
+        if let Place::Packed(history, _) = &*self.place(session).await? {
+            return attachment(history).map(Some);
+        }
+        let row = self.row(session).await?;
+        Ok(row.map(|(row, generation)| Attachment { row, generation, packed: None }))
+    }
+
+    pub(super) async fn context(
+        &self,
+        session: &SessionId,
+    ) -> Result<Option<ContextDocument>, Trouble> {
+        match &*self.place(session).await? {
+            Place::Packed(history, _) => Ok(history.state.context.clone()),
+            Place::V1(_) => self.store.context(session).await,
+            Place::Deleted => Ok(None),
+        }
+    }
+
+    pub(super) async fn record(&self, session: &SessionId) -> Result<Option<Record>, Trouble> {
+        if let Place::Packed(history, _) = &*self.place(session).await? {
+            return Ok(history.state.record.clone().map(|record| (history.last(), record)));
+        }
+        let Some(record) = self.store.record(session).await? else { return Ok(None) };
+        let is_own = self.row(session).await?.is_some_and(|row| record.is_of(&life(&row)));
+        Ok(is_own.then_some((record.last_seq, record.record)))
+    }
+
+    pub(super) async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
+        match &*self.place(session).await? {
+            Place::Packed(history, _) => {
+                let (first, last) = (history.first(), history.last());
+                Ok((Seq(0) < last).then_some((first.min(last), last)))
+            }
+            Place::V1(_) => self.store.bounds(session).await,
+            Place::Deleted => Ok(None),
+        }
+    }
+
+    pub(super) async fn events(
+        &self,
+        session: &SessionId,
+        first: Seq,
+    ) -> Result<Vec<Event>, Trouble> {
+        let last = keys::object_end(first);
+        let wanted = |lines: &[Line]| {
+            let wanted = lines.iter().filter(|line| first <= line.seq && line.seq <= last);
+            wanted.map(event).collect()
+        };
+        match &*self.place(session).await? {
+            Place::Packed(history, lines) => {
+                let first = first.max(history.first());
+                if !lines.borrow().iter().any(|line| line.seq == first) {
+                    let read = with_objects!(&self.store, it => history.events(it.bucket(), first).await?, else Vec::new());
+                    lines.replace(read);
+                }
+                Ok(wanted(&lines.borrow()))
+            }
+            Place::V1(_) => Ok(wanted(&self.store.browse(session, first, last).await?)),
+            Place::Deleted => Ok(Vec::new()),
+        }
+    }
+
+    pub(super) async fn verify(&self, session: &SessionId) -> Result<Vec<String>, Trouble> {
+        match &*self.place(session).await? {
+            Place::Packed(history, _) => {
+                with_objects!(&self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
+            }
+            Place::V1(_) => with_objects!(&self.store, it => it.verify(session).await, else {
+                self.store.record(session).await.map(|_| Vec::new())
+            }),
+            Place::Deleted => Ok(Vec::new()),
+        }
+    }
+}
+
+fn row(document: &SessionDocument) -> Result<(SessionRow, u64), Trouble> {
+    let damaged = |why| Trouble::Broken(format!("the session is damaged: {why}"));
+    Ok((document.row(Seq(0)).map_err(damaged)?, document.generation))
+}
+
+pub(super) fn life((row, generation): &(SessionRow, u64)) -> NumberedLife {
+    NumberedLife::of(row, 0).with_generation(*generation)
+}
+
+fn attachment(history: &History) -> Result<Attachment, Trouble> {
+    let (row, generation) = row(&history.state.document)?;
+    let packed = history.state.record.clone().filter(|_| history.first() == Seq(1)).map(|record| {
+        Packed { record, stored: history.stored, tail: history.tail.iter().map(event).collect() }
+    });
+    let last_seq = if packed.is_some() { history.last() } else { Seq(0) };
+    Ok(Attachment { row: SessionRow { last_seq, ..row }, generation, packed })
+}
+
+fn event(line: &Line) -> Event {
+    Event { seq: line.seq, json: line.json.clone() }
+}

@@ -1,0 +1,88 @@
+//! The changes that commands make to an archive without a server.
+
+use futures_util::stream::{self, StreamExt};
+use model::ids::Micros;
+use objects::deletion::DeletionMark;
+use objects::ownership::{CHECK_MAX, OwnerNote};
+use objects::store::{Layout, Listed, Store, Trouble};
+
+use super::Repacked;
+use super::reader::{Reader, life};
+use crate::any_store::{AnyStore, with_objects};
+
+/// Sessions that are converted together. Each holds a few megabytes.
+const SESSIONS_AT_ONCE: usize = 32;
+
+pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repacked, Trouble> {
+    if reader.present_layout().await? == Layout::V1 {
+        let text = "the archive is not packed: start its servers with \
+             STARCITE_ARCHIVE_LAYOUT=packed first, which works for buckets and directories";
+        return Err(Trouble::Lasting(text.to_owned()));
+    }
+    let store = &reader.store;
+    let Listed { rows, damaged, next } = store.sessions(after).await?;
+    let conversions = rows.into_iter().map(async |row| {
+        let life = life(&row);
+        let converted = async {
+            if store.is_deleted(&life).await? {
+                return store.erase(&life).await.map(|()| None);
+            }
+            with_objects!(store, it => it.repack(life.session()).await.map(Some), else Ok(None))
+        };
+        (converted.await, row.0.id)
+    });
+    let mut conversions = std::pin::pin!(stream::iter(conversions).buffered(SESSIONS_AT_ONCE));
+    let mut page = Repacked { faults: damaged, next, ..Repacked::default() };
+    while let Some((converted, session)) = conversions.next().await {
+        match converted {
+            Ok(None) => {}
+            Ok(Some(events)) => {
+                (page.sessions, page.events) = (page.sessions + 1, page.events + events)
+            }
+            Err(Trouble::Broken(why)) => page.faults.push(format!("session {session}: {why}")),
+            Err(trouble) => return Err(trouble),
+        }
+    }
+    Ok(page)
+}
+
+pub(super) async fn finish_repacking(reader: &Reader) -> Result<bool, Trouble> {
+    with_objects!(&reader.store, it => it.finish_repacking().await, else Ok(false))
+}
+
+pub(super) async fn give_to(reader: &Reader, cluster: u64) -> Result<(), Trouble> {
+    let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
+    // A write that meets another one has no effect.
+    for failed in 1..=8 {
+        match reader.store.set_owner(OwnerNote { cluster, check_ms, claim: 0 }).await {
+            Ok(()) | Err(Trouble::Throttled(_)) => {}
+            Err(trouble) => return Err(trouble),
+        }
+        if reader.store.owner().await?.is_none_or(|note| note.cluster == cluster) {
+            return Ok(());
+        }
+        crate::retry::pause(failed).await;
+    }
+    Err(Trouble::Passing("other writers keep changing the archive's owner".to_owned()))
+}
+
+pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> Result<(), Trouble> {
+    reader.store.mark_deleted(mark).await?;
+    reader.store.erase(&mark.life).await
+}
+
+/// Makes these marks erasable, and erases what is left of all lives with such marks.
+pub(super) async fn finish_deletions(
+    reader: &Reader,
+    marks: Vec<DeletionMark>,
+) -> Result<(), Trouble> {
+    for mark in marks {
+        reader.store.mark_deleted(&DeletionMark { is_erasable: true, ..mark }).await?;
+    }
+    // Servers drop the outdated marks.
+    let mut after = reader.store.sweep(Micros(0), None).await?;
+    while after.is_some() {
+        after = reader.store.sweep(Micros(0), after.as_deref()).await?;
+    }
+    Ok(())
+}

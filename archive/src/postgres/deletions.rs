@@ -1,0 +1,165 @@
+//! The table `starcite_deletions`, and the erasure of a life's rows.
+
+use model::ending::NumberedLife;
+use model::ids::Micros;
+use objects::deletion::DeletionMark;
+use objects::store::Trouble;
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+
+use super::columns::{Parameter, key, life_key};
+use super::sessions::{Fence, UNCHANGED};
+use super::{PAGE_ROWS, Postgres, TRIES, lost_races};
+
+const UPSERT: &str = "
+    insert into starcite_deletions as d (session_id, life, erasable, mark_json)
+    values ($1::text, $2::text, $3::bool, $4::text)
+    on conflict (session_id, life) do update
+        set erasable = excluded.erasable, mark_json = excluded.mark_json
+    where excluded.erasable or not d.erasable";
+
+/// A mark in a page.
+pub(super) struct MarkRow {
+    pub(super) mark: Result<DeletionMark, Trouble>,
+    /// Whether any life of its id has rows.
+    has_rows: bool,
+}
+
+impl Postgres {
+    pub(super) async fn insert_mark(&self, mark: &DeletionMark) -> Result<(), Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(());
+        }
+        let (id, life, json) = (key(mark.life.session()), life_key(&mark.life), mark.json());
+        let erasable = mark.is_erasable;
+        let parameters: [Parameter<'_>; 4] =
+            [(&id, Type::TEXT), (&life, Type::TEXT), (&erasable, Type::BOOL), (&json, Type::TEXT)];
+        self.pool.execute(UPSERT, &parameters).await.map(drop)
+    }
+
+    pub(super) async fn has_erasable_mark(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(false);
+        }
+        let select = "select from starcite_deletions
+            where session_id = $1::text and life = $2::text and erasable";
+        Ok(!self.pool.query(select, &Fence::new(life, None).and(&[])).await?.is_empty())
+    }
+
+    pub(super) async fn select_marks(&self, id: &str) -> Result<Vec<DeletionMark>, Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(Vec::new());
+        }
+        let select = "select session_id, mark_json from starcite_deletions
+            where session_id = $1::text order by life";
+        self.pool.query(select, &[(&id, Type::TEXT)]).await?.iter().map(parse).collect()
+    }
+
+    /// A page of marks, and where the next page begins.
+    pub(super) async fn select_mark_page(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<MarkRow>, Option<String>), Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok((Vec::new(), None));
+        }
+        // Unlike `exists`, these subqueries are never planned as a scan of all events.
+        let select = format!(
+            "select session_id, mark_json, life || ' ' || session_id,
+                coalesce((select true from sessions where id = d.session_id),
+                    (select min(seq) is not null from events e where e.session_id = d.session_id))
+             from starcite_deletions d where ($1::text, $2::text) < (session_id, life)
+             order by session_id, life limit {PAGE_ROWS}"
+        );
+        let (life, id) = after.and_then(|after| after.split_once(' ')).unwrap_or_default();
+        let rows = self.pool.query(&select, &[(&id, Type::TEXT), (&life, Type::TEXT)]).await?;
+        let next = rows.get(usize::from(PAGE_ROWS) - 1).map(|row| row.get(2));
+        let marks = rows.iter().map(|row| MarkRow { mark: parse(row), has_rows: row.get(3) });
+        Ok((marks.collect(), next))
+    }
+
+    pub(super) async fn sweep_page(
+        &self,
+        now: Micros,
+        after: Option<&str>,
+    ) -> Result<Option<String>, Trouble> {
+        let (rows, next) = self.select_mark_page(after).await?;
+        for row in rows {
+            match self.sweep_mark(row, now).await {
+                // One damaged row must not keep the other sessions in the archive.
+                Err(Trouble::Broken(error)) => tracing::warn!(error, "a sweep skips a deletion"),
+                done => done?,
+            }
+        }
+        Ok(next)
+    }
+
+    async fn sweep_mark(&self, row: MarkRow, now: Micros) -> Result<(), Trouble> {
+        let mark = row.mark?;
+        if mark.is_erasable && row.has_rows {
+            self.delete_life(&mark.life).await?;
+        }
+        if mark.is_outdated(now) {
+            let delete =
+                "delete from starcite_deletions where session_id = $1::text and life = $2::text";
+            self.pool.execute(delete, &Fence::new(&mark.life, None).and(&[])).await?;
+        }
+        Ok(())
+    }
+
+    /// Closes the session's row to writers, deletes the events in batches, and deletes the row
+    /// last: a repetition recognizes the life by it.
+    pub(super) async fn delete_life(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        let (id, has_lives) = (key(life.session()), self.schema().await?.has_lives);
+        let close = format!("update sessions set erasing = true where {UNCHANGED}");
+        let closed = format!("{UNCHANGED}{}", if has_lives { " and erasing" } else { "" });
+        let delete = format!("delete from sessions where {closed}");
+        for _ in 0..TRIES {
+            let Some(there) = self.select_session(&id).await? else {
+                // A node of 0.2.0 may have written events after their session was erased.
+                let is_orphan = "not exists (select from sessions where id = $1::text)";
+                return self.delete_events(&Fence::new(life, None), is_orphan).await;
+            };
+            if !there.document.is_of(life) {
+                return Ok(());
+            }
+            let fence = Fence::new(life, Some(there));
+            if has_lives && self.pool.execute(&close, &fence.and(&[])).await? == 0 {
+                continue;
+            }
+            let is_closed = format!("exists (select from sessions where {closed})");
+            self.delete_events(&fence, &is_closed).await?;
+            if self.pool.execute(&delete, &fence.and(&[])).await? == 1 {
+                return Ok(());
+            }
+        }
+        Err(lost_races("the erasure of", &id))
+    }
+
+    /// Deletes the events of an id while a condition holds. Each batch begins after the last, so
+    /// that none passes over the dead rows of the earlier ones.
+    async fn delete_events(&self, fence: &Fence, condition: &str) -> Result<(), Trouble> {
+        let delete = format!(
+            "with batch as (select max(seq)::int8 as last_seq from (
+                select seq from events where session_id = $1::text and $4::int8 < seq and {condition}
+                order by seq limit {}) as seqs),
+             deleted as (delete from events where session_id = $1::text and $4::int8 < seq
+                and seq <= (select last_seq from batch))
+             select last_seq from batch",
+            self.write_rows
+        );
+        let mut after = i64::MIN;
+        loop {
+            let rows = self.pool.query(&delete, &fence.and(&[(&after, Type::INT8)])).await?;
+            let Some(last) = rows.first().and_then(|row| row.get(0)) else { return Ok(()) };
+            after = last;
+        }
+    }
+}
+
+/// The mark in a row that begins with `session_id` and `mark_json`.
+fn parse(row: &Row) -> Result<DeletionMark, Trouble> {
+    let (id, json): (&str, &str) = (row.get(0), row.get(1));
+    DeletionMark::parse(json.as_bytes())
+        .map_err(|why| Trouble::Broken(format!("a deletion mark of {id} is damaged: {why}")))
+}

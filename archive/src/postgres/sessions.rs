@@ -1,0 +1,267 @@
+//! The table `sessions`. A writer reads a row, checks its life, and then writes on the condition
+//! that the row is unchanged.
+
+use model::api::SessionRow;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+use objects::session::SessionDocument;
+use objects::store::{Listed, Trouble};
+use tokio_postgres::types::Type;
+
+use super::columns::{Parameter, key, life_key, plain, typed_json};
+use super::schema::Schema;
+use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races};
+
+/// A session's row as it was read.
+pub(super) struct ArchivedSession {
+    pub(super) document: SessionDocument,
+    /// The column `session_json`, which rows of other versions lack.
+    exact: Option<String>,
+    is_erasing: bool,
+}
+
+/// The first three parameters of each statement that changes a session or its events.
+pub(super) struct Fence {
+    pub(super) id: String,
+    life: String,
+    /// The `session_json` that the row must still have. It names the row's life.
+    exact: Option<String>,
+}
+
+/// A column with a further document of a session.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum DocumentColumn {
+    Context,
+    Record,
+}
+
+/// The condition that the row of a [`Fence`] is unchanged.
+pub(super) const UNCHANGED: &str = "id = $1::text and session_json is not distinct from $3::text";
+
+impl Fence {
+    pub(super) fn new(life: &NumberedLife, there: Option<ArchivedSession>) -> Fence {
+        let exact = there.and_then(|there| there.exact);
+        Fence { id: key(life.session()), life: life_key(life), exact }
+    }
+
+    /// The fence's parameters, followed by others.
+    pub(super) fn and<'a>(&'a self, others: &[Parameter<'a>]) -> Vec<Parameter<'a>> {
+        let mut all: Vec<Parameter<'a>> =
+            vec![(&self.id, Type::TEXT), (&self.life, Type::TEXT), (&self.exact, Type::TEXT)];
+        all.extend_from_slice(others);
+        all
+    }
+}
+
+impl DocumentColumn {
+    fn name(self) -> &'static str {
+        match self {
+            DocumentColumn::Context => "context_json",
+            DocumentColumn::Record => "record_json",
+        }
+    }
+}
+
+impl Postgres {
+    /// The condition under which the life of a [`Fence`] may be written.
+    pub(super) fn writable(&self, schema: Schema) -> String {
+        format!("{UNCHANGED} and not {} and {}", schema.erasing(), self.unmarked(schema))
+    }
+
+    fn unmarked(&self, schema: Schema) -> &'static str {
+        if !self.heeds_marks(schema) {
+            return "true";
+        }
+        "not exists (select from starcite_deletions
+            where session_id = $1::text and life = $2::text and erasable)"
+    }
+
+    fn heeds_marks(&self, schema: Schema) -> bool {
+        schema.has_lives && self.is_upgraded.get()
+    }
+
+    async fn refuse_marked(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        if self.heeds_marks(self.schema().await?) && self.has_erasable_mark(life).await? {
+            return Err(OTHER_LIFE);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn select_session(
+        &self,
+        id: &str,
+    ) -> Result<Option<ArchivedSession>, Trouble> {
+        let schema = self.schema().await?;
+        let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
+        let select = format!(
+            "select coalesce({exact}, to_json(s)::text), {exact} is not null, {erasing}
+             from sessions s where id = $1::text"
+        );
+        let rows = self.pool.query(&select, &[(&id, Type::TEXT)]).await?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        let (json, is_exact): (String, bool) = (row.get(0), row.get(1));
+        let document = SessionDocument::parse(json.as_bytes())
+            .map_err(|why| Trouble::Broken(format!("session {id} is damaged: {why}")))?;
+        let exact = is_exact.then_some(json);
+        Ok(Some(ArchivedSession { document, exact, is_erasing: row.get(2) }))
+    }
+
+    /// The row of a life that may be written, if the id has a row.
+    async fn select_living(&self, life: &NumberedLife) -> Result<Option<ArchivedSession>, Trouble> {
+        self.refuse_marked(life).await?;
+        match self.select_session(&key(life.session())).await? {
+            Some(there) if there.is_erasing || !there.document.is_of(life) => Err(OTHER_LIFE),
+            there => Ok(there),
+        }
+    }
+
+    /// Stores a session unless the row is newer. Returns the fence for writes of its events.
+    pub(super) async fn upsert_session(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+    ) -> Result<Fence, Trouble> {
+        let document = SessionDocument::of(row, life.generation);
+        let json = document.as_is();
+        for _ in 0..TRIES {
+            let there = self.select_living(life).await?;
+            let is_new = there.is_none();
+            let is_current = there.as_ref().is_some_and(|there| {
+                document.is_older_than(&there.document) || there.document.as_is() == json
+            });
+            let fence = Fence::new(life, there);
+            if is_current {
+                return Ok(fence);
+            }
+            if !self.write_row(&fence, row, &json, is_new).await? {
+                continue;
+            }
+            // An insert has no row to lock, so a whole erasure may have passed it.
+            if is_new && let Err(trouble) = self.refuse_marked(life).await {
+                if trouble == OTHER_LIFE {
+                    self.delete_life(life).await?;
+                }
+                return Err(trouble);
+            }
+            return Ok(Fence { exact: Some(json), ..fence });
+        }
+        Err(lost_races("session", &key(&row.id)))
+    }
+
+    /// Inserts or updates a row. Returns false if another writer came first.
+    async fn write_row(
+        &self,
+        fence: &Fence,
+        row: &SessionRow,
+        json: &str,
+        is_new: bool,
+    ) -> Result<bool, Trouble> {
+        let schema = self.schema().await?;
+        let statement = if is_new {
+            format!(
+                "insert into sessions (id, title, tenant_id, metadata, creator_id, creator_type,
+                    created_at, updated_at, version, archived, session_json)
+                 select $1::text, $4::text, $5::text, $6::text::jsonb, $7::text, $8::text,
+                    date_trunc('second', $9::text::timestamp), $10::text::timestamptz, $11::int8,
+                    $12::bool, $13::text
+                 where {} on conflict (id) do nothing",
+                self.unmarked(schema)
+            )
+        } else {
+            format!(
+                "update sessions set title = $4::text, tenant_id = $5::text,
+                    metadata = $6::text::jsonb, updated_at = $10::text::timestamptz,
+                    version = $11::int8, archived = $12::bool, session_json = $13::text
+                 where {}",
+                self.writable(schema)
+            )
+        };
+        let title = row.title.as_deref().map(plain);
+        let [tenant, creator, kind] =
+            [&row.creator.tenant_id, &row.creator.id, &row.creator.kind].map(|part| plain(part));
+        let metadata = typed_json(&row.metadata);
+        let (created_at, updated_at) = (row.created_at.to_string(), row.updated_at.to_string());
+        let version = i64::try_from(row.version).unwrap_or(i64::MAX);
+        let parameters = fence.and(&[
+            (&title, Type::TEXT),
+            (&tenant, Type::TEXT),
+            (&metadata, Type::TEXT),
+            (&creator, Type::TEXT),
+            (&kind, Type::TEXT),
+            (&created_at, Type::TEXT),
+            (&updated_at, Type::TEXT),
+            (&version, Type::INT8),
+            (&row.hidden, Type::BOOL),
+            (&json, Type::TEXT),
+        ]);
+        Ok(self.pool.execute(&statement, &parameters).await? == 1)
+    }
+
+    pub(super) async fn select_document(
+        &self,
+        id: &str,
+        column: DocumentColumn,
+    ) -> Result<Option<String>, Trouble> {
+        let select = format!("select {} from sessions where id = $1::text", column.name());
+        let rows = self.pool.query(&select, &[(&id, Type::TEXT)]).await?;
+        Ok(rows.first().and_then(|row| row.get(0)))
+    }
+
+    /// Stores a document in the row of a life, if the row has none or `replaces` its present one.
+    pub(super) async fn update_document(
+        &self,
+        life: &NumberedLife,
+        column: DocumentColumn,
+        json: &str,
+        replaces: impl Fn(&str) -> Result<bool, Trouble>,
+    ) -> Result<(), Trouble> {
+        let (id, name) = (key(life.session()), column.name());
+        let update = format!(
+            "update sessions set {name} = $4::text
+             where {} and {name} is not distinct from $5::text",
+            self.writable(self.schema().await?)
+        );
+        for _ in 0..TRIES {
+            let Some(session) = self.select_living(life).await? else {
+                return Err(Trouble::Vanished(format!("session {id}")));
+            };
+            let fence = Fence::new(life, Some(session));
+            let there = self.select_document(&id, column).await?;
+            if let Some(there) = &there
+                && (there == json || !replaces(there)?)
+            {
+                return Ok(());
+            }
+            let parameters = fence.and(&[(&json, Type::TEXT), (&there, Type::TEXT)]);
+            if self.pool.execute(&update, &parameters).await? == 1 {
+                return Ok(());
+            }
+        }
+        Err(lost_races(&format!("{name} of"), &id))
+    }
+
+    pub(super) async fn select_session_page(&self, after: Option<&str>) -> Result<Listed, Trouble> {
+        let (schema, mut page) = (self.schema().await?, Listed::default());
+        if !schema.has_sessions {
+            return Ok(page);
+        }
+        // A row that is being erased lacks some of its events.
+        let select = format!(
+            "select id, coalesce({}, to_json(s)::text) from sessions s
+             where $1::text < id and not {} order by id limit {PAGE_ROWS}",
+            schema.exact("session_json"),
+            schema.erasing(),
+        );
+        let rows = self.pool.query(&select, &[(&after.unwrap_or_default(), Type::TEXT)]).await?;
+        for row in &rows {
+            let (id, json): (&str, &str) = (row.get(0), row.get(1));
+            let document = SessionDocument::parse(json.as_bytes());
+            match document.and_then(|found| Ok((found.row(Seq(0))?, found.generation))) {
+                Ok(row) => page.rows.push(row),
+                Err(error) => page.damaged.push(format!("session {id:?} is damaged: {error}")),
+            }
+        }
+        page.next = rows.get(usize::from(PAGE_ROWS) - 1).map(|row| row.get(0));
+        Ok(page)
+    }
+}

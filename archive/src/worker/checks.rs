@@ -1,0 +1,179 @@
+//! Checks which archive is at the configured place, and whether this cluster owns it.
+
+use std::time::{Duration, Instant};
+
+use model::ids::ArchiveId;
+use objects::ownership::{Claim, OwnerNote, Ownership};
+use objects::store::{Identity, Layout, Store, Trouble};
+use tokio::sync::Notify;
+
+use super::Worker;
+use crate::any_store::{AnyStore, with_objects};
+use crate::retry;
+use crate::status::ArchiveOperation;
+
+/// The time between two checks while a claim is open.
+const CLAIM_PAUSE: Duration = Duration::from_millis(250);
+const NO_CONDITIONS: &str = "the store does not support conditional writes: only complete objects \
+     of 256 events are archived; set STARCITE_ARCHIVE_LAYOUT=packed to archive all events";
+
+/// The known identity of the archive.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    identity: Option<Identity>,
+    pub(super) looked: Option<Instant>,
+    /// The last check failed: the error, the number of failures in a row, and when to check again.
+    failed: Option<(Trouble, u32, Instant)>,
+}
+
+/// What the last check found of the owner of an archive, and when it began.
+pub(super) type KnownOwner = Option<(ArchiveId, Claim, Instant)>;
+
+impl Worker {
+    /// Checks the archive at once and then periodically, so that the status is current even without
+    /// jobs, and so that this cluster rejects the claims of others.
+    pub(crate) async fn watch(&self, wake: &Notify) {
+        loop {
+            // The attempts themselves log failures.
+            let _ = self.attempts(ArchiveOperation::Identify, async |_| Ok(())).await;
+            let ownership = self.ownership(self.check_pause.min(CLAIM_PAUSE) / 2).await;
+            if ownership == Ok(Ownership::Owner) {
+                let _ = self.switch_layout().await;
+            }
+            self.advise();
+            self.board.measure_renewal();
+            let is_claiming = matches!(ownership, Ok(Ownership::Claiming { .. }));
+            let pause = if is_claiming { CLAIM_PAUSE } else { self.check_pause };
+            let _ = tokio::time::timeout(pause, wake.notified()).await;
+        }
+    }
+
+    fn advise(&self) {
+        let identity = self.known.borrow().identity;
+        let lacks_tails = identity.is_some_and(|it| !it.conditional && it.layout == Layout::V1);
+        let advice = (lacks_tails && !self.wants_packed).then(|| NO_CONDITIONS.to_owned());
+        if identity.is_some() {
+            self.board.advise(advice.or_else(|| self.store.advice()));
+        }
+    }
+
+    async fn switch_layout(&self) -> Result<(), Trouble> {
+        if !self.wants_packed || self.layout() != Some(Layout::V1) {
+            return Ok(());
+        }
+        let switch =
+            async |_| with_objects!(&self.store, it => it.switch_to_packed().await, else Ok(()));
+        self.attempts(ArchiveOperation::Write, switch).await?;
+        self.identity_since(Instant::now()).await.map(drop)
+    }
+
+    pub(super) fn layout(&self) -> Option<Layout> {
+        self.known.borrow().identity.map(|identity| identity.layout)
+    }
+
+    /// Fails unless this cluster may change the archive. A node that has hung checks again first.
+    pub(super) async fn must_own(&self) -> Result<(), Trouble> {
+        match self.ownership(2 * self.check_pause).await? {
+            Ownership::Unknown | Ownership::Owner => Ok(()),
+            Ownership::Claiming { owner } | Ownership::Rejected { owner } => {
+                Err(Trouble::Lasting(format!("the archive belongs to cluster {owner:016x}")))
+            }
+        }
+    }
+
+    /// The ownership, from a check that began at most `age` ago.
+    pub(super) async fn ownership(&self, age: Duration) -> Result<Ownership, Trouble> {
+        let Some(cluster) = self.board.cluster() else { return Ok(Ownership::Unknown) };
+        self.store.upgrade();
+        let asked = Instant::now();
+        let mut known = self.owner.lock().await;
+        let archive = self.known.borrow().identity.map(|identity| identity.id);
+        if let Some((_, claim, _)) = known.filter(|it| Some(it.0) == archive && asked <= it.2 + age)
+        {
+            return Ok(claim.ownership());
+        }
+        let (began, now) = (Instant::now(), retry::clock());
+        let read = async |archive| Ok((archive, self.store.owner().await?));
+        let (archive, found) = self.attempts(ArchiveOperation::Owner, read).await?;
+        let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
+        let check_ms = u64::try_from(self.check_pause.as_millis()).expect("it is some seconds");
+        let own = OwnerNote { cluster, check_ms, claim: retry::random().max(1) };
+        let (claim, note) = claim.unwrap_or_default().after(own, found, now);
+        if let Some(note) = note {
+            let write = async |_| self.store.set_owner(note).await;
+            match self.attempts(ArchiveOperation::Write, write).await {
+                // The owner's other nodes answer the same claim, and some stores throttle that.
+                Err(_) if found.is_some_and(|found| found.cluster == cluster) => {}
+                written => written?,
+            }
+        }
+        *known = Some((archive, claim, began));
+        self.board.set_ownership(claim.ownership());
+        Ok(claim.ownership())
+    }
+
+    /// Events that were evicted to one archive are in no other.
+    pub(super) async fn check_archive(&self, archive: Option<ArchiveId>) -> Result<(), Trouble> {
+        let Some(archive) = archive else { return Ok(()) };
+        let found = self.identity().await?.id;
+        if found == archive {
+            return Ok(());
+        }
+        Err(Trouble::Broken(format!("the events are in archive {archive}; this one is {found}")))
+    }
+
+    /// The archive's identity, checked again if the last check is too old.
+    pub(super) async fn identity(&self) -> Result<Identity, Trouble> {
+        let now = Instant::now();
+        self.identity_since(now.checked_sub(self.store.recheck()).unwrap_or(now)).await
+    }
+
+    /// The archive's identity, from a check that began at `since` or later.
+    async fn identity_since(&self, since: Instant) -> Result<Identity, Trouble> {
+        if let Some(identity) = self.identity_known(since) {
+            return identity;
+        }
+        let _one = self.identifying.lock().await;
+        if let Some(identity) = self.identity_known(since) {
+            return identity;
+        }
+        let (before, began) = (self.known.borrow().identity, Instant::now());
+        let found = self.store.identify(before).await;
+        let mut known = self.known.borrow_mut();
+        known.looked = Some(began);
+        match &found {
+            Ok(identity) => {
+                known.failed = None;
+                if known.identity.replace(*identity) != Some(*identity) {
+                    self.cache.borrow_mut().clear();
+                    self.board.is(*identity);
+                    drop(known);
+                    self.advise();
+                }
+            }
+            Err(trouble) => {
+                let times = known.failed.as_ref().map_or(0, |(_, times, _)| *times) + 1;
+                known.failed = Some((trouble.clone(), times, Instant::now() + retry::wait(times)));
+            }
+        }
+        found
+    }
+
+    fn identity_known(&self, since: Instant) -> Option<Result<Identity, Trouble>> {
+        let known = self.known.borrow();
+        if let Some((trouble, _, until)) = &known.failed {
+            return (Instant::now() < *until).then(|| Err(trouble.clone()));
+        }
+        let is_fresh = known.looked.is_some_and(|looked| since <= looked);
+        known.identity.filter(|_| is_fresh).map(Ok)
+    }
+
+    /// Confirms that the data was read from this archive, which may have been replaced since the
+    /// last check.
+    pub(super) async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
+        if self.identity_since(Instant::now()).await?.id == archive {
+            return Ok(());
+        }
+        Err(Trouble::Passing("the archive was replaced meanwhile".to_owned()))
+    }
+}
