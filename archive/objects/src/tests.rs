@@ -1,7 +1,11 @@
-//! Unit tests that need no bucket.
+//! Unit tests, with a bucket in memory where they need one.
 
 mod chunk;
 mod copying;
+mod deletions;
 mod event;
 mod keys;
+mod memory;
+mod ownership;
 mod paced;
+mod packed;

@@ -1,0 +1,143 @@
+//! A bucket in memory with a manual clock, and sessions to put in it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::api::SessionRow;
+use model::command::Principal;
+use model::ending::NumberedLife;
+use model::ids::{Micros, Seq, SessionId};
+
+use crate::Objects;
+use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
+use crate::digest;
+use crate::event::Line;
+use crate::store::{Store, Trouble};
+
+/// Few, so that lists have several pages.
+const PAGE_NAMES: usize = 3;
+
+/// Clones share the objects.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Memory {
+    pub(super) objects: Rc<RefCell<BTreeMap<String, Bytes>>>,
+    pub(super) now: Rc<Cell<Duration>>,
+    /// Gets and lists, and puts.
+    pub(super) requests: Rc<Cell<(u32, u32)>>,
+}
+
+fn tag(body: &[u8]) -> Tag {
+    Tag(digest::of_bytes(body).to_string().into())
+}
+
+impl Memory {
+    /// The archive as a node of an upgraded cluster uses it.
+    pub(super) fn node(&self) -> Objects<Memory> {
+        let objects = Objects::new(self.clone(), 4);
+        objects.upgrade();
+        done(objects.identify(None)).unwrap();
+        objects
+    }
+
+    pub(super) fn keys(&self, prefix: &str) -> Vec<String> {
+        self.objects.borrow().keys().filter(|key| key.starts_with(prefix)).cloned().collect()
+    }
+
+    /// The keys of the objects that hold a text, packed or not.
+    pub(super) fn with_text(&self, text: &str) -> Vec<String> {
+        let objects = self.objects.borrow();
+        let has = |body: &Bytes| {
+            let body = zstd::decode_all(&body[..]).unwrap_or_else(|_| body.to_vec());
+            String::from_utf8_lossy(&body).contains(text)
+        };
+        objects.iter().filter(|(_, body)| has(body)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(super) fn flip(&self, key: &str, place: usize) {
+        let mut body = self.objects.borrow()[key].to_vec();
+        body[place] ^= 1;
+        self.objects.borrow_mut().insert(key.to_owned(), body.into());
+    }
+
+    fn count(&self, gets: u32, puts: u32) {
+        self.requests.update(|(known_gets, known_puts)| (known_gets + gets, known_puts + puts));
+    }
+}
+
+impl Bucket for Memory {
+    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+        self.count(1, 0);
+        Ok(self.objects.borrow().get(key).map(|body| Object { body: body.clone(), tag: tag(body) }))
+    }
+
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+        self.count(0, 1);
+        let there = self.objects.borrow().get(key).map(|body| tag(body));
+        let holds = match only {
+            Only::Always => true,
+            Only::IfAbsent => there.is_none(),
+            Only::IfUnchanged(known) => there.as_ref() == Some(known),
+        };
+        if !holds {
+            return Ok(Put::Refused);
+        }
+        self.objects.borrow_mut().insert(key.to_owned(), body.clone());
+        Ok(Put::Done(tag(&body)))
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+        self.objects.borrow_mut().remove(key);
+        Ok(())
+    }
+
+    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+        self.count(1, 0);
+        let mut keys = self.keys(prefix);
+        keys.retain(|key| after < Some(key.as_str()));
+        let more = PAGE_NAMES < keys.len();
+        keys.truncate(PAGE_NAMES);
+        Ok(Listing { keys, more })
+    }
+
+    async fn pause(&self, _: u32) {}
+
+    fn clock(&self) -> Duration {
+        self.now.get()
+    }
+
+    fn random(&self) -> u64 {
+        7
+    }
+}
+
+/// The result of work that waits for nothing.
+pub(super) fn done<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    loop {
+        if let Poll::Ready(result) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return result;
+        }
+    }
+}
+
+/// A session that was created at some second.
+pub(super) fn session(id: &str, second: u64) -> (NumberedLife, SessionRow) {
+    let id = SessionId::new(id).unwrap();
+    let row = SessionRow::new(id, Principal::service(), Micros(second * 1_000_000));
+    (NumberedLife::of(&row, 0), row)
+}
+
+/// Events with a text, timed right after the creation of a life.
+pub(super) fn lines(life: &NumberedLife, first: u64, last: u64, text: &str) -> Vec<Line> {
+    let line = |seq| {
+        let at = Micros(life.life.created_at.0 + seq);
+        let json = format!(r#"{{"seq":{seq},"type":"t","payload":"{text}","inserted_at":"{at}"}}"#);
+        Line { seq: Seq(seq), json: json.into() }
+    };
+    (first..=last).map(line).collect()
+}

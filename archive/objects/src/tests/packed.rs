@@ -1,0 +1,341 @@
+//! The layout `packed`: a node copies its sessions, and a restore reads them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
+use model::archived::{Forget, PackedMark, PackedProgress};
+use model::context::Kind;
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::life::Life;
+
+use super::memory::{Memory, done, lines, session};
+use crate::comparing::first_to_keep;
+use crate::event::Line;
+use crate::forgetting::forget;
+use crate::packed::catalog::{Catalog, Marked};
+use crate::packed::copier::{Copier, Pace, PackedEnds};
+use crate::packed::jobs::{PackedJob, PackedOutcome};
+use crate::packed::packs::PackWatch;
+use crate::store::{Layout, Store, Trouble};
+use crate::{Objects, keys};
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 60 * MINUTE;
+
+#[derive(Clone)]
+struct Session {
+    row: SessionRow,
+    events: Vec<Line>,
+    progress: Option<PackedProgress>,
+}
+
+/// A cluster of one node.
+struct Node {
+    bucket: Memory,
+    objects: Objects<Memory>,
+    copier: Copier,
+    sessions: RefCell<BTreeMap<SessionId, Session>>,
+    /// Seconds for which the node hangs before its next put.
+    hang: Cell<u64>,
+}
+
+impl Node {
+    fn on(bucket: &Memory) -> Node {
+        let objects = bucket.node();
+        done(objects.switch_to_packed()).unwrap();
+        done(objects.identify(None)).unwrap();
+        let copier = Copier::new(Pace::new(Duration::from_secs(5), Duration::from_secs(24 * HOUR)));
+        let (sessions, hang) = Default::default();
+        Node { bucket: bucket.clone(), objects, copier, sessions, hang }
+    }
+
+    /// A new process with the same sessions.
+    fn copy(&self) -> Node {
+        Node { sessions: self.sessions.clone(), ..Node::on(&self.bucket) }
+    }
+
+    fn append(&self, id: &str, count: u64, text: &str) {
+        let ((life, row), mut sessions) = (session(id, 10), self.sessions.borrow_mut());
+        let new = Session { row, events: Vec::new(), progress: None };
+        let Session { row, events, .. } = sessions.entry(life.session().clone()).or_insert(new);
+        events.extend(lines(&life, row.last_seq.0 + 1, row.last_seq.0 + count, text));
+        row.last_seq.0 += count;
+    }
+
+    /// Writes a pack, lets time pass, and writes what is due then.
+    fn flush(&self, seconds: u64) {
+        done(self.copier.write_packs(self));
+        self.bucket.now.update(|now| now + Duration::from_secs(seconds));
+        while done(self.copier.write_objects(self, false)) {}
+    }
+
+    fn get(&self, id: &str) -> Session {
+        self.sessions.borrow()[life(id).session()].clone()
+    }
+
+    fn delete(&self, id: &str) {
+        self.sessions.borrow_mut().remove(life(id).session());
+        let what = Forget::Objects { archive: ArchiveId(7), deleted_at: self.now().1 };
+        done(forget(&self.objects, &life(id), what)).unwrap();
+    }
+
+    fn may_evict(&self, id: &str) -> bool {
+        let Session { events, progress, .. } = self.get(id);
+        let stored = progress.map(|progress| progress.stored);
+        done(first_to_keep(&self.objects, &life(id), stored, &events)).unwrap().is_none()
+    }
+}
+
+fn life(id: &str) -> NumberedLife {
+    session(id, 10).0
+}
+
+fn unarchived(session: &Session) -> UnarchivedRow {
+    UnarchivedRow {
+        row: session.row.clone(),
+        life: 0,
+        generation: 0,
+        kind: None,
+        archived_seq: session.progress.unwrap_or_default().packed.seq,
+        elsewhere: Seq(0),
+        row_changed: false,
+        context: None,
+        record: Some(session.row.last_seq.0.to_le_bytes().into()),
+        progress: session.progress,
+    }
+}
+
+impl PackedEnds for Node {
+    async fn unarchived(&self) -> UnarchivedPage {
+        let mut rows: Vec<_> = self.sessions.borrow().values().map(unarchived).collect();
+        rows.retain(|row| row.archived_seq < row.row.last_seq);
+        UnarchivedPage { sessions: rows.len() as u64, events: 0, rows }
+    }
+
+    async fn session(&self, session: &SessionId) -> Option<UnarchivedRow> {
+        self.sessions.borrow().get(session).map(unarchived)
+    }
+
+    async fn read(&self, life: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+        let sessions = self.sessions.borrow();
+        let later = sessions.get(&life.session)?.events.iter().filter(|it| page.cursor < it.seq);
+        let event = |line: &Line| Event { seq: line.seq, json: line.json.clone() };
+        Some(later.take(page.limit as usize).map(event).collect())
+    }
+
+    async fn mark(&self, marks: Vec<PackedMark>) -> bool {
+        for PackedMark { session, point, is_stored, .. } in marks {
+            if let Some(Session { progress, .. }) = self.sessions.borrow_mut().get_mut(&session) {
+                *progress = Some(progress.unwrap_or_default().after(point, is_stored));
+            }
+        }
+        true
+    }
+
+    async fn run(&self, job: PackedJob) -> Option<PackedOutcome> {
+        let is_put = matches!(job, PackedJob::PutPack { .. } | PackedJob::PutObject(_));
+        if is_put && 0 < self.hang.get() {
+            self.bucket.now.update(|now| now + Duration::from_secs(self.hang.take()));
+            self.delete("a");
+        }
+        job.run(&self.objects, |_| false).await.ok()
+    }
+
+    fn count(&self, _: &str, _: &[usize], _: bool, _: Duration) {}
+
+    fn now(&self) -> (Duration, Micros) {
+        let now = self.bucket.now.get();
+        (now, Micros(100_000_000 + u64::try_from(now.as_micros()).unwrap()))
+    }
+}
+
+/// The events of all sessions that a restore finds, and its reports of damage.
+fn restore(bucket: &Memory) -> (BTreeMap<String, Vec<Line>>, Vec<String>) {
+    let (catalog, marked) = (Catalog::default(), done(Marked::read(bucket, None)).unwrap());
+    done(catalog.refresh(bucket)).unwrap();
+    let (mut sessions, mut damage, mut after) = (BTreeMap::new(), catalog.damage(), None);
+    loop {
+        let page = done(catalog.page(bucket, &marked, after.as_deref())).unwrap();
+        damage.extend(page.damaged);
+        for history in page.sessions {
+            let mut events: Vec<Line> = Vec::new();
+            while (events.len() as u64) < history.last().0 {
+                let next = Seq(events.len() as u64 + 1);
+                let lines = done(history.events(bucket, next)).unwrap();
+                assert!(lines.iter().any(|line| line.seq == next));
+                events.extend(lines.into_iter().filter(|line| next <= line.seq));
+            }
+            let record = history.state.record.as_deref();
+            assert!(record.is_none_or(|record| record == history.last().0.to_le_bytes()));
+            assert!(sessions.insert(history.life.session().to_string(), events).is_none());
+        }
+        after = page.next;
+        if after.is_none() {
+            return (sessions, damage);
+        }
+    }
+}
+
+#[track_caller]
+fn assert_whole(node: &Node) {
+    let sessions = node.sessions.borrow();
+    let all = sessions.iter().map(|(id, it)| (id.to_string(), it.events.clone())).collect();
+    assert_eq!(restore(&node.bucket), (all, Vec::new()));
+}
+
+#[test]
+fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
+    let bucket = Memory::default();
+    let node = Node::on(&bucket);
+    node.flush(0);
+    let mut requests = (0, 0);
+    for seconds in [5, 5, 5, 2 * MINUTE] {
+        (0..20).for_each(|chat| node.append(&format!("chat \"{chat}\""), 30, "token"));
+        bucket.requests.take();
+        node.flush(seconds);
+        requests = (requests.0 + bucket.requests.get().0, requests.1 + bucket.requests.get().1);
+        assert_whole(&node);
+    }
+    assert_eq!(requests, (0, 4 + 20));
+    assert_eq!((bucket.keys(keys::PACKS).len(), bucket.keys(keys::PACKED).len()), (0, 20));
+    assert!(node.may_evict("chat \"0\""));
+}
+
+#[test]
+fn the_newest_hundred_events_take_a_list_and_a_get() {
+    let node = Node::on(&Memory::default());
+    for count in [150, 3, 1] {
+        node.append("a", count, "token");
+        node.flush(2 * MINUTE);
+    }
+    let (Session { events, progress, .. }, _) = (node.get("a"), node.bucket.requests.take());
+    let read = done(node.objects.read(&life("a"), progress.map(|it| it.stored), Seq(55), Seq(154)));
+    assert_eq!((read.unwrap(), node.bucket.requests.get()), (events[54..].to_vec(), (2, 0)));
+}
+
+#[test]
+fn a_long_backlog_goes_to_objects_at_once() {
+    let node = Node::on(&Memory::default());
+    node.append("a", 5_000, &"x".repeat(2_000));
+    node.flush(0);
+    assert_eq!((node.bucket.keys(keys::PACKS).len(), node.bucket.keys(keys::PACKED).len()), (0, 2));
+    assert_whole(&node);
+}
+
+#[test]
+fn another_cluster_covers_the_packs_of_a_lost_one() {
+    let lost = Node::on(&Memory::default());
+    lost.append("a", 7, "token");
+    lost.flush(2 * MINUTE);
+    for id in ["a", "b", "a"] {
+        lost.append(id, 7, "token");
+        lost.flush(5);
+    }
+    Node::on(&lost.bucket).flush(3 * HOUR);
+    assert_eq!(lost.bucket.keys(keys::PACKS), [""; 0]);
+    assert_whole(&lost);
+    // The same cluster returns, and continues from its own marks.
+    let back = lost.copy();
+    back.append("a", 1, "token");
+    back.flush(2 * MINUTE);
+    assert_whole(&back);
+    assert!(back.may_evict("a"));
+}
+
+#[test]
+fn histories_that_diverge_are_each_read_and_never_evicted_or_restored() {
+    let node = Node::on(&Memory::default());
+    node.append("a", 10, "common");
+    node.flush(2 * MINUTE);
+    let backup = node.copy();
+    for (node, count, text) in [(&node, 9, "lost"), (&backup, 5, "other")] {
+        node.append("a", count, text);
+        node.flush(2 * MINUTE);
+    }
+    for node in [&node, &backup] {
+        let Session { events, progress, .. } = node.get("a");
+        let stored = progress.map(|progress| progress.stored);
+        assert_eq!(done(node.objects.read(&life("a"), stored, Seq(11), Seq(11))), Ok(events));
+        assert!(!node.may_evict("a"));
+    }
+    let (sessions, damage) = restore(&node.bucket);
+    let objects = node.bucket.keys(keys::PACKED);
+    assert!(sessions.is_empty() && objects[1..].iter().all(|key| damage[0].contains(key)));
+}
+
+#[test]
+fn a_writer_that_hangs_through_a_deletion_removes_what_it_wrote() {
+    for is_pack in [true, false] {
+        let node = Node::on(&Memory::default());
+        node.append("a", 5, "secret");
+        node.append("b", 5, "living");
+        if !is_pack {
+            node.flush(5);
+            node.bucket.now.update(|now| now + Duration::from_secs(2 * MINUTE));
+        }
+        node.hang.set(MINUTE);
+        node.flush(0);
+        assert_eq!(node.bucket.with_text("secret"), [""; 0]);
+        assert_whole(&node);
+    }
+}
+
+#[test]
+fn erasure_waits_for_the_packs_of_its_moment_only() {
+    let node = Node::on(&Memory::default());
+    let mut watch = PackWatch::default();
+    let mut are_gone =
+        || done(watch.are_gone(&node.bucket, Duration::from_secs(5), Duration::ZERO));
+    node.append("a", 5, "secret");
+    node.append("b", 5, "living");
+    node.flush(5);
+    node.delete("a");
+    assert_whole(&node);
+    assert_eq!(are_gone(), Ok(false));
+    node.flush(MINUTE);
+    node.append("c", 5, "later");
+    node.flush(MINUTE);
+    assert_eq!((are_gone(), node.bucket.keys(keys::PACKS).len()), (Ok(true), 1));
+    assert_eq!(node.bucket.with_text("secret"), [""; 0]);
+}
+
+#[test]
+fn a_changed_bit_is_reported_and_spares_the_other_parts_of_a_pack() {
+    let node = Node::on(&Memory::default());
+    ["a", "b", "c"].iter().for_each(|id| node.append(id, 5, id));
+    node.flush(5);
+    let pack = &node.bucket.keys(keys::PACKS)[0];
+    let bytes = node.bucket.objects.borrow()[pack].len();
+    for place in 0..bytes {
+        node.bucket.flip(pack, place);
+        let (sessions, damage) = restore(&node.bucket);
+        assert!(2 <= sessions.len() && damage.len() == 1, "byte {place}: {damage:?}");
+        assert!(sessions.iter().all(|(id, events)| *events == node.get(id).events));
+        node.bucket.flip(pack, place);
+    }
+    node.flush(2 * MINUTE);
+    node.bucket.flip(&node.bucket.keys(&keys::packed_folder(life("a").session()))[0], 30);
+    let read = done(node.objects.read(&life("a"), None, Seq(1), Seq(5)));
+    assert!(matches!(read, Err(Trouble::Broken(_))) && !node.may_evict("a"), "{read:?}");
+}
+
+#[test]
+fn sessions_of_v1_are_read_before_and_after_repacking() {
+    let bucket = Memory::default();
+    let (old, (life, row)) = (bucket.node(), session("a", 10));
+    let events = lines(&life, 1, 2_500, &"x".repeat(2_000));
+    done(old.write(&life, &row, &events)).unwrap();
+    let node = Node::on(&bucket).objects;
+    for layout in [Layout::Mixed, Layout::Packed] {
+        assert_eq!(done(node.identify(None)).unwrap().layout, layout);
+        assert_eq!(done(first_to_keep(&node, &life, None, &events)), Ok(None));
+        assert_eq!(done(node.finish_repacking()), Ok(layout == Layout::Packed));
+        done(node.repack(life.session())).unwrap();
+        assert_eq!(done(node.finish_repacking()), Ok(true));
+    }
+    assert_eq!(bucket.keys("").len(), 1 + 2);
+    assert_eq!(restore(&bucket).0["a"], events);
+}
