@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod directory;
+mod faketime;
 mod gate;
 mod http;
 mod install;
@@ -26,6 +27,7 @@ mod proxy;
 mod seaweed;
 
 pub use directory::Directory;
+pub use faketime::FakeClock;
 pub use gate::{lock, needs, released_binary, skipped};
 pub use install::{
     apt, conda_package, node_packages, node_project, python_package, python_requirements,

@@ -134,11 +134,15 @@ impl Caller {
     /// Reads a chat's answer as one event, from a session that holds it.
     fn check_joined(&mut self, id: &str, chat: &str) {
         let target = format!("/v1/sessions/{id}/events?last=5&types=token&join=text");
-        let page = self.call("GET", &target, JSON, "", &[200]).1;
+        let page = self.get(&target);
         let events = page["events"].as_array().expect("a page has events");
         let [joined] = &events[..] else { panic!("{id}: {page}") };
         let text: String = answer(chat).iter().filter_map(|it| it["text"].as_str()).collect();
         assert_eq!(joined["payload"]["text"], text, "{id}");
+    }
+
+    pub(crate) fn get(&mut self, target: &str) -> Value {
+        self.call("GET", target, JSON, "", &[200]).1
     }
 
     pub(crate) fn post(&mut self, target: &str, body: &Value, expected: &[u16]) -> (u16, Value) {

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::sync::Arc;
 
 use model::cluster::{NameTag, name_tag, replicas};
@@ -48,8 +49,8 @@ impl Deref for Fleet {
 
 impl Fleet {
     /// Creates the nodes without starting them. With `per_zone`, each host is a zone of that many
-    /// nodes. `binary` is as in [`Fleet::install`].
-    pub(crate) fn new(switch: Switch, per_zone: Option<usize>, binary: Option<&Path>) -> Fleet {
+    /// nodes.
+    pub(crate) fn new(switch: Switch, per_zone: Option<usize>) -> Fleet {
         // Nodes with separate disks affect each other differently from those that share one.
         let directory = Arc::new(match size("DRILL_MEMORY", 0) {
             0 => Directory::new(),
@@ -62,7 +63,7 @@ impl Fleet {
             fs::create_dir(&folder).expect("a directory can be made");
             let data = folder.join("data");
             let mut node = Server::at(client_address(place), Arc::clone(&directory), data);
-            node.binary = binary_or_current(binary);
+            node.binary = binary_or_current(None);
             node.unset("STARCITE_BIND");
             node.add_environment(&[
                 ("STARCITE_CORES", "1"),
@@ -85,6 +86,11 @@ impl Fleet {
         self.cluster.nodes[node].binary = binary_or_current(binary);
     }
 
+    /// Adds variables to a node's next start.
+    pub(crate) fn configure(&mut self, node: usize, variables: &[(&str, &str)]) {
+        self.cluster.nodes[node].add_environment(variables);
+    }
+
     /// Starts all nodes and waits until all are ready.
     pub(crate) fn start(&mut self) {
         (0..self.nodes.len()).for_each(|node| self.spawn(node));
@@ -95,6 +101,18 @@ impl Fleet {
     pub(crate) fn spawn(&mut self, node: usize) {
         let host = self.switch.host(node % NODES);
         host.inside(|| self.cluster.spawn(node)).expect("a network can be entered");
+    }
+
+    /// Starts a node, and waits until it is ready or has ended. Returns its exit status if it has.
+    pub(crate) fn try_start(&mut self, node: usize) -> Option<ExitStatus> {
+        self.spawn(node);
+        let server = &mut self.cluster.nodes[node];
+        until("a node is ready or ends", || {
+            server.has_ended() || get(node, "/health/ready").is_some()
+        });
+        let status = server.has_ended().then(|| server.wait());
+        self.cluster.up[node] = status.is_none();
+        status
     }
 
     pub(crate) fn kill(&mut self, node: usize) {

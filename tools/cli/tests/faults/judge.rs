@@ -5,13 +5,13 @@ use histories::history::{History, Stored};
 use histories::verdict::{Findings, Kind};
 use histories::{checker, tail_checker};
 
-use crate::fleet::get;
+use crate::fleet::{Fleet, get};
 use crate::harness::wait::until;
-use crate::record::{Record, SESSIONS, page};
+use crate::record::{Record, SESSIONS, events, page};
 use crate::switch::NODES;
 
 /// The log of a session at one node.
-fn log(record: &Record, session: usize, node: usize) -> Vec<Stored> {
+pub(crate) fn log(record: &Record, session: usize, node: usize) -> Vec<Stored> {
     let mut events: Vec<Stored> = Vec::new();
     loop {
         let cursor = events.len() as u64;
@@ -49,6 +49,22 @@ pub(crate) fn logs(record: &Record, findings: &mut Findings) -> Vec<Vec<Stored>>
         logs.push(first);
     }
     logs
+}
+
+/// Waits until the archive has each log, and checks that it has nothing else.
+pub(crate) fn archive(fleet: &Fleet, record: &Record, logs: &[Vec<Stored>]) {
+    for (id, log) in record.ids.iter().zip(logs) {
+        let mut archived = Vec::new();
+        until("the archive has every event", || {
+            let (succeeded, lines) = fleet.run(0, &["archive", "cat", id]);
+            if succeeded {
+                archived = events(&format!("[{}]", lines.replace('\n', ",")));
+            }
+            log.len() <= archived.len()
+        });
+        assert!(archived == *log, "the archive has other events of {id}");
+    }
+    fleet.says(0, &["archive", "verify"]);
 }
 
 /// Checks every history against its log.

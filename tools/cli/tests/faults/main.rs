@@ -17,6 +17,8 @@ mod chats;
 #[cfg(test)]
 mod client;
 #[cfg(test)]
+mod damage;
+#[cfg(test)]
 mod doubling;
 #[cfg(test)]
 mod figures;
@@ -46,6 +48,8 @@ mod stage;
 mod switch;
 #[cfg(test)]
 mod throttle;
+#[cfg(test)]
+mod timing;
 #[cfg(test)]
 mod upgrades;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use histories::history::Stored;
 use histories::time::Time;
 use histories::verdict::Findings;
 
@@ -13,7 +14,7 @@ use crate::figures::{Phase, print_phases, print_recoveries};
 use crate::fleet::Fleet;
 use crate::ground::{alone, skipped};
 use crate::record::{Record, SESSIONS};
-use crate::switch::{CLIENTS, Switch};
+use crate::switch::{CLIENTS, NODES, Switch};
 use crate::{judge, load};
 
 /// A cluster under load.
@@ -35,29 +36,34 @@ impl Stage {
     /// Starts the environment, with this thread in the clients' network; `None` if the machine does
     /// not allow it.
     pub(crate) fn up(name: &'static str) -> Option<Stage> {
-        Stage::under(name, None, None, load::clients)
+        Stage::prepared(name, |_| {})
+    }
+
+    /// The same with nodes that `prepare` configures before their first start.
+    pub(crate) fn prepared(name: &'static str, prepare: impl FnOnce(&mut Fleet)) -> Option<Stage> {
+        Stage::under(name, None, prepare, load::clients)
     }
 
     /// The same with nodes that run another binary.
     pub(crate) fn of_binary(name: &'static str, binary: &Path) -> Option<Stage> {
-        Stage::under(name, None, Some(binary), load::clients)
+        Stage::prepared(name, |fleet| (0..NODES).for_each(|node| fleet.install(node, Some(binary))))
     }
 
     /// The same with only those clients that measure interruptions. None of them connects to the
     /// node `avoided`.
     pub(crate) fn steady(name: &'static str, avoided: Option<usize>) -> Option<Stage> {
-        Stage::under(name, None, None, |record| load::steady(record, avoided))
+        Stage::under(name, None, |_| {}, |record| load::steady(record, avoided))
     }
 
     /// The same clients with so many nodes on each host, and each host a zone.
     pub(crate) fn in_zones(name: &'static str, per_zone: usize) -> Option<Stage> {
-        Stage::under(name, Some(per_zone), None, |record| load::steady(record, None))
+        Stage::under(name, Some(per_zone), |_| {}, |record| load::steady(record, None))
     }
 
     fn under(
         name: &'static str,
         per_zone: Option<usize>,
-        binary: Option<&Path>,
+        prepare: impl FnOnce(&mut Fleet),
         load: impl FnOnce(&Arc<Record>) -> Vec<JoinHandle<()>>,
     ) -> Option<Stage> {
         services::needs("network namespaces");
@@ -70,7 +76,8 @@ impl Stage {
             }
         };
         switch.host(CLIENTS).enter().expect("a network can be entered");
-        let mut fleet = Fleet::new(switch, per_zone, binary);
+        let mut fleet = Fleet::new(switch, per_zone);
+        prepare(&mut fleet);
         fleet.start();
         let record = Arc::new(Record::new());
         load::create(&record);
@@ -126,7 +133,12 @@ impl Stage {
     ///
     /// # Panics
     /// If they are inconsistent.
-    pub(crate) fn finish(mut self) {
+    pub(crate) fn finish(self) {
+        self.finish_with(|_, _| {});
+    }
+
+    /// The same, and then a further check of the sessions' logs while the nodes still run.
+    pub(crate) fn finish_with(mut self, check: impl FnOnce(&Stage, &[Vec<Stored>])) {
         self.record.stop();
         for client in self.clients.drain(..) {
             client.join().expect("a client gets its answers");
@@ -144,6 +156,7 @@ impl Stage {
         }
         assert!(findings.is_empty(), "responses are inconsistent");
         judge::would_notice(&self.record, &logs);
+        check(&self, &logs);
     }
 
     fn report(&self, events: usize) {

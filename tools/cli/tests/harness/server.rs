@@ -215,12 +215,15 @@ impl Server {
     pub(crate) fn await_ready(&self) {
         let start = Instant::now();
         while !self.is_ready() {
-            // Both outputs close when the process ends.
-            let has_ended = self.readers.iter().all(JoinHandle::is_finished);
-            assert!(!has_ended, "the server has ended:\n{}", self.log());
+            assert!(!self.has_ended(), "the server has ended:\n{}", self.log());
             assert!(start.elapsed() < TIMEOUT, "the server is not ready:\n{}", self.log());
             thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        // Both outputs close when the process ends.
+        self.readers.iter().all(JoinHandle::is_finished)
     }
 
     /// Starts the server and waits until it ends by itself.

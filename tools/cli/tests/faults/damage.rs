@@ -1,0 +1,101 @@
+//! The files of one node are damaged while the node is down. The node then either serves the right
+//! events, or refuses to start and gets an empty directory, as the manual says.
+
+mod files;
+
+use std::fs;
+
+use histories::dice::{Dice, Salt};
+use model::error::Fatal;
+
+use crate::fleet::NAMES;
+use crate::ground::{seed, size};
+use crate::harness::wait::until;
+use crate::judge;
+use crate::record::SESSIONS;
+use crate::repacking::write_chunk;
+use crate::stage::Stage;
+use crate::switch::NODES;
+use files::{Damage, Kind, StoredFile};
+
+/// The node with so little memory that it writes chunks and checkpoints.
+const NODE: usize = 1;
+
+/// Each round begins with these: a node usually starts despite them.
+const HIDDEN: [(Damage, Kind); 2] =
+    [(Damage::FlippedBits, Kind::Chunk), (Damage::OldEnd, Kind::Log)];
+/// Each round adds one of these rows, which has each damage and each kind of file.
+const OTHERS: [[(Damage, Kind); 3]; 3] = [
+    [
+        (Damage::FlippedBits, Kind::Log),
+        (Damage::Truncation, Kind::Chunk),
+        (Damage::OldPiece, Kind::Checkpoint),
+    ],
+    [
+        (Damage::FlippedBits, Kind::Checkpoint),
+        (Damage::Truncation, Kind::Log),
+        (Damage::OldPiece, Kind::Chunk),
+    ],
+    [
+        (Damage::FlippedBits, Kind::Chunk),
+        (Damage::Truncation, Kind::Checkpoint),
+        (Damage::OldPiece, Kind::Log),
+    ],
+];
+
+/// Kills the node, and damages its newest file of a kind. Returns the file's name.
+fn damage(stage: &mut Stage, (damage, kind): (Damage, Kind), dice: &mut Dice) -> String {
+    let data = stage.fleet.nodes[NODE].data().to_owned();
+    write_chunk(&stage.fleet, NODE);
+    let old = StoredFile::newest(&data, kind);
+    stage.record.await_progress(stage.record.now());
+    until("the file has changed", || {
+        write_chunk(&stage.fleet, NODE);
+        StoredFile::newest(&data, kind) != old
+    });
+    stage.kill("a node died and was damaged", &[NODE]);
+    let file = StoredFile::newest(&data, kind);
+    file.damage(damage, &old, dice);
+    stage.record.await_progress(stage.record.now());
+    file.name()
+}
+
+/// Reads all events from the damaged node, and then makes it a part of the only quorum.
+fn rely_on_damaged(stage: &mut Stage, dice: &mut Dice) {
+    let witness = (NODE + 1 + dice.index(NODES - 1)) % NODES;
+    for session in 0..SESSIONS {
+        let served = judge::log(&stage.record, session, NODE);
+        let right = judge::log(&stage.record, session, witness);
+        assert!(right.starts_with(&served), "the damaged node has other events of {session}");
+    }
+    stage.kill("a node died after another was damaged", &[witness]);
+    stage.record.await_progress(stage.record.now());
+    stage.fleet.spawn(witness);
+}
+
+#[test]
+fn damaged_files_of_one_node_lose_and_change_nothing() {
+    let Some(mut stage) = Stage::up("damage") else { return };
+    let mut dice = Dice::new(seed(), Salt(23));
+    let rounds = usize::try_from(size("DRILL_ROUNDS", 1)).expect("small");
+    let rows = OTHERS.into_iter().cycle().skip(dice.index(OTHERS.len())).take(rounds);
+    for what in rows.flat_map(|row| HIDDEN.into_iter().chain(row)) {
+        let name = format!("{:?} in a {:?} of {}", what.0, what.1, NAMES[NODE]);
+        stage.phase_and_ready(name.clone(), |stage| {
+            let file = damage(stage, what, &mut dice);
+            let Some(status) = stage.fleet.try_start(NODE) else {
+                println!("{name}: it starts");
+                return rely_on_damaged(stage, &mut dice);
+            };
+            let node = &stage.fleet.nodes[NODE];
+            let log = node.log();
+            let cause = log.lines().last().unwrap_or_default();
+            println!("{name}: {cause}");
+            assert_eq!(status.code(), Some(Fatal::Corruption.status().into()));
+            assert!(cause.contains(&file), "the message names {file}");
+            fs::remove_dir_all(node.data()).expect("its data can be removed");
+            stage.fleet.spawn(NODE);
+        });
+    }
+    stage.finish();
+}

@@ -1,0 +1,4 @@
+//! Faults of time: processes that stand still, and clocks that jump.
+
+mod clocks;
+mod pauses;
