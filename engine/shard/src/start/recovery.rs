@@ -227,6 +227,13 @@ fn load_checkpoint<F: Files>(
 ) -> Result<(), F::Error> {
     let bytes = whole(files, name)?;
     let head = opening.checkpoint(&bytes).map_err(|what| files.damaged(name, &what))?;
+    // A small checkpoint is one sector, and a disk can return an earlier one in its place. A start
+    // from that state would remove the later chunks.
+    if head.number != name.number() {
+        return Err(
+            files.damaged(name, &format!("it has the content of checkpoint {}", head.number))
+        );
+    }
     see(Seen::Checkpoint(head));
     let newest_chunk = head.newest_chunk;
     for number in opening.chunks().clone() {

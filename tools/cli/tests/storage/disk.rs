@@ -8,10 +8,14 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use model::ids::ShardId;
+use node::storage::layout::{ShardDir, parse_file};
 use serde_json::{Value, json};
+use shard::recovery::newest_checkpoint;
 
 use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
+use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::disk::{SmallDisk, flip};
 use crate::harness::http::{Request, Response};
@@ -285,6 +289,33 @@ fn a_log_that_has_rotted_below_its_end_is_not_served() {
     }
     server.run();
     check_marked(&server.api(), &id, 30);
+}
+
+#[test]
+fn a_checkpoint_with_the_content_of_an_earlier_one_is_not_served() {
+    let mut server = Server::start_with(&[("STARCITE_SHARDS", "1"), AT_ONCE]);
+    let id = server.api().session("stale");
+    let mut checkpoint_after = |n: u64| {
+        marked(&server.api(), &id, n, n);
+        server.api().flush();
+        server.kill();
+        let shard = ShardDir::new(server.data(), ShardId(0));
+        let files = fs::read_dir(shard.path()).expect("a shard has a directory").flatten();
+        let names: Vec<_> = files.filter_map(|it| parse_file(it.file_name().to_str()?)).collect();
+        let path = shard.file(newest_checkpoint(&names).expect("there is a checkpoint"));
+        let bytes = fs::read(&path).expect("it can be read");
+        if n == 1 {
+            server.run();
+        }
+        (path, bytes)
+    };
+    let ((_, earlier), (path, right)) = (checkpoint_after(1), checkpoint_after(2));
+    fs::write(&path, earlier).expect("it can be written");
+    assert_eq!(server.run_to_end().code(), Some(CORRUPTION));
+    assert!(server.log().contains("it has the content of checkpoint"), "{}", server.log());
+    fs::write(&path, right).expect("it can be written");
+    server.run();
+    check_marked(&server.api(), &id, 2);
 }
 
 #[test]
