@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use histories::dice::Dice;
 use model::ids::ShardId;
 use node::storage::layout::{ShardDir, parse_file, parse_segment};
+use rustix::fs::{Advice, fadvise};
 use shard::effect::FileName;
 
 use crate::fleet::SHARDS;
@@ -126,6 +127,8 @@ fn newest_segment(shard: &ShardDir) -> Option<StoredFile> {
     numbers.into_iter().rev().find_map(|number| {
         let path = shard.segment(number);
         let (mut file, mut bytes) = (File::open(&path).ok()?, Vec::new());
+        // The node writes with direct IO, so the page cache may hold older sectors.
+        fadvise(&file, 0, None, Advice::DontNeed).ok()?;
         let mut sector = [0; SECTOR_BYTES];
         while file.read_exact(&mut sector).is_ok() && sector != [0; SECTOR_BYTES] {
             bytes.extend_from_slice(&sector);
