@@ -2,7 +2,7 @@
 //!
 //! A file system cannot begin to list a folder at a name, so a page costs as much as its whole
 //! folder. The following pages therefore reuse the sorted names. They may lack an object that was
-//! created after the listing began, but for the last page, which is always read anew.
+//! created in the last minute, but for the last page, which is always read anew.
 
 use std::collections::HashMap;
 use std::fs;
@@ -18,8 +18,8 @@ use crate::bucket::Listing;
 const PAGE_NAMES: usize = 1_000;
 /// The most prefixes whose names are kept.
 const LISTINGS_MAX: usize = 8;
-/// A listing counts as abandoned if it requests no page for this long.
-const IDLE: Duration = Duration::from_secs(60);
+/// Older names are read again. A caller may begin each of its listings in the middle of a prefix.
+const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The sorted names in each folder. Those of subfolders end with `/`, so that they sort as the keys
 /// below them do.
@@ -36,7 +36,6 @@ struct OpenListing {
     reached: String,
     folders: Folders,
     read_at: Instant,
-    used_at: Instant,
 }
 
 impl Listings {
@@ -75,13 +74,12 @@ impl Listings {
         if listings.len() == LISTINGS_MAX {
             listings.remove(0);
         }
-        let (prefix, used_at) = (prefix.to_owned(), Instant::now());
-        listings.push(OpenListing { prefix, reached, folders, read_at, used_at });
+        listings.push(OpenListing { prefix: prefix.to_owned(), reached, folders, read_at });
     }
 
     fn open(&self) -> MutexGuard<'_, Vec<OpenListing>> {
         let mut listings = self.0.lock().expect("a panic would have ended the process");
-        listings.retain(|open| open.used_at.elapsed() < IDLE);
+        listings.retain(|open| open.read_at.elapsed() < AGE_MAX);
         listings
     }
 }
