@@ -6,7 +6,7 @@ use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 
-use crate::place::{Client, TestArchive, check, event, events, read, row, write};
+use crate::place::{Client, TestArchive, check, event, events, read, row, write, write_as};
 
 crate::everywhere! {
     an_earlier_life_gets_no_events_of_a_later_one
@@ -26,8 +26,7 @@ fn next_life(earlier: &SessionRow) -> (SessionRow, Vec<Bytes>) {
 }
 
 fn erase(client: &Client, row: &SessionRow) {
-    let (life, archive) = (NumberedLife::of(row, 0), client.status().id);
-    assert_eq!(client.perform(Job::Forget { life, archive }), JobOutcome::Forgotten);
+    client.erase(NumberedLife::of(row, 0));
 }
 
 fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
@@ -37,7 +36,7 @@ fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
     assert_eq!(restored.perform(read(&earlier, 1, 3)), OTHER_LIFE);
     let life = NumberedLife::of(&earlier, 0);
     let events = vec![Event { seq: Seq(1), json: written[0].clone() }];
-    let compared = restored.perform(Job::Compare { archive, life, events });
+    let compared = restored.perform(Job::Compare { archive, life, stored: None, events });
     assert_eq!(compared, JobOutcome::Conflict { seq: Seq(1) }, "they could not be read again");
     assert_eq!(restored.status().conflicts, std::slice::from_ref(&earlier.id));
     erase(&restored, &earlier);
@@ -63,10 +62,13 @@ fn a_deleted_session_is_archived_again_after_an_import(place: &TestArchive) {
         erase(&leader, &row);
         let late = leader.perform(write(&row, 1, &events(1, 3)));
         assert!(matches!(late, JobOutcome::Unavailable(_)), "{late:?}");
-        let (first, imported) = (Seq(1), Box::new(row.clone()));
-        let job = Job::Write { row: imported, number: 9, first, events: events(1, 3) };
+        let imported = NumberedLife::of(&row, 9).with_generation(7);
+        let job = write_as(imported, &row, 1, &events(1, 3));
         assert_eq!(writer.perform(job), JobOutcome::Written { archive, last: Seq(3) });
-        check(&place.browse().events(&row.id, first).unwrap(), 1, &events(1, 3));
+        check(&place.browse().events(&row.id, Seq(1)).unwrap(), 1, &events(1, 3));
+        assert_eq!(place.browse().attachment(&row.id).unwrap().unwrap().generation, 7);
+        // A repeated erasure of the deleted life leaves the import alone.
+        erase(&leader, &row);
         assert_eq!(place.browse().session(&row.id), Ok(Some(row)));
     }
 }

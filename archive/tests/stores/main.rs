@@ -8,15 +8,19 @@ extern crate starcite_archive as archive;
 mod browse;
 mod cache;
 mod connecting;
+mod deletions;
 mod events;
 mod lives;
+mod owners;
+mod packed;
 mod place;
 mod postgres;
+mod records;
 mod sessions;
 mod trouble;
 mod values;
 
-/// Creates a test of each case for each kind of archive.
+/// Creates a test of each case for each kind of archive, in the layout `v1`.
 macro_rules! everywhere {
     ($($case:ident)*) => {
         crate::everywhere!(@ local Local $($case)*);

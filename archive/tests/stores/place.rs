@@ -4,11 +4,13 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock, mpsc};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use archive::{Archiver, Browser, Job, JobOutcome, Status};
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
+use model::archived::Forget;
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
 use model::ending::NumberedLife;
@@ -19,6 +21,8 @@ use services::{Bucket, Directory, Postgres, Seaweed, Transaction};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const BUCKET_NAME: &str = "shared";
+/// The cluster of all clients, unless a test names another.
+pub(crate) const CLUSTER: u64 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -83,10 +87,23 @@ impl TestArchive {
         if ready.is_empty() {
             // The first check of a store takes a second. Several concurrent ones take no longer,
             // and compete in a new archive.
-            let start = || Archiver::start(&self.settings()).expect("the settings can be used");
-            ready.extend((0..4).map(|_| Client(start())));
+            ready.extend((0..4).map(|_| self.start(Some(CLUSTER))));
         }
         ready.pop().expect("some were started")
+    }
+
+    /// A node of a cluster that speaks protocol 5, or else one that works as 0.2.0 did.
+    pub(crate) fn start(&self, cluster: Option<u64>) -> Client {
+        let archiver = Archiver::start(&self.settings()).expect("the settings can be used");
+        if let Some(cluster) = cluster {
+            archiver.upgrade(cluster);
+        }
+        Client(archiver)
+    }
+
+    pub(crate) fn with(mut self, name: &str, value: &str) -> TestArchive {
+        self.environment.insert(name.to_owned(), value.to_owned());
+        self
     }
 
     pub(crate) fn browse(&self) -> Browser {
@@ -134,7 +151,8 @@ impl TestArchive {
             }
             Kind::S3 => Seaweed::shared().remove(BUCKET_NAME, &self.name),
             Kind::Postgres => {
-                let drop = "drop view messages; drop table events, sessions, starcite_archive";
+                let drop = "drop view messages; \
+                    drop table events, sessions, starcite_archive, starcite_deletions";
                 Postgres::shared().query(&self.name, drop);
             }
         }
@@ -175,22 +193,56 @@ impl Client {
         events
     }
 
+    /// Marks a life as deleted, and erases it.
+    pub(crate) fn erase(&self, life: NumberedLife) {
+        let what = Forget::Objects { archive: self.archive(), deleted_at: DELETED_AT };
+        assert_eq!(self.perform(Job::Forget { life, what }), JobOutcome::Forgotten);
+    }
+
+    pub(crate) fn archive(&self) -> ArchiveId {
+        until("the archive responds", || self.status().id.is_some());
+        self.status().id.expect("it has responded")
+    }
+
     pub(crate) fn status(&self) -> Status {
         self.0.status()
     }
 }
 
 pub(crate) fn write(row: &SessionRow, first: u64, events: &[Bytes]) -> Job {
-    Job::Write { row: Box::new(row.clone()), number: 0, first: Seq(first), events: events.to_vec() }
+    write_as(life(row), row, first, events)
+}
+
+pub(crate) fn write_as(life: NumberedLife, row: &SessionRow, first: u64, events: &[Bytes]) -> Job {
+    Job::Write { row: Box::new(row.clone()), life, first: Seq(first), events: events.to_vec() }
+}
+
+pub(crate) fn put(row: &SessionRow) -> Job {
+    Job::Session { row: Box::new(row.clone()), life: life(row), context: None }
+}
+
+pub(crate) fn life(row: &SessionRow) -> NumberedLife {
+    NumberedLife::of(row, 0)
+}
+
+#[track_caller]
+pub(crate) fn until(what: &str, is_so: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !is_so() {
+        assert!(start.elapsed() < TIMEOUT, "never: {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
 }
 
 pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Job {
     let (life, last) = (NumberedLife::of(row, 0), Seq(last));
-    Job::Read { archive: None, life, first: Seq(first), last, ahead: last }
+    Job::Read { archive: None, life, stored: None, first: Seq(first), last, ahead: last }
 }
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: u64 = 1_767_225_600_000_000;
+/// An hour later, after all events.
+pub(crate) const DELETED_AT: Micros = Micros(NEW_YEAR + 3_600_000_000);
 
 pub(crate) fn row(id: &str) -> SessionRow {
     let creator = Principal { tenant_id: "acme".into(), id: "me".into(), kind: "user".into() };

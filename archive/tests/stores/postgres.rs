@@ -1,23 +1,18 @@
 //! Cases of databases only: other clients use them too, and there may be a pooler in between.
 
 use std::thread;
-use std::time::{Duration, Instant};
 
-use archive::{Archiver, Job, JobOutcome};
+use archive::{Job, JobOutcome, RecordDocument};
+use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
-use crate::place::{Client, Kind, TestArchive, check, events, read, row};
-
-fn until(what: &str, check: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !check() {
-        assert!(start.elapsed() < Duration::from_secs(30), "never: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
+use crate::place::{
+    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, events, life, put, read, row, until,
+    write,
+};
 
 fn start(place: &TestArchive) -> Client {
-    Client(Archiver::start(&place.settings()).expect("the settings can be used"))
+    place.start(Some(CLUSTER))
 }
 
 /// Like `pg_dump`, which locks its tables until it ends.
@@ -72,8 +67,7 @@ fn connections_keep_their_permit_until_they_are_closed() {
             });
         }
     });
-    let session = Job::Session { row: Box::new(row.clone()), number: 0, context: None };
-    assert_eq!(client.perform(session), JobOutcome::SessionWritten);
+    assert_eq!(client.perform(put(&row)), JobOutcome::SessionWritten);
     assert!(connections() <= 3, "{}", connections());
     drop(lock);
     check(&client.read(&row, 1, 3), 1, &events(1, 3));
@@ -136,4 +130,137 @@ fn a_pooler_without_prepared_statements() {
         }
     });
     assert!(clients.iter().all(|client| client.status().error.is_none()));
+}
+
+#[test]
+fn a_changed_row_is_refused_and_one_without_a_checksum_is_read() {
+    let place = TestArchive::new(Kind::Postgres);
+    let row = row("chat");
+    place.start(None).write(&row, 1, &events(1, 3));
+    start(&place).write(&row, 1, &events(1, 6));
+    assert_eq!(
+        place.query("select min(seq), count(*) from events where checksum is not null"),
+        "4|3"
+    );
+    check(&start(&place).read(&row, 1, 6), 1, &events(1, 6));
+    for (seq, change) in [
+        (6, "event_json = replace(event_json, 'event', 'Event')"),
+        (5, "event_json = null"),
+        (4, "checksum = checksum # 1"),
+        (3, "event_json = (select event_json from events where seq = 1)"),
+    ] {
+        place.query(&format!("update events set {change} where seq = {seq}"));
+        let outcome = start(&place).perform(read(&row, 1, 6));
+        let JobOutcome::Unavailable(why) = outcome else { panic!("{change}: {outcome:?}") };
+        assert!(why.contains(&format!("event {seq} of chat is damaged")), "{why}");
+        assert!(place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why));
+    }
+}
+
+#[test]
+fn a_long_session_is_erased_in_batches() {
+    let place =
+        TestArchive::new(Kind::Postgres).with("STARCITE_ARCHIVE_DB_WRITE_BATCH_SIZE", "100");
+    let client = start(&place);
+    client.write(&row("long"), 1, &events(1, 950));
+    client.write(&row("other"), 1, &events(1, 3));
+    place.query(
+        "create table batches (size bigint);
+         create function note() returns trigger language plpgsql security definer as
+            $$ begin insert into batches select count(*) from gone; return null; end $$;
+         create trigger note after delete on events referencing old table as gone
+            execute function note()",
+    );
+    client.erase(life(&row("long")));
+    assert_eq!(place.query("select max(size), sum(size) from batches"), "100|950");
+    assert_eq!(place.query("select id, (select count(*) from events) from sessions"), "other|3");
+}
+
+#[test]
+fn an_erasure_waits_for_an_insert_that_has_begun() {
+    let place = TestArchive::new(Kind::Postgres);
+    let (writer, leader, row) = (start(&place), start(&place), row("chat"));
+    writer.write(&row, 1, &events(1, 3));
+    let waiting = || {
+        place.query(
+            "select count(*) from pg_stat_activity
+             where datname = current_database() and wait_event_type = 'Lock'",
+        )
+    };
+    thread::scope(|scope| {
+        // The writer inserts events 4 and 5, and then waits for this transaction.
+        let blocker = place.hold(
+            "insert into events (session_id, seq, type, payload, actor, inserted_at)
+             values ('chat', 6, 't', '{}', '', now())",
+        );
+        scope.spawn(|| writer.perform(write(&row, 4, &events(4, 6))));
+        until("the insert waits", || waiting() == "1");
+        scope.spawn(|| leader.erase(life(&row)));
+        until("the erasure waits too", || waiting() == "2");
+        drop(blocker);
+    });
+    assert_eq!(place.query("select count(*), (select count(*) from sessions) from events"), "0|0");
+}
+
+#[test]
+fn a_sweep_passes_all_pages_of_marks() {
+    let place = TestArchive::new(Kind::Postgres);
+    let (client, browser) = (start(&place), place.browse());
+    let last = row("chat 999");
+    client.write(&last, 1, &events(1, 3));
+    for number in 0..1_010 {
+        browser.erase(&life(&row(&format!("chat {number}"))), DELETED_AT).unwrap();
+    }
+    assert_eq!(browser.all_deletions().unwrap().len(), 1_010);
+    // A node of 0.2.0 checks no row when it inserts events.
+    place.start(None).write(&last, 1, &events(1, 3));
+    place.query("delete from sessions");
+    let sweep = |after| client.perform(Job::Sweep { now: Micros(0), after });
+    let JobOutcome::Swept(after @ Some(_)) = sweep(None) else { panic!("there are two pages") };
+    assert_eq!(place.query("select count(*) from events"), "3");
+    assert_eq!(sweep(after), JobOutcome::Swept(None));
+    assert_eq!(place.query("select count(*) from events"), "0");
+}
+
+#[test]
+fn tables_of_the_last_release_work_without_a_migration() {
+    let place = TestArchive::new(Kind::Postgres);
+    let (kept, deleted) = (row("kept"), row("deleted"));
+    let migrating = place.start(None);
+    migrating.write(&kept, 1, &events(1, 3));
+    drop(migrating);
+    until("it has disconnected", || {
+        let count = "select count(*) from pg_stat_activity where datname = current_database() \
+                     and application_name = 'starcite'";
+        place.query(count) == "0"
+    });
+    place.query(
+        "drop table starcite_deletions; alter table events drop checksum;
+         alter table sessions drop record_json, drop erasing;
+         alter table starcite_archive drop owner_json",
+    );
+    let place = place.with("MIGRATE_ON_BOOT", "false");
+    let client = start(&place);
+    let end_turn = || {
+        let record = Some(Box::new(RecordDocument::new(life(&kept), &kept, [1].into())));
+        let outcome = client.perform(Job::EndTurn { life: life(&kept), record });
+        assert_eq!(outcome, JobOutcome::SessionWritten);
+        place.browse().record(&kept.id).unwrap()
+    };
+    client.write(&kept, 1, &events(1, 6));
+    assert_eq!(end_turn(), None);
+    check(&client.read(&kept, 1, 6), 1, &events(1, 6));
+    client.write(&deleted, 1, &events(1, 3));
+    client.erase(life(&deleted));
+    assert_eq!(place.browse().sessions(None).unwrap().rows, std::slice::from_ref(&kept));
+    assert_eq!(place.query("select count(*) from events"), "6");
+
+    let advice = client.status().advice.expect("the operator gets advice");
+    let (_, statements) = advice.split_once("run: ").expect("it has the statements");
+    let owner = place.query("select tableowner from pg_tables where tablename = 'events'");
+    place.query(&format!("set role {owner}; {statements}"));
+    client.write(&kept, 7, &events(7, 7));
+    assert!(end_turn().is_some());
+    assert_eq!(place.query("select seq from events where checksum is not null"), "7");
+    until("the advice has gone", || client.status().advice.is_none());
 }

@@ -6,7 +6,7 @@ use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipP
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
 
-use crate::place::{Client, TestArchive, events, row};
+use crate::place::{Client, TestArchive, events, life, row};
 
 crate::everywhere! {
     b22_b23_a_session_follows_its_changes
@@ -15,7 +15,7 @@ crate::everywhere! {
 }
 
 fn put(client: &Client, row: &SessionRow) -> JobOutcome {
-    client.perform(Job::Session { row: Box::new(row.clone()), number: 0, context: None })
+    client.perform(crate::place::put(row))
 }
 
 fn found(place: &TestArchive) -> Vec<SessionRow> {
@@ -91,7 +91,7 @@ fn a_context_is_there_with_its_settings(place: &TestArchive) {
     let put = |row: &SessionRow, context: &ContextState| {
         let context = Some(Box::new(context.clone()));
         let outcome =
-            client.perform(Job::Session { row: Box::new(row.clone()), number: 0, context });
+            client.perform(Job::Session { row: Box::new(row.clone()), life: life(row), context });
         assert_eq!(outcome, JobOutcome::SessionWritten);
     };
     let there = || place.browse().context(&self::row("ctx").id).unwrap().unwrap().into_state();

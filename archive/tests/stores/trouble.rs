@@ -71,8 +71,12 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     assert_ne!(after, before);
     let given = (1..).map(Seq).zip(written.iter().cloned());
     let given: Vec<Event> = given.map(|(seq, json)| Event { seq, json }).collect();
-    let compare =
-        |archive| Job::Compare { archive, life: NumberedLife::of(&row, 0), events: given.clone() };
+    let compare = |archive| Job::Compare {
+        archive,
+        life: NumberedLife::of(&row, 0),
+        stored: None,
+        events: given.clone(),
+    };
     let outcome = client.perform(compare(before));
     assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}");
     for client in [&client, &other] {
@@ -81,7 +85,7 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     let (first, last) = (Seq(1), Seq(256));
     let read = |archive| {
         let (archive, life) = (Some(archive), NumberedLife::of(&row, 0));
-        Job::Read { archive, life, first, last, ahead: last }
+        Job::Read { archive, life, stored: None, first, last, ahead: last }
     };
     assert!(matches!(client.perform(read(before)), JobOutcome::Unavailable(_)));
     assert!(matches!(client.perform(read(after)), JobOutcome::Events(_)));

@@ -1,0 +1,122 @@
+//! Deletion marks: a deleted life does not return, whichever node writes it late.
+
+use archive::{Job, JobOutcome, RecordDocument};
+use model::api::SessionRow;
+use model::archived::Forget;
+use model::ids::{Micros, Seq};
+
+use crate::place::{Client, DELETED_AT, TestArchive, check, event, events, life, put, row, write};
+
+crate::everywhere! {
+    a_late_writer_undoes_its_turn
+    a_late_writer_leaves_the_next_life_alone
+    a_sweep_erases_what_a_killed_writer_left
+    events_that_forks_need_are_hidden_and_kept
+    a_mark_goes_after_thirty_days
+    an_erasure_before_protocol_5_leaves_no_mark
+}
+
+const OTHER_LIFE: JobOutcome = JobOutcome::Conflict { seq: Seq(0) };
+const DAY_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
+
+/// The writes of a session's turn, by a node that has missed its deletion.
+fn write_late(client: &Client, row: &SessionRow) {
+    let changed = SessionRow { version: 2, title: Some("late".into()), ..row.clone() };
+    client.perform(write(&changed, 1, &events(1, 300)));
+    client.perform(put(&changed));
+    let record = Some(Box::new(RecordDocument::new(life(row), &changed, [1].into())));
+    assert_eq!(client.perform(Job::EndTurn { life: life(row), record }), OTHER_LIFE);
+}
+
+/// Whether the archive has no object or row of an id. Only then can an earlier life be written.
+#[track_caller]
+fn check_vacant(place: &TestArchive, deleted: &SessionRow) {
+    let at = Micros(deleted.created_at.0 - 1);
+    let other = SessionRow { created_at: at, updated_at: at, ..deleted.clone() };
+    // A node before protocol 5 erases nothing that is in its way.
+    place.start(None).write(&other, 1, &[event(1, "{}")]);
+    assert_eq!(place.browse().bounds(&other.id), Ok(Some((Seq(1), Seq(1)))));
+    assert_eq!(place.browse().session(&other.id), Ok(Some(other)));
+}
+
+fn sweep(client: &Client, now: Micros) {
+    assert_eq!(client.perform(Job::Sweep { now, after: None }), JobOutcome::Swept(None));
+}
+
+fn a_late_writer_undoes_its_turn(place: &TestArchive) {
+    let (leader, hung) = (place.open(), place.open());
+    for (writer, row) in [(&leader, row("unknown to it")), (&hung, row("known to it"))] {
+        writer.write(&row, 1, &events(1, 3));
+        leader.erase(life(&row));
+        write_late(&hung, &row);
+        check_vacant(place, &row);
+    }
+}
+
+fn a_late_writer_leaves_the_next_life_alone(place: &TestArchive) {
+    let (leader, hung, deleted) = (place.open(), place.open(), row("chat"));
+    hung.write(&deleted, 1, &events(1, 256));
+    leader.erase(life(&deleted));
+    let at = Micros(DELETED_AT.0 + 1);
+    let later = SessionRow { created_at: at, updated_at: at, ..deleted.clone() };
+    let written = [format!(r#"{{"seq":1,"type":"t","payload":{{}},"inserted_at":"{at}"}}"#).into()];
+    leader.write(&later, 1, &written);
+    hung.perform(write(&deleted, 257, &events(257, 260)));
+    write_late(&hung, &deleted);
+    check(&leader.read(&later, 1, 1), 1, &written);
+    let browser = place.browse();
+    assert_eq!(browser.bounds(&later.id), Ok(Some((Seq(1), Seq(1)))));
+    assert_eq!(browser.record(&later.id), Ok(None));
+    assert_eq!(browser.session(&later.id), Ok(Some(later)));
+}
+
+fn a_sweep_erases_what_a_killed_writer_left(place: &TestArchive) {
+    let (leader, deleted, living) = (place.open(), row("deleted"), row("living"));
+    leader.write(&living, 1, &events(1, 3));
+    leader.erase(life(&deleted));
+    place.start(None).write(&deleted, 1, &events(1, 300));
+    let browser = place.browse();
+    assert_eq!(browser.session(&deleted.id), Ok(None), "no restore takes it meanwhile");
+    assert_eq!(browser.sessions(None).unwrap().rows, std::slice::from_ref(&living));
+    sweep(&leader, DELETED_AT);
+    check_vacant(place, &deleted);
+    check(&leader.read(&living, 1, 3), 1, &events(1, 3));
+}
+
+fn events_that_forks_need_are_hidden_and_kept(place: &TestArchive) {
+    let (leader, row) = (place.open(), row("base"));
+    let archive = leader.write(&row, 1, &events(1, 3)).0;
+    let mark = || {
+        let what = Forget::Mark { archive, deleted_at: DELETED_AT };
+        assert_eq!(leader.perform(Job::Forget { life: life(&row), what }), JobOutcome::Forgotten);
+    };
+    mark();
+    sweep(&leader, Micros(DELETED_AT.0 + 99 * DAY_MICROS));
+    assert_eq!(place.browse().session(&row.id), Ok(None));
+    check(&place.open().read(&row, 1, 3), 1, &events(1, 3));
+    leader.erase(life(&row));
+    // A former leader repeats the first step.
+    mark();
+    assert!(place.browse().deletions(&row.id).unwrap().iter().any(|mark| mark.is_erasable));
+    check_vacant(place, &row);
+}
+
+fn a_mark_goes_after_thirty_days(place: &TestArchive) {
+    let (leader, row) = (place.open(), row("chat"));
+    leader.erase(life(&row));
+    for (days, marks) in [(29, 1), (31, 0)] {
+        sweep(&leader, Micros(DELETED_AT.0 + days * DAY_MICROS));
+        assert_eq!(place.browse().all_deletions().unwrap().len(), marks, "after {days} days");
+    }
+}
+
+fn an_erasure_before_protocol_5_leaves_no_mark(place: &TestArchive) {
+    let (leader, row) = (place.start(None), row("chat"));
+    let archive = leader.write(&row, 1, &events(1, 300)).0;
+    let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
+    assert_eq!(leader.perform(Job::Forget { life: life(&row), what }), JobOutcome::Forgotten);
+    assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
+    assert_eq!(place.browse().bounds(&row.id), Ok(None));
+    place.start(None).write(&row, 1, &events(1, 3));
+    assert_eq!(place.browse().bounds(&row.id), Ok(Some((Seq(1), Seq(3)))));
+}

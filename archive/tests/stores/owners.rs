@@ -1,0 +1,33 @@
+//! Only the cluster that owns an archive changes it.
+
+use archive::{Job, JobOutcome, Ownership};
+use model::archived::Forget;
+
+use crate::place::{CLUSTER, DELETED_AT, TestArchive, check, events, life, row, until, write};
+
+crate::everywhere! {
+    another_cluster_only_reads_until_it_is_given_the_archive
+}
+
+fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive) {
+    let (owner, row) = (place.start(Some(CLUSTER)), row("chat"));
+    let archive = owner.write(&row, 1, &events(1, 3)).0;
+    let other = place.start(Some(2));
+    until("it is rejected", || other.status().ownership == Ownership::Rejected { owner: CLUSTER });
+    let what = Forget::Objects { archive, deleted_at: DELETED_AT };
+    let deleted = Job::Forget { life: life(&crate::place::row("deleted")), what };
+    for job in [write(&row, 4, &events(4, 6)), deleted] {
+        let outcome = other.perform(job);
+        assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}");
+    }
+    check(&other.read(&row, 1, 3), 1, &events(1, 3));
+    assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
+
+    place.browse().give_to(2).unwrap();
+    until("the former owner stops", || {
+        owner.status().ownership == Ownership::Rejected { owner: 2 }
+    });
+    until("the new owner begins", || other.status().ownership == Ownership::Owner);
+    assert!(matches!(owner.perform(write(&row, 4, &events(4, 6))), JobOutcome::Unavailable(_)));
+    other.write(&row, 4, &events(4, 6));
+}
