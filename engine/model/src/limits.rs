@@ -646,8 +646,7 @@ pub const EVICTION_BLOCKS_MAX: usize = 16;
 pub const EVICTION_PAUSE_MS: u64 = 10_000;
 /// Bytes of the chunks that a shard evicts at a time. A single chunk may exceed it.
 pub const EVICTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Newest events that stay on the disk of a session that is in use, if the archive can return any
-/// event.
+/// Newest events that stay on the disk of a session that is in use.
 pub const IN_USE_KEPT_EVENTS: u64 = 100;
 /// Seconds after its last event for which a session is in use.
 pub const IN_USE_SECONDS: u64 = 24 * 60 * 60;

@@ -18,8 +18,8 @@ use model::command::Decoder;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Now, Placement, ShardId};
 use model::limits::{
-    ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, LOG_KEPT_BYTES_PER_SHARD,
-    SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
+    ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
+    LOG_KEPT_BYTES_PER_SHARD, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
 };
 use raft::{NodeId, Role};
 
@@ -90,6 +90,8 @@ pub struct Options {
     pub log_kept_bytes: usize,
     /// Newest events of each session that eviction leaves on disk, however many bytes they take.
     pub kept_events: u64,
+    /// Microseconds after its last event for which a session keeps its newest events on disk.
+    pub in_use_micros: u64,
     /// Monotonic microseconds between two passes that erase deleted sessions.
     pub erase_pause_micros: u64,
     /// Monotonic microseconds for which an expired session is kept.
@@ -125,6 +127,7 @@ impl Options {
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
             kept_events: 0,
+            in_use_micros: IN_USE_SECONDS * 1_000_000,
             erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,
             expired_kept_micros: EXPIRED_KEPT_MICROS,
             has_archive: false,

@@ -26,6 +26,7 @@ fn the_worst_comes_first_and_decides() {
     };
     let sessions = |percent: u64| json!({"session_store_percent": percent});
     let notice = |causes: Value| json!({"notices": ["is ill"], "notice_causes": causes});
+    let owned = |ownership: &str| json!({"archive": {"ownership": ownership, "owner": "00ff"}});
     let cases = [
         (vec![node("ready", used(799, false, None))], 0, Verdict::Healthy, None),
         (
@@ -56,6 +57,8 @@ fn the_worst_comes_first_and_decides() {
         (vec![node("starting", divided)], 0, Verdict::Unavailable, Some("a takes no writes")),
         (vec![node("ready", disk(50))], 0, Verdict::Degraded, Some("5 % of its disk")),
         (vec![node("ready", full)], 0, Verdict::Degraded, Some("no room on its disk")),
+        (vec![node("ready", owned("claiming"))], 0, Verdict::Healthy, None),
+        (vec![node("ready", owned("rejected"))], 0, Verdict::Degraded, Some("cluster 00ff owns")),
         (vec![node("suspect", Value::Null)], 3, Verdict::Unavailable, Some("3 of 4 groups")),
     ];
     for (nodes, leaderless, verdict, first) in cases {

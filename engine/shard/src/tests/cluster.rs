@@ -21,6 +21,7 @@ use model::ids::{Micros, Now, Placement, Seq, ShardId};
 use raft::{Body, NodeId, Role};
 
 use super::world::{FakeClients, FakeDisk, SEGMENT_BYTES, append, create, id, open};
+use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::timing::Timing;
 use crate::cluster::{Cluster, tag};
@@ -108,6 +109,14 @@ impl Net {
         for other in up {
             self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
             self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
+        }
+    }
+
+    /// Has all nodes record protocol 5.
+    pub(super) fn upgrade(&mut self) {
+        for own in self.alive().collect::<Vec<NodeId>>() {
+            let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
+            self.give(own, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
         }
     }
 

@@ -1,8 +1,10 @@
 //! Files, restarts, eviction and erasure.
 
 mod aligned;
+mod archive_erasure;
 mod erasure;
 mod eviction;
+mod idle_eviction;
 mod log_end;
 mod log_reads;
 mod opening;

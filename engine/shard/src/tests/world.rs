@@ -2,21 +2,23 @@
 //! crash keeps only what was durable.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use model::api::{Appended, Event, Reply, TailMessage, TailOpen};
 use model::ask::Ask;
 use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
+use model::ending::NumberedLife;
 use model::error::Code;
 use model::ids::{Micros, Now, Placement, Seq, SessionId, ShardId};
 use raft::NodeId;
 
 use crate::base::aligned::AlignedBuffer;
 use crate::cluster::Cluster;
+use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, FileName,
-    FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard, perform,
+    Forget, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard, perform,
 };
 use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
@@ -51,6 +53,10 @@ pub(super) struct FakeDisk {
     /// The archive that is configured, if it can be reached.
     pub(super) archive: Option<FakeArchive>,
     pub(super) archive_is_away: bool,
+    /// What the archiver was asked to forget.
+    pub(super) forgets: Vec<(NumberedLife, Forget)>,
+    /// Sessions that the archive still has in packs.
+    pub(super) in_packs: BTreeSet<SessionId>,
 }
 
 /// Events as an archive has them.
@@ -219,7 +225,10 @@ impl Disk for FakeDisk {
             DiskOp::ArchiveForget(ask) => {
                 let is_request = |it: &&Completion| matches!(it, Completion::ArchiveForgot { .. });
                 let waiting = self.done.iter().filter(is_request).count();
-                let is_done = waiting < ARCHIVER_QUEUE && !self.archive_is_away;
+                let waits = matches!(ask.what, Forget::All { .. })
+                    && self.in_packs.contains(ask.life.session());
+                let is_done = waiting < ARCHIVER_QUEUE && !self.archive_is_away && !waits;
+                self.forgets.push((ask.life, ask.what));
                 Completion::ArchiveForgot { number: ask.number, is_done }
             }
             DiskOp::FileRemove { file } => {
@@ -313,6 +322,19 @@ impl World {
         disk.crash();
         let shard = open(options.clone(), &mut disk).expect("a crash leaves an explicable disk");
         World::with(shard, disk, options)
+    }
+
+    /// Has the cluster record a protocol. A single node begins with the newest.
+    pub(super) fn speak(&mut self, protocol: u16) {
+        let targets = OperatorTargets { protocol, ..OperatorTargets::of(&self.options.cluster) };
+        self.shard.step(Input::Targets(targets), self.now);
+    }
+
+    /// A restart from a checkpoint that has all sessions.
+    pub(super) fn restart_from_checkpoint(mut self) -> World {
+        self.shard.flush_now();
+        self.run();
+        self.restart()
     }
 
     /// Turns until nothing is left to do.

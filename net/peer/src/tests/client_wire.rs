@@ -2,8 +2,10 @@ use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
     Appended, BlocksPage, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Place,
-    Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, Visibility, Watch,
+    Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, UnarchivedPage,
+    UnarchivedRow, Visibility, Watch,
 };
+use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{Ask, Query, What};
 use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
 use model::command::{
@@ -16,7 +18,7 @@ use model::expiry::Expiry;
 use model::fence::{Creators, Fence};
 use model::fork::{Fork, ForkOrigin};
 use model::history::OptionalFields;
-use model::ids::{GroupId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{
     BLOCKS_PER_REPLY, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
     PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
@@ -188,7 +190,12 @@ fn fork(metadata: &str) -> Ask {
 
 /// The samples that fuzz tests damage.
 pub(super) fn fuzz_samples() -> Vec<ClientMessage> {
-    samples().into_iter().chain([asked(1, fork("{}"))]).chain(block_samples()).collect()
+    samples()
+        .into_iter()
+        .chain([asked(1, fork("{}"))])
+        .chain(block_samples())
+        .chain(archive_samples())
+        .collect()
 }
 
 fn blocks_at(place: Place, limit: u32) -> ClientMessage {
@@ -204,6 +211,30 @@ fn block_samples() -> Vec<ClientMessage> {
         blocks_at(Place::Newest, BLOCKS_PER_REPLY),
         reply(vec![plain_block(), packed_block()]),
         reply(Vec::new()),
+    ]
+}
+
+/// The requests of an archiver and the reply with a record, which were added with protocol 5.
+fn archive_samples() -> Vec<ClientMessage> {
+    let (archive, point) = (ArchiveId(7), Point { seq: Seq(2), digest: 9 });
+    let mark = PackedMark { session: session("ses_1"), life: 3, point, is_stored: true };
+    let row = UnarchivedRow {
+        row: row("ses_1"),
+        life: 3,
+        kind: None,
+        archived_seq: Seq(2),
+        elsewhere: Seq(0),
+        row_changed: false,
+        context: None,
+        generation: 4,
+        record: Some([1, 2, 3].into()),
+        progress: Some(PackedProgress { packed: point, stored: Point::default() }),
+    };
+    let page = UnarchivedPage { rows: vec![row], sessions: 1, events: 0 };
+    vec![
+        asked(1, mark_packed(archive, vec![mark]).into()),
+        asked(2, Query::Record(archive, session("ses_1")).into()),
+        replied(2, Reply::Unarchived(Box::new(page))),
     ]
 }
 
@@ -490,6 +521,17 @@ fn blocks_and_packed_appends_keep_their_layout() {
     let archive = encoded_as(PROTOCOL_5, &messages);
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["f98d8a8dd21076af"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+}
+
+#[test]
+fn marks_and_records_keep_their_layout() {
+    let archive = encoded_as(PROTOCOL_5, &archive_samples());
+    assert_eq!(decoded(&archive), Ok(archive_samples()));
+    expect![""].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    let no_marks = asked(1, mark_packed(ArchiveId(7), Vec::new()).into());
+    for empty in [no_marks, replied(2, Reply::Unarchived(Box::default()))] {
+        assert!(decoded(&encoded_as(PROTOCOL_5, &[empty])).is_err());
+    }
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Reports a data directory that stays above its bound, and what fills it.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::{Duration, Instant};
 
 use archive::Archiver;
@@ -28,7 +31,7 @@ pub(crate) struct DiskWatch {
 
 /// What eviction can do.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Eviction {
+enum Eviction {
     NoArchive,
     ArchiveUnavailable,
     /// The sums over all shards.
@@ -73,7 +76,7 @@ impl DiskWatch {
 
 /// Why the directory does not get below its bound; the text follows the node's name. `None` if it is
 /// below, if eviction makes progress, or if no event is left to evict.
-pub(crate) fn notice(measured: Measured, eviction: Eviction) -> Option<String> {
+fn notice(measured: Measured, eviction: Eviction) -> Option<String> {
     let Measured { over, bytes, .. } = measured;
     let why = match eviction {
         _ if over == 0 => return None,

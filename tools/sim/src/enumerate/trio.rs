@@ -144,6 +144,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
         kept_events: 0,
+        in_use_micros: 0,
         lost_archives: Vec::new(),
         erase_pause_micros: u64::MAX,
         expired_kept_micros: u64::MAX,

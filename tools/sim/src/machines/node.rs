@@ -171,6 +171,8 @@ impl Frame {
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
             kept_events: 0,
+            // Short enough that whole sessions leave within a run.
+            in_use_micros: 1_000_000,
             lost_archives: Vec::new(),
             erase_pause_micros: ERASE_PAUSE,
             expired_kept_micros: EXPIRED_KEPT,

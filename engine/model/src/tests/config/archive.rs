@@ -4,8 +4,9 @@ use std::path::Path;
 
 use super::{environment, reads, refuses, refuses_with, warnings};
 use crate::config::{
-    Adapter, ArchiveSettings, FixedKeys, PostgresSettings, S3Credentials, S3Settings,
+    Adapter, ArchiveLayout, ArchiveSettings, FixedKeys, PostgresSettings, S3Credentials, S3Settings,
 };
+use crate::ids::ArchiveId;
 
 const SECRET: &str = "hunter2";
 
@@ -174,4 +175,24 @@ fn settings_of_another_archive_are_named() {
     assert!(warnings(&[("AWS_REGION", "eu-west-1")]).is_empty(), "other programs read it too");
     assert_eq!(reads(&[DATABASE]).archive.adapter, Adapter::None);
     assert!(!Path::new("a").exists(), "reading settings makes nothing");
+}
+
+#[test]
+fn only_buckets_and_directories_have_a_layout() {
+    let packed = [("STARCITE_ARCHIVE_LAYOUT", "packed")];
+    assert_eq!(reads(&BUCKET).archive.layout, ArchiveLayout::V1);
+    assert_eq!(reads(&[&BUCKET[..], &packed].concat()).archive.layout, ArchiveLayout::Packed);
+    let database = [("STARCITE_ARCHIVER_ENABLED", "true"), DATABASE, packed[0]];
+    assert_eq!(reads(&database).archive.layout, ArchiveLayout::V1);
+    let warning = "STARCITE_ARCHIVE_LAYOUT has no effect: the archive is postgres.";
+    assert_eq!(warnings(&database), [warning]);
+    refuses_with(&[("STARCITE_ARCHIVE_LAYOUT", "v2")], &["STARCITE_ARCHIVE_LAYOUT", "packed"]);
+}
+
+#[test]
+fn lost_archives_are_named_by_their_ids() {
+    let name = "STARCITE_LOST_ARCHIVES";
+    let lost = reads(&[(name, "00000000000000ff, 000000000000000A")]).archive.lost;
+    assert_eq!(lost, [ArchiveId(255), ArchiveId(10)]);
+    refuses_with(&[(name, "00000000000000ff,ff")], &[name, "16 hexadecimal digits"]);
 }

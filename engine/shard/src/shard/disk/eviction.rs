@@ -363,9 +363,9 @@ impl Shard {
         }
         let order = self.eviction.order.take();
         let backs_off = now.monotonic < self.eviction.backoff_until;
-        let kept = self.options.kept_events;
+        let (kept, in_use_micros) = (self.options.kept_events, self.options.in_use_micros);
         let rule = match order.filter(|_| !backs_off) {
-            Some(order) => Some(Rule { order, kept, now: now.wall, idle_min: 0 }),
+            Some(order) => Some(Rule { order, kept, now: now.wall, in_use_micros, idle_min: 0 }),
             None if self.may_repack(now) => None,
             None => return Stage::Idle,
         };

@@ -82,6 +82,11 @@ impl Shard {
         self.turn.more_work |= self.flush.work(&mut self.machine, &mut self.turn.ops);
     }
 
+    #[cfg(test)]
+    pub(crate) fn flush_now(&mut self) {
+        self.eviction.needs_flush = true;
+    }
+
     fn wants_flush(&self, now: Now) -> bool {
         let (hot, half) = (self.machine.hot_bytes, self.options.hot_bytes_max / 2);
         // Only events in chunks can be evicted, and packed events take long to fill the memory.

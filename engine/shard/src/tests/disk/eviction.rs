@@ -30,7 +30,7 @@ fn filled(count: u64) -> World {
     world
 }
 
-fn all(world: &mut World, name: &str) -> Vec<Event> {
+pub(super) fn all(world: &mut World, name: &str) -> Vec<Event> {
     let tail = world.tail(name, 0);
     world.drain(tail)
 }
@@ -65,7 +65,7 @@ fn chunk_bytes(disk: &FakeDisk) -> usize {
 }
 
 /// The last event that only the archive has.
-fn evicted(shard: &Shard, name: &str) -> u64 {
+pub(super) fn evicted(shard: &Shard, name: &str) -> u64 {
     let session = shard.machine.sessions.get(shard.machine.sessions.find(name).unwrap());
     let last = session.extents.iter().rposition(|extent| extent.archive().is_some());
     last.map_or(0, |place| session.end_of(place).0 - 1)
@@ -144,7 +144,7 @@ fn a_crash_at_any_step_of_an_eviction_loses_nothing() {
         assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short, "{steps}");
         // What the crash left is no burden: another eviction comes to the same end.
         evict(&mut world);
-        assert_eq!(evicted(&world.shard, "s"), 512, "after {steps} steps");
+        assert_eq!(evicted(&world.shard, "s"), 500, "after {steps} steps");
         assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short, "{steps}");
         if is_done {
             break;

@@ -12,7 +12,6 @@ use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE_MS};
 use model::packed::{Block, Decompressor};
 
 use crate::base::codec::{Take, put_frame};
-use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::files::chunk::{Format, read_header};
 use crate::tests::state::ending::delete;
@@ -21,15 +20,10 @@ use crate::tests::world::{World, append, id};
 const SESSIONS: [&str; 2] = ["a", "b"];
 const EVENTS: u64 = 150;
 
-fn speak(world: &mut World, protocol: u16) {
-    let targets = OperatorTargets { protocol, ..OperatorTargets::of(&world.options.cluster) };
-    world.shard.step(Input::Targets(targets), world.now);
-}
-
 /// A shard with several chunks, written while the cluster spoke a protocol.
 fn filled(protocol: u16) -> World {
     let mut world = World::new(1, 24 * 1024);
-    speak(&mut world, protocol);
+    world.speak(protocol);
     SESSIONS.iter().for_each(|name| drop(world.create(name)));
     for number in 0..EVENTS {
         for name in SESSIONS {
@@ -72,7 +66,7 @@ fn has_text(world: &World, name: &str) -> bool {
 
 /// Starts a repacking, and takes some of its steps. Returns whether it is over by then.
 fn repack_some(world: &mut World, steps: usize) -> bool {
-    speak(world, PROTOCOL_5);
+    world.speak(PROTOCOL_5);
     for _ in 0..steps {
         world.now.monotonic += 10_000;
         world.run_some(1);
@@ -89,7 +83,7 @@ fn chunks_stay_plain_until_protocol_5_and_are_repacked_then() {
     let plain = formats(&world);
     assert!(plain.iter().all(|format| *format == Format::Plain));
     assert_eq!(world.shard.gauges().chunks_to_repack, plain.len() as u64);
-    speak(&mut world, PROTOCOL_5);
+    world.speak(PROTOCOL_5);
     wait_for_repacking(&mut world);
     assert!(is_repacked(&world));
     assert_eq!(world.shard.facts().chunks_repacked, plain.len() as u64);
@@ -140,7 +134,7 @@ fn repacking_waits_for_room() {
     let mut world = filled(PROTOCOL_4);
     let (all, plain) = (events(&mut world, "a"), formats(&world));
     world.disk.full_for_files = true;
-    speak(&mut world, PROTOCOL_5);
+    world.speak(PROTOCOL_5);
     wait_for_repacking(&mut world);
     assert!(formats(&world) == plain && events(&mut world, "a") == all);
     world.disk.full_for_files = false;
@@ -153,7 +147,7 @@ fn repacking_leaves_the_last_free_space_to_the_log() {
     let mut world = filled(PROTOCOL_4);
     let plain = formats(&world);
     world.shard.step(Input::FreeSpace(world.options.segment_bytes), world.now);
-    speak(&mut world, PROTOCOL_5);
+    world.speak(PROTOCOL_5);
     wait_for_repacking(&mut world);
     assert_eq!(formats(&world), plain);
     world.shard.step(Input::FreeSpace(u64::MAX), world.now);

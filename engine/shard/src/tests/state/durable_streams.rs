@@ -16,7 +16,7 @@ fn world() -> World {
     world
 }
 
-fn turn(epoch: u64, number: u64) -> Option<Turn> {
+pub(super) fn turn(epoch: u64, number: u64) -> Option<Turn> {
     Some(Turn { id: "p".into(), epoch, number })
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn messages(producer: Option<Turn>, count: usize) -> StreamAppend {
     }
 }
 
-fn send(world: &mut World, append: StreamAppend, closes: bool) -> StreamReply {
+pub(super) fn send(world: &mut World, append: StreamAppend, closes: bool) -> StreamReply {
     let events = Appends::Stream(append);
     let with = AppendWith { events, run: None, closes, epoch: 0 };
     match world.answer(Command::AppendWith(Box::new(with))) {

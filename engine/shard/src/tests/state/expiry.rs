@@ -22,7 +22,7 @@ fn create(expiry: Expiry) -> Command {
     Command::CreateExpiring(Box::new(CreateExpiring { create, expiry }))
 }
 
-fn patch(expiry: Option<Expiry>) -> Command {
+pub(super) fn patch(expiry: Option<Expiry>) -> Command {
     let (title, metadata) = (TitleChange::Keep, None);
     let patch = Patch { session: id("s"), title, metadata, expected_version: None, at: 0 };
     Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry }))

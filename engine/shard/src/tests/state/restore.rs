@@ -9,7 +9,7 @@ use model::ids::Micros;
 use crate::tests::world::{World, append, id};
 
 /// A part of the session `s` with these events.
-fn part(created_at: u64, seqs: std::ops::Range<u64>, is_last: bool) -> Command {
+pub(crate) fn part(created_at: u64, seqs: std::ops::Range<u64>, is_last: bool) -> Command {
     let creator = Principal::service();
     let tenant_id = creator.tenant_id.clone();
     let made = ImportedSession {

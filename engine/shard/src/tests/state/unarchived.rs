@@ -136,7 +136,8 @@ fn a_page_of_large_rows_ends_early() {
     let mut world = World::new(1, 1 << 30);
     look(&mut world, 0);
     for name in ["a", "b", "c", "d"] {
-        let metadata = format!(r#"{{"a":"{}"}}"#, "x".repeat(3_000_000)).into();
+        // The row and the record both have it.
+        let metadata = format!(r#"{{"a":"{}"}}"#, "x".repeat(1_500_000)).into();
         let creator = Principal::service();
         let create = Create { session: id(name), title: None, metadata, creator, at: 0 };
         let mut bytes = AlignedVec::new();

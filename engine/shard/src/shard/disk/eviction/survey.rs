@@ -1,15 +1,16 @@
 //! Chooses the events that leave the disk, and the chunks that are rewritten for that.
 //!
 //! If the archive can return any event, the sessions that have been idle for longest leave first,
-//! and completely. Otherwise the oldest chunks are emptied of complete objects. Chunks of which a
-//! large part can leave come first, since the rest must be rewritten.
+//! and completely. Otherwise the oldest chunks are emptied of complete objects, and every session
+//! counts as in use. A session in use keeps its newest events. Chunks of which a large part can
+//! leave come first, since the rest must be rewritten.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_reserved;
-use model::limits::{IN_USE_KEPT_EVENTS, IN_USE_SECONDS};
+use model::limits::IN_USE_KEPT_EVENTS;
 
 use crate::effect::{ChunkBytes, EvictionOrder};
 use crate::state::machine::Machine;
@@ -29,6 +30,8 @@ pub(super) struct Rule {
     /// Newest events of each session that always stay.
     pub(super) kept: u64,
     pub(super) now: Micros,
+    /// For how long a session is in use after its last event.
+    pub(super) in_use_micros: u64,
     /// Sessions of a lower [class](idle_class) stay.
     pub(super) idle_min: u32,
 }
@@ -94,19 +97,21 @@ impl Evictable {
         rule: Option<Rule>,
         is_trusted: bool,
     ) -> Evictable {
-        let Some(Rule { order, kept, now, idle_min }) = rule else { return Evictable::default() };
+        let Some(Rule { order, kept, now, in_use_micros, idle_min }) = rule else {
+            return Evictable::default();
+        };
         let session = machine.sessions.get(slot);
         let before = |session: &Session, kept| Seq(session.last_seq.0.saturating_sub(kept));
         let mut last = session.evictable(order.archive, order.has_tails).min(before(session, kept));
-        let mut idle_micros = if order.has_tails { u64::MAX } else { 0 };
+        let mut idle_micros = u64::MAX;
         // The newest events of a fork may be those of its base.
-        let mut readers = Vec::from_iter(order.has_tails.then_some((session.last_seq, slot)));
+        let mut readers = vec![(session.last_seq, slot)];
         while let Some((shared, slot)) = readers.pop() {
             let reader = machine.sessions.get(slot);
-            let micros = now.0.saturating_sub(reader.last_at.0);
+            let micros = if order.has_tails { now.0.saturating_sub(reader.last_at.0) } else { 0 };
             idle_micros = idle_micros.min(micros);
             let older = before(reader, IN_USE_KEPT_EVENTS);
-            if micros < IN_USE_SECONDS * 1_000_000 && older < shared {
+            if micros < in_use_micros && older < shared {
                 last = last.min(older);
             }
             let forks = machine.forks_of(slot).into_iter().flatten();
