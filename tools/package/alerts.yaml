@@ -79,6 +79,13 @@ groups:
           severity: warning
         annotations:
           summary: "The disk is 80 % full; free space or enlarge the disk."
+      - alert: StarciteDiskOverBound
+        expr: "starcite_problem{cause='disk_over_bound'} > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The data directory stays above its bound; `starcite status` shows what fills it."
       - alert: StarciteSessionStoreFull
         expr: "starcite_problem{cause='session_store_full'} > 0"
         for: 1m
@@ -114,6 +121,13 @@ groups:
           severity: warning
         annotations:
           summary: "The archive holds other events of some sessions; `starcite status` names them."
+      - alert: StarciteArchiveNotOwned
+        expr: "starcite_problem{cause='archive_not_owned'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Another cluster owns the archive, so this node archives nothing; stop one of them."
       - alert: StarciteArchivesDiffer
         expr: "starcite_problem{cause='archives_differ'} > 0"
         for: 15m
@@ -149,13 +163,6 @@ groups:
           severity: critical
         annotations:
           summary: "Prometheus cannot scrape the node; check whether its process runs."
-      - alert: StarciteDiskOverBound
-        expr: "starcite_disk_excess_bytes > 0"
-        for: 30m
-        labels:
-          severity: warning
-        annotations:
-          summary: "The data directory stays above its bound; eviction to the archive frees too little."
       - alert: StarciteArchiveRenewalFails
         expr: "starcite_archive_renewal_failing > 0"
         for: 5m

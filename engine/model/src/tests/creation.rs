@@ -93,9 +93,9 @@ fn an_unknown_tag_is_refused() {
     // The list follows the format's number and the texts.
     let tag = 2 + "stitle{}tuuser".len();
     assert_eq!(bytes[tag], 0, "the tag of `closed`");
-    bytes[tag] = 5;
+    bytes[tag] = 6;
     let error = decode(&bytes).err().unwrap();
-    assert_eq!(error, "invalid discriminant '5' for enum 'ArchivedField'");
+    assert_eq!(error, "invalid discriminant '6' for enum 'ArchivedField'");
 }
 
 #[test]

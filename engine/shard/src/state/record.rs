@@ -202,8 +202,8 @@ impl Session {
         copy
     }
 
-    /// An expired session for an archive that has its events up to `last_seq`. The copy has the time
-    /// of the expiry, and nothing that refers to events.
+    /// An expired session for an archive that has its events up to `last_seq`. The copy has the
+    /// time of the expiry, and nothing that refers to events.
     pub(crate) fn expired_at(&self, last_seq: Seq) -> Session {
         let mut copy = Session::new(self.group, self.created_at);
         copy.copy_row(self);

@@ -527,7 +527,7 @@ fn blocks_and_packed_appends_keep_their_layout() {
 fn marks_and_records_keep_their_layout() {
     let archive = encoded_as(PROTOCOL_5, &archive_samples());
     assert_eq!(decoded(&archive), Ok(archive_samples()));
-    expect![""].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["eed8bec7c47f120d"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let no_marks = asked(1, mark_packed(ArchiveId(7), Vec::new()).into());
     for empty in [no_marks, replied(2, Reply::Unarchived(Box::default()))] {
         assert!(decoded(&encoded_as(PROTOCOL_5, &[empty])).is_err());

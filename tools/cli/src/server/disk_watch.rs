@@ -74,8 +74,8 @@ impl DiskWatch {
     }
 }
 
-/// Why the directory does not get below its bound; the text follows the node's name. `None` if it is
-/// below, if eviction makes progress, or if no event is left to evict.
+/// Why the directory does not get below its bound; the text follows the node's name. `None` if it
+/// is below, if eviction makes progress, or if no event is left to evict.
 fn notice(measured: Measured, eviction: Eviction) -> Option<String> {
     let Measured { over, bytes, .. } = measured;
     let why = match eviction {

@@ -95,8 +95,8 @@ impl Shard {
         cursors
     }
 
-    /// The time for the mark of a deletion, if it may have one. Before protocol 5 an import kept the
-    /// generation of the deleted session, and the mark would apply to the imported one.
+    /// The time for the mark of a deletion, if it may have one. Before protocol 5 an import kept
+    /// the generation of the deleted session, and the mark would apply to the imported one.
     fn mark_time(&self, key: &Key, record: &Record) -> Option<Micros> {
         let sessions = &self.machine.sessions;
         let next = sessions.find(key.1.as_str()).map(|slot| sessions.get(slot));

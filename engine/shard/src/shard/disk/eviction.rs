@@ -70,7 +70,7 @@ pub(crate) struct Eviction {
     emptied: Vec<u64>,
     /// When the next survey may begin, after one that found nothing to evict.
     backoff_until: u64,
-    /// Whether a flush must bring events to a chunk, or free the log, since no chunk can be emptied.
+    /// Whether a flush must bring events to a chunk or free the log: no chunk can be emptied.
     pub(crate) needs_flush: bool,
     /// When the next such flush may begin.
     flush_at: u64,

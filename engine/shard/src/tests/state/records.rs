@@ -1,5 +1,6 @@
 //! The records of sessions, and the command that restores a session from one.
 
+use expect_test::expect;
 use model::api::{Event, Reply, SessionRow, Unarchived, UnarchivedRow};
 use model::archived::{Attach, PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{ContextQuery, Query};
@@ -268,6 +269,14 @@ fn a_command_that_disagrees_with_its_record_is_refused() {
     assert_eq!(earlier.attach(&lost.row, copy), Err(Code::ClusterUpgrading));
     earlier.create("s");
     assert_eq!(earlier.backlog(ARCHIVE)[0].record, None);
+}
+
+/// Archives keep records for longer than any release runs.
+#[test]
+fn the_layout_of_a_record_does_not_change() {
+    let record = lost_session().0.record.unwrap();
+    let shown = format!("{} bytes, {:08x}", record.len(), crc32fast::hash(&record));
+    expect!["269 bytes, 8a33196e"].assert_eq(&shown);
 }
 
 #[test]
