@@ -15,6 +15,7 @@ mod writing;
 
 use std::cell::{Cell, RefCell};
 
+use futures_util::future::{join, join3};
 use model::api::SessionRow;
 use model::archived::Point;
 use model::ending::NumberedLife;
@@ -90,6 +91,15 @@ impl<B: Bucket> Objects<B> {
         first: Seq,
     ) -> Result<Vec<Line>, Trouble> {
         Folder::of_life(self.bucket(), life).await?.read(self.bucket(), stored, first).await
+    }
+
+    async fn erase_in_all_layouts(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        self.forget(life);
+        let bucket = &self.bucket;
+        let (packed, of_tenant) = (folder::erase(bucket, life), tenant_layout::erase(bucket, life));
+        // All requests end before the caller learns of a failure, and retries.
+        let (packed, of_tenant, own) = join3(packed, of_tenant, erasure::erase(bucket, life)).await;
+        packed.and(of_tenant).and(own)
     }
 
     fn forget(&self, life: &NumberedLife) {
@@ -221,16 +231,20 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
-        self.forget(life);
-        folder::erase(&self.bucket, life).await?;
-        tenant_layout::erase(&self.bucket, life).await?;
-        erasure::erase(&self.bucket, life).await
+        if self.known_layout() != Some(Layout::Packed) {
+            return self.erase_in_all_layouts(life).await;
+        }
+        // A node may have written `v1` in the seconds after the switch.
+        let first = keys::session(life.session());
+        let (in_v1, erased) =
+            join(self.bucket.get(&first), folder::erase(&self.bucket, life)).await;
+        if erased.and(in_v1)?.is_some() { self.erase_in_all_layouts(life).await } else { Ok(()) }
     }
 
     async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
         for (mark, has_objects) in marks::to_sweep(&self.bucket, &page.keys).await? {
-            match if has_objects { self.erase(&mark.life).await } else { Ok(()) } {
+            match if has_objects { self.erase_in_all_layouts(&mark.life).await } else { Ok(()) } {
                 Ok(()) => marks::drop_if_outdated(&self.bucket, &mark, now).await?,
                 // A damaged object of one id must not stop the sweep. The mark stays.
                 Err(Trouble::Broken(_)) => {}

@@ -1,5 +1,6 @@
 //! Removes the objects of one life from the layout `v1`, whose names do not tell lives apart.
 
+use futures_util::future::{try_join, try_join4};
 use model::ending::NumberedLife;
 use model::ids::Seq;
 
@@ -14,14 +15,22 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(
     // A life writes its session's object first. So the objects that are found before that one is
     // read belong to no later life, even if one begins meanwhile.
     let (session, folder) = (life.session(), keys::folder(life.session()));
-    let starts = listing::starts(bucket, &folder).await?;
+    let (record, context) = (keys::record(session), keys::context(session));
+    let (starts, checksums, has_record, has_context) = try_join4(
+        listing::starts(bucket, &folder),
+        list_all(bucket, &keys::checksums(session)),
+        bucket.get(&record),
+        bucket.get(&context),
+    )
+    .await?;
     let mut found: Vec<String> = starts.iter().map(|start| keys::object(&folder, *start)).collect();
-    found.extend(list_all(bucket, &keys::checksums(session)).await?);
-    for key in [keys::record(session), keys::context(session)] {
-        found.extend(bucket.get(&key).await?.map(|_| key));
-    }
-    let state = sessions::document(bucket, &keys::state(session)).await?;
-    let first = sessions::document(bucket, &keys::session(session)).await?;
+    found.extend(checksums);
+    found.extend(has_record.map(|_| record).into_iter().chain(has_context.map(|_| context)));
+    let (state, first) = try_join(
+        sessions::document(bucket, &keys::state(session)),
+        sessions::document(bucket, &keys::session(session)),
+    )
+    .await?;
     if let Some(holder) = first.as_ref().or(state.as_ref()).filter(|it| !it.is_of(life)) {
         return erase_beside(bucket, life, holder, state.as_ref()).await;
     }

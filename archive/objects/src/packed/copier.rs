@@ -131,12 +131,12 @@ impl Copier {
         let (life, last) = (session.numbered_life(), session.row.last_seq);
         let base = progress(&session).packed;
         let has_news = session.row_changed || base.seq < last;
-        if !has_news || self.waiting.borrow().is_hurried(&life) {
+        if !has_news || self.waiting.borrow().is_large(&life) {
             return None;
         }
         let lines = read(ends, &session, base.seq).await?;
         if lines.last().is_some_and(|line| line.seq < last) {
-            self.waiting.borrow_mut().hurry(life, ends.now().0);
+            self.waiting.borrow_mut().hurry(life, ends.now().0, true);
             return None;
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
@@ -192,7 +192,7 @@ impl Copier {
             Storing::Cut(mark) => {
                 marks.borrow_mut().push(mark);
                 is_cut.set(true);
-                self.waiting.borrow_mut().hurry(life.clone(), due.now);
+                self.waiting.borrow_mut().hurry(life.clone(), due.now, true);
                 retry(life, news, Duration::ZERO);
             }
             Storing::Failed => retry(life, news, self.pace.idle / 4),
@@ -272,7 +272,10 @@ impl Copier {
         self.adopt_at.set(ends.now().0 + self.pace.age / 2);
         let Some(PackedOutcome::Adopted(adopted)) = outcome else { return false };
         // The cluster has no mark of the objects that the adoption wrote.
-        adopted.lives.into_iter().for_each(|life| self.waiting.borrow_mut().hurry(life, now));
+        adopted
+            .lives
+            .into_iter()
+            .for_each(|life| self.waiting.borrow_mut().hurry(life, now, false));
         if adopted.has_more {
             self.adopt_at.set(now);
         }

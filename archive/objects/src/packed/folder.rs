@@ -124,7 +124,7 @@ impl Folder {
             return Ok(Vec::new());
         };
         let chain = self.chain(name.end.digest);
-        // Events that the cluster has compared were stored before any that continue its history.
+        // An object that reaches the mark and is not in the mark's chain may be another history.
         if stored.is_some_and(|stored| stored.seq <= name.end.seq) {
             return Ok(Vec::new());
         }

@@ -26,6 +26,8 @@ pub(super) struct News {
     /// The first and the last pack with a part of them.
     packs: Option<(u64, u64)>,
     is_urgent: bool,
+    /// Whether they are too many for a pack.
+    is_large: bool,
     /// After a failure, the time of the next attempt.
     retry_at: Duration,
 }
@@ -41,7 +43,15 @@ pub(super) struct Due {
 impl News {
     fn at(now: Duration) -> News {
         let retry_at = Duration::ZERO;
-        News { oldest: now, newest: now, bytes: 0, packs: None, is_urgent: false, retry_at }
+        News {
+            oldest: now,
+            newest: now,
+            bytes: 0,
+            packs: None,
+            is_urgent: false,
+            is_large: false,
+            retry_at,
+        }
     }
 
     /// Whether a pack waits for it. Otherwise its object may have been written meanwhile.
@@ -61,6 +71,7 @@ impl News {
         let ranges = self.packs.into_iter().chain(other.packs);
         self.packs = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
         self.is_urgent |= other.is_urgent;
+        self.is_large |= other.is_large;
         self.retry_at = self.retry_at.max(other.retry_at);
     }
 }
@@ -86,13 +97,13 @@ impl Waiting {
         }
     }
 
-    /// Makes a session due at once.
-    pub(super) fn hurry(&mut self, life: NumberedLife, now: Duration) {
-        self.add(life, News { is_urgent: true, ..News::at(now) });
+    /// Makes a session due at once. One that `is_large` stays out of packs until its turn.
+    pub(super) fn hurry(&mut self, life: NumberedLife, now: Duration, is_large: bool) {
+        self.add(life, News { is_urgent: true, is_large, ..News::at(now) });
     }
 
-    pub(super) fn is_hurried(&self, life: &NumberedLife) -> bool {
-        self.sessions.get(life).is_some_and(|news| news.is_urgent)
+    pub(super) fn is_large(&self, life: &NumberedLife) -> bool {
+        self.sessions.get(life).is_some_and(|news| news.is_large)
     }
 
     /// Returns false if the list is full.
@@ -128,7 +139,7 @@ impl Waiting {
     pub(super) fn retry(&mut self, life: NumberedLife, news: News, at: Duration) {
         let Some((first, last)) = news.packs else { return };
         if self.packs.range(first..=last).next().is_some()
-            && !self.add(life, News { retry_at: at, ..news })
+            && !self.add(life, News { retry_at: at, is_large: false, ..news })
         {
             self.packs.retain(|number, _| !(first..=last).contains(number));
         }
