@@ -56,7 +56,8 @@ pub(crate) struct Worker {
     packs: Mutex<PackWatch>,
     /// Held while a pack is written, which is the turn of all its sessions.
     packing: RwLock<()>,
-    turns: Vec<Mutex<()>>,
+    /// Deletions share a turn, since an id may have many deleted lives.
+    turns: Vec<RwLock<()>>,
     /// Objects share these in the same way: concurrent readers of an object cause one request.
     reading: Vec<Mutex<()>>,
     writes: Semaphore,
@@ -85,7 +86,7 @@ impl Worker {
             owner: Mutex::default(),
             packs: Mutex::default(),
             packing: RwLock::default(),
-            turns: (0..TURNS).map(|_| Mutex::new(())).collect(),
+            turns: (0..TURNS).map(|_| RwLock::new(())).collect(),
             reading: (0..TURNS).map(|_| Mutex::new(())).collect(),
             writes: Semaphore::new(ARCHIVE_WRITES_AT_ONCE),
             reads: Semaphore::new(ARCHIVE_READS_AT_ONCE),
@@ -182,7 +183,7 @@ impl Worker {
         life: &NumberedLife,
         write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
-        let _turn = self.turn(life.session()).lock().await;
+        let _turn = self.turn(life.session()).write().await;
         if self.deleted.borrow().has(life) {
             return Err(Trouble::Broken(DELETED.to_owned()));
         }
@@ -224,7 +225,7 @@ impl Worker {
                 write().await
             }
             PackedJob::PutObject(part) => {
-                let _turn = self.turn(part.life.session()).lock().await;
+                let _turn = self.turn(part.life.session()).write().await;
                 write().await
             }
             PackedJob::RemovePack(_) | PackedJob::EraseIfDeleted(_) | PackedJob::Adopt { .. } => {
@@ -243,7 +244,7 @@ impl Worker {
     /// step of its deletion.
     async fn forget(&self, life: &NumberedLife, what: Forget) -> Result<JobOutcome, Trouble> {
         let asked = retry::clock();
-        let _turn = self.turn(life.session()).lock().await;
+        let _turn = self.turn(life.session()).read().await;
         if self.deleted.borrow_mut().add(life.clone()) || what == Forget::Writes {
             drop(self.packing.write().await);
             self.cache.borrow_mut().forget(life);
@@ -353,7 +354,7 @@ impl Worker {
         }
     }
 
-    fn turn(&self, session: &SessionId) -> &Mutex<()> {
+    fn turn(&self, session: &SessionId) -> &RwLock<()> {
         &self.turns[place_of(&session.as_str())]
     }
 }

@@ -60,6 +60,8 @@ pub(crate) struct Archiver {
     doublings: u8,
     /// Sessions that are being written: one job at a time.
     busy: RefCell<BTreeSet<SessionId>>,
+    /// The number of deletions of each id that are in progress. They share a turn.
+    forgetting: RefCell<BTreeMap<SessionId, u32>>,
     /// Deleted sessions, of which nothing is written.
     deleted: RefCell<BTreeSet<NumberedLife>>,
     /// The last lives of reused ids that it wrote, each with its archive and its first event.
@@ -136,7 +138,8 @@ impl Archiver {
         let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
         let objects = Objects::new(way, 4);
         let (known, is_fresh) = (Cell::new(None), Cell::new(false));
-        let (busy, deleted, written, is_upgraded, packing, promised) = Default::default();
+        let (busy, forgetting, deleted, written, is_upgraded, packing, promised) =
+            Default::default();
         Rc::new(Archiver {
             desk,
             objects,
@@ -145,6 +148,7 @@ impl Archiver {
             placement,
             doublings,
             busy,
+            forgetting,
             deleted,
             written,
             is_upgraded,
@@ -285,6 +289,9 @@ impl Archiver {
         while !self.busy.borrow_mut().insert(session.clone()) {
             self.desk.rest(MILLI).await;
         }
+        while self.forgetting.borrow().get(session).is_some_and(|count| 0 < *count) {
+            self.desk.rest(MILLI).await;
+        }
         Turn(self, session.clone())
     }
 
@@ -292,13 +299,16 @@ impl Archiver {
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
         let ArchiveForget { number, life, what } = ask;
         let asked = self.desk.now().0;
-        let turn = self.turn(life.session()).await;
+        while self.busy.borrow().contains(life.session()) {
+            self.desk.rest(MILLI).await;
+        }
+        *self.forgetting.borrow_mut().entry(life.session().clone()).or_default() += 1;
         self.deleted.borrow_mut().insert(life.clone());
         while 0 < self.packing.get() {
             self.desk.rest(MILLI).await;
         }
         let is_done = self.take_step(&life, what, asked).await == Ok(true);
-        drop(turn);
+        self.forgetting.borrow_mut().entry(life.session().clone()).and_modify(|count| *count -= 1);
         self.desk.tell(shard, Word::Done(Completion::ArchiveForgot { number, is_done }));
     }
 

@@ -198,6 +198,8 @@ impl Shard {
                 if let Some(record) = self.machine.deletions.get_mut(&key).filter(|_| is_done) {
                     record.in_archive.emptied = Some(archive);
                     erasure.emptied.insert(key);
+                    // A group may have far more deletions than one check requests.
+                    self.erasure.check_by(now.monotonic + LOOK_MICROS);
                 }
             }
         }
@@ -254,6 +256,8 @@ impl Shard {
         let emptying = &self.archive_erasure.emptying;
         let busy = emptying.iter().filter(|key| key.0 == group).count();
         let room = ERASURES_IN_ARCHIVE.saturating_sub(busy);
+        // The archiver's queue also serves reads.
+        let room = room.min(ARCHIVER_REQUESTS.saturating_sub(emptying.len()));
         let deletions = &self.machine.deletions;
         let after = deletions.pending_of(group, from).take_while(|it| Some(it.0) <= erased);
         let before = deletions.pending_of(group, Index(0));

@@ -120,6 +120,11 @@ impl Erasure {
         }
     }
 
+    /// Brings the next check of the deletions forward.
+    pub(super) fn check_by(&mut self, at: u64) {
+        self.look_at = self.look_at.min(at);
+    }
+
     /// Takes the report of another member.
     pub(crate) fn reported(&mut self, from: NodeId, group: GroupId, index: Index) {
         let known = self.reports.entry((group, from)).or_insert(index);
