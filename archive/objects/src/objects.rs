@@ -14,6 +14,8 @@ mod tenant_layout;
 mod writing;
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
 
 use futures_util::future::{join, join3};
 use model::api::SessionRow;
@@ -35,6 +37,12 @@ use crate::session::SessionDocument;
 use crate::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use crate::{keys, marks};
 
+/// Listings that are kept for further reads.
+const FOLDERS_KEPT: usize = 64;
+
+/// The objects of a life, as they were listed for a mark. Those of the mark's chain never change.
+type Listing = (NumberedLife, Point, Rc<Folder>);
+
 /// An archive in a bucket.
 #[derive(Debug)]
 pub struct Objects<B> {
@@ -44,6 +52,8 @@ pub struct Objects<B> {
     open: RefCell<OpenObjects>,
     identity: RefCell<Option<Identity>>,
     is_upgraded: Cell<bool>,
+    /// The listing that was used last comes first.
+    folders: RefCell<VecDeque<Listing>>,
     /// The folder of the last session that was read from another version's layout.
     tenant_folder: RefCell<Option<(SessionId, String)>>,
 }
@@ -52,8 +62,16 @@ impl<B: Bucket> Objects<B> {
     /// Creates an archive in a bucket. A write that conflicts with other writers is attempted
     /// `tries` times.
     pub fn new(bucket: B, tries: u32) -> Objects<B> {
-        let (open, identity, is_upgraded, tenant_folder) = Default::default();
-        Objects { bucket: Paced::new(bucket), tries, open, identity, is_upgraded, tenant_folder }
+        let (open, identity, is_upgraded, folders, tenant_folder) = Default::default();
+        Objects {
+            bucket: Paced::new(bucket),
+            tries,
+            open,
+            identity,
+            is_upgraded,
+            folders,
+            tenant_folder,
+        }
     }
 
     /// The bucket without pacing, for objects that are written once.
@@ -90,7 +108,20 @@ impl<B: Bucket> Objects<B> {
         stored: Option<Point>,
         first: Seq,
     ) -> Result<Vec<Line>, Trouble> {
-        Folder::of_life(self.bucket(), life).await?.read(self.bucket(), stored, first).await
+        let is_it = |known: &&Listing| (&known.0, Some(known.1)) == (life, stored);
+        let known = self.folders.borrow().iter().find(is_it).map(|known| Rc::clone(&known.2));
+        let folder = match &known {
+            Some(folder) => Rc::clone(folder),
+            None => Rc::new(Folder::of_life(self.bucket(), life).await?),
+        };
+        let lines = folder.read(self.bucket(), stored, first).await;
+        let mut folders = self.folders.borrow_mut();
+        folders.retain(|known| known.0 != *life);
+        if let Some(stored) = stored.filter(|_| lines.as_ref().is_ok_and(|it| !it.is_empty())) {
+            folders.push_front((life.clone(), stored, folder));
+            folders.truncate(FOLDERS_KEPT);
+        }
+        lines
     }
 
     async fn erase_in_all_layouts(&self, life: &NumberedLife) -> Result<(), Trouble> {

@@ -72,8 +72,8 @@ pub(crate) struct ArchiveStore {
 
 /// Maximum microseconds of a request to a store without faults.
 const MICROS_MAX: u64 = 20_000;
-/// Few, so that lists have several pages.
-const PAGE_NAMES: usize = 2;
+/// A page has most of the remaining names, and at least these few: a list has several pages.
+const PAGE_NAMES_MIN: usize = 2;
 
 impl ArchiveStore {
     pub(crate) fn new(keeps_conditions: bool, dice: Dice) -> ArchiveStore {
@@ -184,7 +184,8 @@ impl ArchiveStore {
                 let after = after.unwrap_or_default();
                 let mut names =
                     store.keys().filter(|key| key.starts_with(&prefix) && after < **key);
-                let page = names.by_ref().take(PAGE_NAMES).cloned().collect();
+                let count = PAGE_NAMES_MIN.max(names.clone().count() * 3 / 4);
+                let page = names.by_ref().take(count).cloned().collect();
                 Given::Names(page, names.next().is_some())
             }
         }
