@@ -21,6 +21,7 @@ x-settings: &settings
   # For tests alone: every reader of this file knows it.
   SECRET_KEY_BASE: integration-tests-integration-tests
   STARCITE_ARCHIVE_ADAPTER: ${STARCITE_ARCHIVE_ADAPTER:-s3}
+  STARCITE_ARCHIVE_LAYOUT: ${STARCITE_ARCHIVE_LAYOUT:-packed}
   STARCITE_S3_BUCKET: starcite
   STARCITE_S3_ENDPOINT: http://s3:8333
   STARCITE_S3_REGION: us-east-1

@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use archive::Browser;
-use model::config::{self, Adapter, AuthMode, Environment, Kind, ServeConfig, Variable};
+use model::config::{
+    self, Adapter, ArchiveLayout, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
+    Variable,
+};
 use model::error::Fatal;
 use net::{Credentials, ServerTls};
 use node::DataDir;
@@ -33,7 +36,8 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     let unexpected =
         setting_warnings(&config, Process::own()).into_iter().chain(in_memory(&config));
     let warnings = warnings.into_iter().chain(unexpected).map(|text| format!("warning: {text}"));
-    let notes = warnings.chain(harmless.into_iter().map(|line| format!("note: {line}")));
+    let advice = harmless.into_iter().chain(layout_advice(&config.archive));
+    let notes = warnings.chain(advice.map(|line| format!("note: {line}")));
     let blank = || [String::new()].into_iter();
     for line in summary(&config).into_iter().chain(blank()).chain(settings).chain(blank()) {
         output::line(&line)?;
@@ -49,6 +53,18 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     }
     output::line(&format!("The server would use {}.", io_path::summary()))?;
     output::line(&format!("A server would start with these settings{start}."))
+}
+
+/// `v1` remains the default, because other programs may read its objects.
+fn layout_advice(archive: &ArchiveSettings) -> Option<String> {
+    let has_objects = matches!(archive.adapter, Adapter::Local { .. } | Adapter::S3(_));
+    (has_objects && archive.layout == ArchiveLayout::V1).then(|| {
+        format!(
+            "set {}=packed unless another program reads the archive's objects: that layout needs \
+             fewer requests and bytes, and lets idle sessions leave the disk",
+            config::ARCHIVE_LAYOUT.name
+        )
+    })
 }
 
 /// Tries each step of a start that can fail on this machine. Returns how the start would go.

@@ -218,6 +218,19 @@ fn checked(server: &Server, environment: &[(&str, &str)]) -> (i32, String) {
 }
 
 #[test]
+fn a_check_advises_the_packed_layout_for_objects() {
+    let server = stopped();
+    let directory = server.directory().join("archive").display().to_string();
+    let local = [("STARCITE_ARCHIVE_ADAPTER", "local"), ("STARCITE_ARCHIVE_DIR", &directory)];
+    let packed = [local[0], local[1], ("STARCITE_ARCHIVE_LAYOUT", "packed")];
+    for (settings, is_advised) in [(&local[..], true), (&packed, false), (&[], false)] {
+        let (status, text) = checked(&server, settings);
+        let has_advice = text.contains("note: set STARCITE_ARCHIVE_LAYOUT=packed");
+        assert_eq!((status, has_advice), (0, is_advised), "{text}");
+    }
+}
+
+#[test]
 fn a_check_explains_the_settings_and_starts_nothing() {
     let server = stopped();
     let secret = ("SECRET_KEY_BASE", "a secret that is never printed");

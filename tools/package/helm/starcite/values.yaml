@@ -10,7 +10,8 @@ image:
   # Names of Secrets for the registry.
   pullSecrets: []
 
-# Environment variables of the server. STARCITE_AUTH_MODE is required.
+# Environment variables of the server. STARCITE_AUTH_MODE is required. With STARCITE_S3_BUCKET or
+# STARCITE_ARCHIVE_DIR, the chart sets STARCITE_ARCHIVE_LAYOUT=packed unless you set a layout here.
 settings: {}
 
 # Secret variables, such as SECRET_KEY_BASE or DATABASE_URL. Three nodes require SECRET_KEY_BASE.

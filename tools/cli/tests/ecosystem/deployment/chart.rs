@@ -140,6 +140,20 @@ fn values_reach_the_pods() {
 }
 
 #[test]
+fn a_bucket_is_packed_unless_a_layout_is_set() {
+    let layouts = |overrides: &[&str]| -> Vec<String> {
+        let release = Release::render(VALUES, overrides).unwrap();
+        let variables = list(&release.container()["env"]).iter();
+        let layouts = variables.filter(|variable| variable["name"] == "STARCITE_ARCHIVE_LAYOUT");
+        layouts.map(|variable| text(&variable["value"]).to_owned()).collect()
+    };
+    let bucket = "settings.STARCITE_S3_BUCKET=events";
+    assert!(layouts(&[]).is_empty());
+    assert_eq!(layouts(&[bucket]), ["packed"]);
+    assert_eq!(layouts(&[bucket, "settings.STARCITE_ARCHIVE_LAYOUT=v1"]), ["v1"]);
+}
+
+#[test]
 fn bad_values_are_refused_by_name() {
     for (value, message) in [
         ("replicas=2", "replicas"),
