@@ -2,8 +2,8 @@
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
-//! [`log`], [`cores`], [`restart`] and [`archive`] are the scenarios, and [`smoke`] runs all of
-//! them briefly.
+//! [`log`], [`cores`], [`restart`], [`archive`] and [`archive_cost`] are the scenarios, and
+//! [`smoke`] runs all but the last briefly.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -20,8 +20,8 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, disk, footprint, log, pipe, restart, smoke, tail,
-    topics,
+    answers, append, archive, archive_cost, chats, cores, disk, footprint, log, pipe, restart,
+    smoke, tail, topics,
 };
 
 mod address;
@@ -95,6 +95,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Cores(options) => cores::run(options, common),
         Scenario::Restart(options) => restart::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
+        Scenario::ArchiveCost(options) => archive_cost::run(options, common),
     }
 }
 

@@ -67,6 +67,8 @@ pub(crate) enum Scenario {
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
     /// archive configured in the environment, as a server does, else a directory.
     Archive(Archive),
+    /// Measure the requests and bytes that chats cost in a bucket, and the speed of their restore.
+    ArchiveCost(ArchiveCost),
 }
 
 #[derive(Debug, Clone, Args)]
@@ -424,4 +426,52 @@ pub(crate) struct Archive {
     /// The number of events of the session replayed from the archive; 0 for no replay.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) replay: u32,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ArchiveCost {
+    /// The number of chats, each with one answer.
+    #[arg(long, default_value = "1000")]
+    pub(crate) chats: NonZeroU32,
+    /// The tokens of an answer, in the form of the AI SDK.
+    #[arg(long, default_value = "900")]
+    pub(crate) tokens: NonZeroU32,
+    /// Tokens a second of each answer.
+    #[arg(long, default_value = "50")]
+    pub(crate) rate: NonZeroU32,
+    /// The time in which all answers are written, in seconds.
+    #[arg(long, default_value_t = 60.0)]
+    pub(crate) seconds: f64,
+    /// The added latency of each request to the store, in milliseconds.
+    #[arg(long, default_value_t = 30)]
+    pub(crate) delay: u64,
+    /// The server's `STARCITE_ARCHIVE_FLUSH_INTERVAL_MS`.
+    #[arg(long, default_value_t = 5_000, value_name = "MS")]
+    pub(crate) flush_interval: u64,
+    /// The server's `STARCITE_ERASE_WITHIN`. A short time has packs replaced sooner.
+    #[arg(long, default_value = "1day", value_name = "TIME")]
+    pub(crate) erase_within: String,
+    /// The layouts to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "v1,packed")]
+    pub(crate) layout: Vec<Layout>,
+    /// The stores to measure; this program starts them.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "seaweedfs")]
+    pub(crate) store: Vec<ObjectStore>,
+}
+
+/// A value of `STARCITE_ARCHIVE_LAYOUT`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Layout {
+    V1,
+    Packed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ObjectStore {
+    /// A real S3 server, which is installed from PyPI.
+    Seaweedfs,
+    /// A mock with the rules of Cloudflare R2.
+    R2,
+    /// A mock with the rules of Google Cloud Storage.
+    Google,
 }

@@ -3,6 +3,7 @@
 pub(crate) mod answers;
 pub(crate) mod append;
 pub(crate) mod archive;
+pub(crate) mod archive_cost;
 pub(crate) mod chats;
 mod contender;
 pub(crate) mod cores;

@@ -27,6 +27,14 @@ impl Client {
         Ok(Client { stream: BufReader::with_capacity(64 * 1024, stream), address })
     }
 
+    /// Sends a part of a request. [`Client::send`] sends the last part.
+    ///
+    /// # Errors
+    /// If the connection is broken.
+    pub(crate) fn write(&mut self, part: &[u8]) -> Result<(), String> {
+        self.stream.get_mut().write_all(part).map_err(|error| format!("{}: {error}", self.address))
+    }
+
     /// Sends a request, and returns the body of the response.
     ///
     /// # Errors

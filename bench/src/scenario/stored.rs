@@ -18,7 +18,7 @@ use crate::server::Server;
 use crate::workload::{create_sessions, exhaust, refusals};
 
 /// Shards publish their metrics once a second.
-const METRICS_DELAY: Duration = Duration::from_millis(1_200);
+pub(super) const METRICS_DELAY: Duration = Duration::from_millis(1_200);
 
 #[derive(Debug)]
 pub(super) struct Stored {

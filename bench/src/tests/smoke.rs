@@ -1,9 +1,11 @@
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-use crate::options::{Answers, Common, Footprint, Store, Way, Writes};
+use crate::options::{
+    Answers, ArchiveCost, Common, Footprint, Layout, ObjectStore, Store, Way, Writes,
+};
 use crate::report::Report;
-use crate::scenario::{answers, footprint, smoke};
+use crate::scenario::{answers, archive_cost, footprint, smoke};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -137,6 +139,34 @@ fn single_appends_are_measured_beside_a_table() {
     for (case, figure) in figures {
         assert!(Some(5.0) < report.median(case, figure), "{figure} in\n{}", report.table());
     }
+}
+
+#[test]
+fn the_cost_of_an_archive_is_counted_in_both_layouts() {
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let number = |value| NonZeroU32::new(value).unwrap();
+    let options = ArchiveCost {
+        chats: number(10),
+        tokens: number(300),
+        rate: number(1_000),
+        seconds: 0.5,
+        delay: 0,
+        flush_interval: 200,
+        erase_within: "24s".to_owned(),
+        layout: vec![Layout::V1, Layout::Packed],
+        store: vec![ObjectStore::Google],
+    };
+    let report = archive_cost::run(&options, &common(Some(server))).unwrap();
+    let both = |figure| {
+        ["v1", "packed"].map(|it| report.median(&format!("mock of Google, {it}"), figure).unwrap())
+    };
+    // Without conditional writes, `v1` stores only complete objects of 256 events.
+    assert_eq!(both("lost events"), [460.0, 0.0], "{}", report.table());
+    let [plain, packed] = both("kept/token");
+    assert!(0.0 < packed && packed < plain / 4.0, "{}", report.table());
 }
 
 #[test]
