@@ -15,7 +15,7 @@ mod writing;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use futures_util::future::{join, join3};
 use model::api::SessionRow;
@@ -41,7 +41,7 @@ use crate::{keys, marks};
 const FOLDERS_KEPT: usize = 64;
 
 /// The objects of a life, as they were listed for a mark. Those of the mark's chain never change.
-type Listing = (NumberedLife, Point, Rc<Folder>);
+type Listing = (NumberedLife, Point, Arc<Folder>);
 
 /// An archive in a bucket.
 #[derive(Debug)]
@@ -109,10 +109,10 @@ impl<B: Bucket> Objects<B> {
         first: Seq,
     ) -> Result<Vec<Line>, Trouble> {
         let is_it = |known: &&Listing| (&known.0, Some(known.1)) == (life, stored);
-        let known = self.folders.borrow().iter().find(is_it).map(|known| Rc::clone(&known.2));
+        let known = self.folders.borrow().iter().find(is_it).map(|known| Arc::clone(&known.2));
         let folder = match &known {
-            Some(folder) => Rc::clone(folder),
-            None => Rc::new(Folder::of_life(self.bucket(), life).await?),
+            Some(folder) => Arc::clone(folder),
+            None => Arc::new(Folder::of_life(self.bucket(), life).await?),
         };
         let lines = folder.read(self.bucket(), stored, first).await;
         let mut folders = self.folders.borrow_mut();
