@@ -143,7 +143,9 @@ impl Survey {
         let hot_first = session.hot_first();
         let has_events = hot_first <= session.last_seq
             || session.extents.iter().any(|extent| extent.archive().is_none());
-        self.staying.sessions += u64::from(has_events && !is_reserved(id.as_str()));
+        // The server's own sessions are never archived, and count as its state.
+        let is_own = is_reserved(id.as_str());
+        self.staying.sessions += u64::from(has_events && !is_own);
         self.has_unflushed |= evictable.after < hot_first && hot_first <= evictable.last;
         for (place, extent) in session.extents.iter().enumerate() {
             let Some(share) = self.shares.get_mut(&extent.chunk) else { continue };
@@ -158,7 +160,7 @@ impl Survey {
             }
             if evictable.differs || extent.first <= evictable.after {
                 self.staying.blocked += all;
-            } else {
+            } else if !is_own {
                 self.staying.kept += archived - leaving;
                 self.staying.unarchived += all - archived;
             }
