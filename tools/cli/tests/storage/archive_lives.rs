@@ -101,9 +101,11 @@ fn a_deleted_session_is_archived_again_after_an_import() {
 fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
     let archive = Directory::new();
     let ids = ["deleted", "expired"];
-    let other = start(&archive, &[OFTEN]);
+    let mut other = start(&archive, &[OFTEN]);
     ids.iter().for_each(|id| create(&other, &json!({"id": id})));
     until("another cluster has the ids in the archive", || sessions_in(&archive) == 2);
+    // Only the archive of a cluster that has stopped is taken over.
+    other.kill();
     let server = start(&archive, &[OFTEN]);
     for id in ids {
         create(&server, &json!({"id": id}));

@@ -160,11 +160,13 @@ fn nothing_leaves_for_the_archive_of_another_cluster() {
     let directory = Directory::new();
     let environment = local(&directory);
     let environment = [&borrowed(&environment)[..], &CRAMPED].concat();
-    let theirs = Server::start_with(&environment);
+    let mut theirs = Server::start_with(&environment);
     let id = "ses_demo";
     theirs.api().post("/v1/sessions", &json!({"id": id})).expect(201);
     fill(&theirs.api(), id, 1, 600);
     until("theirs leave", || 0.0 < metric(&theirs.api(), "starcite_archive_evicted_bytes_total"));
+    // Only the archive of a cluster that has stopped is taken over.
+    theirs.kill();
     let ours = Server::start_with(&environment);
     let api = ours.api();
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
@@ -174,6 +176,7 @@ fn nothing_leaves_for_the_archive_of_another_cluster() {
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), 0.0);
     assert!(api.events(id) == events);
+    theirs.run();
     assert_eq!(theirs.api().events(id).len(), 600);
 }
 
