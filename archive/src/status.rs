@@ -48,7 +48,8 @@ impl Status {
     /// Whether a session's newest events may leave the disk. The layout `v1` extends its newest
     /// object from them.
     pub fn has_tails(&self) -> bool {
-        self.kind == "postgres" || self.layout.is_some_and(|layout| layout != Layout::V1)
+        (self.kind == "postgres" && self.cluster.is_some())
+            || self.layout.is_some_and(|layout| layout != Layout::V1)
     }
 
     /// Whether the server may write, evict and erase.

@@ -138,7 +138,7 @@ impl Worker {
                     let _permit = self.reads.acquire().await;
                     self.check_archive(archive).await?;
                     let events = self.read((&life, stored), first, last).await;
-                    if matches!(events, Err(Trouble::Conflict(_))) {
+                    if matches!(events, Err(Trouble::Conflict(_) | Trouble::Broken(_))) {
                         self.board.differs(&life);
                     }
                     let events = events?;
@@ -227,6 +227,11 @@ impl Worker {
             PackedJob::PutObject(part) => {
                 let _turn = self.turn(part.life.session()).write().await;
                 write().await
+            }
+            PackedJob::CheckLiving(life) => {
+                let checked = write().await;
+                self.report_conflict(life, checked.as_ref().err());
+                checked
             }
             PackedJob::RemovePack(_) | PackedJob::EraseIfDeleted(_) | PackedJob::Adopt { .. } => {
                 let outcome = write().await?;

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
+use model::archived::whole_objects;
 use model::context::Kind;
 use model::ending::NumberedLife;
 use model::history::ContextState;
@@ -25,6 +26,11 @@ const _: () = assert!(
 /// The node and the archive between which a session is copied.
 #[expect(async_fn_in_trait, reason = "each thread copies the sessions it leads")]
 pub trait Ends {
+    /// Whether the archive can begin a session at any event, and not only with a whole object.
+    fn begins_anywhere(&self) -> bool {
+        false
+    }
+
     /// Reads events from the node; `None` if they are unavailable now, or if another life has the
     /// id.
     async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
@@ -65,6 +71,7 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
         return None;
     }
     // Events that exist only in another archive cannot be copied from here.
+    let elsewhere = if ends.begins_anywhere() { elsewhere } else { whole_objects(elsewhere) };
     let from = archived_seq.max(elsewhere);
     let (mut done, mut exact) = (from, false);
     while done < row.last_seq && done.0 < from.0 + ARCHIVE_EVENTS_PER_SCAN {

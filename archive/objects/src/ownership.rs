@@ -95,10 +95,9 @@ impl Claim {
                 (state(claiming, None), Some(OwnerNote { claim: own.claim, ..found }))
             }
             (Ownership::Claiming { .. }, Some((claim, since))) if claim == found.claim => {
-                if since + found.patience() <= now {
-                    return (state(Ownership::Owner, None), Some(owning));
-                }
-                (state(claiming, self.open), None)
+                // The next check shows whether the takeover or a rejection was written last.
+                let is_unanswered = since + found.patience() <= now;
+                (state(claiming, self.open), Some(owning).filter(|_| is_unanswered))
             }
             (Ownership::Unknown | Ownership::Claiming { .. }, _) if found.claim != 0 => {
                 (state(claiming, Some((found.claim, now))), None)

@@ -1,7 +1,7 @@
 //! Finds the layout that holds a session, and reads the session from it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,8 @@ use crate::any_store::{AnyStore, with_objects};
 const FRESH: Duration = Duration::from_secs(1);
 /// Sessions whose place is remembered: one for each thread of a command.
 const SESSIONS_KEPT: usize = 64;
-/// The beginning of the cursors of a listing, which has the packed sessions first.
+/// The beginning of the cursors of a listing, which has the sessions of `v1` first: a session can
+/// move only from there to `packed` meanwhile.
 const IN_PACKED: &str = "packed:";
 const IN_V1: &str = "v1:";
 
@@ -38,6 +39,8 @@ pub(super) struct Reader {
     refreshed: Mutex<Option<Instant>>,
     /// The marks of the listing that is in progress.
     marked: RefCell<Option<Rc<Marked>>>,
+    /// Hashes of the ids that it has shown from `v1`, if packed pages follow.
+    shown: RefCell<HashSet<u64>>,
     places: RefCell<VecDeque<(SessionId, Instant, Rc<Place>)>>,
 }
 
@@ -53,8 +56,8 @@ enum Place {
 
 impl Reader {
     pub(super) fn new(store: AnyStore) -> Reader {
-        let (layout, catalog, refreshed, marked, places) = Default::default();
-        Reader { store, layout, catalog, refreshed, marked, places }
+        let (layout, catalog, refreshed, marked, shown, places) = Default::default();
+        Reader { store, layout, catalog, refreshed, marked, shown, places }
     }
 
     pub(super) async fn present_layout(&self) -> Result<Layout, Trouble> {
@@ -66,7 +69,8 @@ impl Reader {
     /// Whether the archive is packed. If so, the catalog has its packs.
     async fn refresh(&self) -> Result<bool, Trouble> {
         let mut refreshed = self.refreshed.lock().await;
-        if refreshed.is_none_or(|at| FRESH <= at.elapsed()) {
+        // A listing needs the packs from before its first page.
+        if refreshed.is_none_or(|at| FRESH <= at.elapsed()) && self.marked.borrow().is_none() {
             let is_packed = self.layout.get().is_some_and(|layout| layout != Layout::V1);
             if is_packed || self.present_layout().await? != Layout::V1 {
                 with_objects!(&self.store, it => self.catalog.refresh(it.bucket()).await?, else ());
@@ -141,40 +145,34 @@ impl Reader {
     }
 
     pub(super) async fn page(&self, after: Option<&str>) -> Result<Attachments, Trouble> {
-        let known = self.marked.borrow().clone().filter(|_| after.is_some());
+        let known = self.marked.take().filter(|_| after.is_some());
         let marked = match known {
             Some(marked) => marked,
             None => {
+                self.shown.take();
                 self.refresh().await?;
                 Rc::new(self.marks(None).await?)
             }
         };
         self.marked.replace(Some(Rc::clone(&marked)));
         let is_packed = self.layout.get() != Some(Layout::V1);
-        match after.and_then(|after| after.strip_prefix(IN_V1)) {
-            None if is_packed => {
-                self.packed_page(&marked, after.and_then(|it| it.strip_prefix(IN_PACKED))).await
+        let mut page = match after.and_then(|after| after.strip_prefix(IN_PACKED)) {
+            Some(after) => {
+                self.packed_page(&marked, Some(after).filter(|it| !it.is_empty())).await?
             }
-            after => self.v1_page(&marked, after.filter(|it| !it.is_empty()), is_packed).await,
-        }
-    }
-
-    async fn packed_page(
-        &self,
-        marked: &Marked,
-        after: Option<&str>,
-    ) -> Result<Attachments, Trouble> {
-        let catalog = &self.catalog;
-        let Histories { sessions, mut damaged, next } = with_objects!(&self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
-        if after.is_none() {
-            damaged.extend(catalog.damage());
-        }
-        let next = next.map_or(IN_V1.to_owned(), |next| format!("{IN_PACKED}{next}"));
-        let mut page = Attachments { sessions: Vec::new(), damaged, next: Some(next) };
-        for history in sessions {
-            if !self.is_longer_in_v1(&history).await? {
-                page.sessions.push(attachment(&history)?);
+            None => {
+                self.v1_page(&marked, after.and_then(|it| it.strip_prefix(IN_V1)), is_packed)
+                    .await?
             }
+        };
+        if page.sessions.is_empty()
+            && page.damaged.is_empty()
+            && page.next.as_deref() == Some(IN_PACKED)
+        {
+            page = self.packed_page(&marked, None).await?;
+        }
+        if page.next.is_none() {
+            self.marked.take();
         }
         Ok(page)
     }
@@ -187,22 +185,42 @@ impl Reader {
     ) -> Result<Attachments, Trouble> {
         let Listed { rows, damaged, next } = self.store.sessions(after).await?;
         let next = next.map(|next| format!("{IN_V1}{next}"));
+        let next = next.or_else(|| is_packed.then(|| IN_PACKED.to_owned()));
         let mut page = Attachments { sessions: Vec::new(), damaged, next };
         let living = rows.into_iter().filter(|row| !marked.contains(&life(row)));
         let checks = living.map(async |(row, generation)| {
-            let history = if is_packed { self.history(marked, &row.id).await } else { Ok(None) };
-            match history {
-                Ok(None) => Ok(Some(Attachment { row, generation, packed: None })),
-                // An earlier page has shown it, or its damage.
-                Ok(Some(_)) | Err(Trouble::Broken(_)) => Ok(None),
-                Err(trouble) => Err(trouble),
+            match if is_packed { self.history(marked, &row.id).await? } else { None } {
+                Some(history) => attachment(&history),
+                None => Ok(Attachment { row, generation, packed: None }),
             }
         });
         let mut checks = std::pin::pin!(stream::iter(checks).buffered(SESSIONS_KEPT));
         while let Some(session) = checks.next().await {
-            page.sessions.extend(session?);
+            match session {
+                Ok(session) => page.sessions.push(session),
+                // The packed pages report it.
+                Err(Trouble::Broken(_)) => {}
+                Err(trouble) => return Err(trouble),
+            }
         }
+        let shown = page.sessions.iter().filter(|_| is_packed).map(|it| hash(&it.row.id));
+        self.shown.borrow_mut().extend(shown);
         Ok(page)
+    }
+
+    async fn packed_page(
+        &self,
+        marked: &Marked,
+        after: Option<&str>,
+    ) -> Result<Attachments, Trouble> {
+        let catalog = &self.catalog;
+        let Histories { mut sessions, mut damaged, next } = with_objects!(&self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
+        if after.is_none() {
+            damaged.extend(catalog.damage());
+        }
+        sessions.retain(|history| !self.shown.borrow().contains(&hash(history.life.session())));
+        let sessions = sessions.iter().map(attachment).collect::<Result<_, _>>()?;
+        Ok(Attachments { sessions, damaged, next: next.map(|next| format!("{IN_PACKED}{next}")) })
     }
 
     /// A session's row and generation.
@@ -297,6 +315,10 @@ impl Reader {
             Place::Deleted => Ok(Vec::new()),
         }
     }
+}
+
+fn hash(session: &SessionId) -> u64 {
+    objects::digest::of_bytes(session.as_str().as_bytes())
 }
 
 fn row(document: &SessionDocument) -> Result<(SessionRow, u64), Trouble> {

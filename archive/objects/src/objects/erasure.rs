@@ -2,10 +2,11 @@
 
 use futures_util::future::{try_join, try_join4};
 use model::ending::NumberedLife;
-use model::ids::Seq;
+use model::ids::{Micros, Seq};
 
 use super::{checksums, listing, records, sessions};
-use crate::bucket::{Bucket, delete_all, list_all};
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, list_all};
+use crate::deletion::DeletionMark;
 use crate::event::Members;
 use crate::session::SessionDocument;
 use crate::store::Trouble;
@@ -31,15 +32,29 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(
         sessions::document(bucket, &keys::session(session)),
     )
     .await?;
-    if let Some(holder) = first.as_ref().or(state.as_ref()).filter(|it| !it.is_of(life)) {
-        return erase_beside(bucket, life, holder, state.as_ref()).await;
+    let holder = first.as_ref().or(state.as_ref());
+    if holder.is_none() && found.is_empty() {
+        return Ok(());
     }
-    delete_all(bucket, &found).await?;
-    // A repetition recognizes the life by these, so they go last.
-    for (document, key) in [(state, keys::state(session)), (first, keys::session(session))] {
-        if document.is_some() {
-            bucket.delete(&key).await?;
+    if !holder.is_some_and(|holder| holder.is_of(life)) {
+        match marks::read(bucket, &keys::mark(life, true)).await? {
+            Some(mark) => return erase_beside(bucket, &mark, holder, state.as_ref()).await,
+            None if holder.is_some() => return Ok(()),
+            // Before protocol 5, the id's next life waits until this one is erased.
+            None => return delete_all(bucket, &found).await,
         }
+    }
+    // A repetition recognizes the life by its documents, so they go last.
+    let documents = [state.map(|_| keys::state(session)), first.map(|_| keys::session(session))];
+    let last = documents.iter().flatten().map(std::slice::from_ref);
+    let holder = documents.iter().flatten().next_back().expect("one of them names the life");
+    for (step, some) in found.chunks(REQUESTS_AT_ONCE).chain(last).enumerate() {
+        // Another node may have finished meanwhile, and the next life may have these names now.
+        let is_own = |it: SessionDocument| it.is_of(life);
+        if 0 < step && !sessions::document(bucket, holder).await?.is_some_and(is_own) {
+            break;
+        }
+        delete_all(bucket, some).await?;
     }
     Ok(())
 }
@@ -52,27 +67,28 @@ pub(super) async fn erase_folder(bucket: &impl Bucket, folder: &str) -> Result<(
     delete_all(bucket, &keys).await
 }
 
-/// Removes what a late writer has put among the objects of a later life, as far as it provably
-/// belongs to the deleted one.
+/// Removes what a late writer has left of an erased life, as far as it provably belongs to that
+/// life. `holder` is the id's next life.
 async fn erase_beside(
     bucket: &impl Bucket,
-    life: &NumberedLife,
-    holder: &SessionDocument,
+    mark: &DeletionMark,
+    holder: Option<&SessionDocument>,
     state: Option<&SessionDocument>,
 ) -> Result<(), Trouble> {
-    let session = life.session();
-    let Some(mark) = marks::read(bucket, &keys::mark(life, true)).await? else { return Ok(()) };
+    let (life, session) = (&mark.life, mark.life.session());
     if state.is_some_and(|state| state.is_of(life)) {
         bucket.delete(&keys::state(session)).await?;
     }
     if records::read(bucket, session).await?.is_some_and(|record| record.is_of(life)) {
         bucket.delete(&keys::record(session)).await?;
     }
-    let Ok(later) = state.filter(|it| !it.is_of(life)).unwrap_or(holder).row(Seq(0)) else {
-        return Ok(());
-    };
     // The events of a fork, and of an import of the deleted session, are older than their session.
-    if later.created_at <= mark.deleted_at || later.forked_from.is_some() {
+    let is_younger = |later: &SessionDocument| {
+        later
+            .row(Seq(0))
+            .is_ok_and(|it| mark.deleted_at < it.created_at && it.forked_from.is_none())
+    };
+    if !state.filter(|it| !it.is_of(life)).or(holder).is_none_or(is_younger) {
         return Ok(());
     }
     if sessions::context(bucket, session).await?.is_some_and(|it| it.is_of(&life.life)) {
@@ -90,7 +106,9 @@ async fn erase_beside(
         let Some(object) = bucket.get(&key).await? else { continue };
         let lines = chunk::parse(&key, &object.body).unwrap_or_default();
         let at = lines.last().and_then(|line| Members::read(&line.json).ok()?.at().ok());
-        if at.is_some_and(|at| (life.life.created_at..=mark.deleted_at).contains(&at)) {
+        // Without a next life, the events may be those that a deleted fork has inherited.
+        let since = holder.map_or(Micros(0), |_| life.life.created_at);
+        if at.is_some_and(|at| (since..=mark.deleted_at).contains(&at)) {
             bucket.delete(&keys::checksum(session, start)).await?;
             bucket.delete(&key).await?;
         }

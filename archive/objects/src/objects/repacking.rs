@@ -8,8 +8,9 @@ use model::limits::ARCHIVE_PART_BYTES;
 use super::identity::{self, Label};
 use super::{Objects, erasure, tenant_layout};
 use crate::bucket::Bucket;
-use crate::event::Line;
+use crate::event::{self, Line};
 use crate::packed::folder::{self, Folder};
+use crate::packed::history::History;
 use crate::packed::part::{self, Part, State};
 use crate::store::{Layout, Store, Trouble};
 use crate::{digest, keys};
@@ -60,12 +61,14 @@ impl<B: Bucket> Objects<B> {
         // A server may have written the session anew, or an interrupted conversion.
         let there = Folder::of_life(self.bucket(), &life).await?;
         let is_there = there.newest().is_some_and(|newest| last <= newest.end.seq);
-        let end = self.convert(&life, (first, last), Some(state).filter(|_| !is_there)).await?;
+        if !is_there {
+            self.convert(&life, (first, last), state).await?;
+        }
         // The deletion may have removed the old objects before the new ones were there.
         if self.is_deleted(&life).await? {
             return self.erase(&life).await.map(|()| 0);
         }
-        Folder::of_life(self.bucket(), &life).await?.verify_up_to(self.bucket(), end).await?;
+        self.read_back(&life, (first, last)).await?;
         if self.bounds(session).await? != bounds {
             return Err(Trouble::Broken(format!("session {session} is still being written")));
         }
@@ -75,14 +78,40 @@ impl<B: Bucket> Objects<B> {
         Ok(last.0 + 1 - first.0)
     }
 
-    /// Reads a range of events, and returns the end of their history. With a state, it writes them
-    /// as packed objects too.
+    /// Checks that the packed objects have each event that `v1` still has. An interrupted conversion
+    /// may have removed some.
+    async fn read_back(
+        &self,
+        life: &NumberedLife,
+        (first, last): (Seq, Seq),
+    ) -> Result<(), Trouble> {
+        let (bucket, session) = (self.bucket(), life.session());
+        let lacks = |seq| Trouble::Broken(format!("its packed objects lack event {seq} of v1"));
+        let history = History::read(bucket, Folder::of_life(bucket, life).await?, &[]).await?;
+        let history = history.filter(|it| it.is_linked()).ok_or_else(|| lacks(first))?;
+        let (mut next, mut packed) = (first, Vec::new());
+        while next <= last {
+            for line in self.browse(session, next, keys::object_end(next)).await? {
+                if packed.last().is_none_or(|end: &Line| end.seq < line.seq) {
+                    packed = history.events(bucket, line.seq).await?;
+                }
+                let found = packed.binary_search_by_key(&line.seq, |it| it.seq);
+                if !found.is_ok_and(|place| event::is_same(&packed[place].json, &line.json)) {
+                    return Err(lacks(line.seq));
+                }
+            }
+            next = keys::object_end(next).next();
+        }
+        Ok(())
+    }
+
+    /// Writes a range of events as packed objects.
     async fn convert(
         &self,
         life: &NumberedLife,
         (first, last): (Seq, Seq),
-        state: Option<State>,
-    ) -> Result<Point, Trouble> {
+        state: State,
+    ) -> Result<(), Trouble> {
         let mut base = Point { seq: Seq(first.0 - 1), digest: 0 };
         let mut lines: Vec<Line> = Vec::new();
         loop {
@@ -104,16 +133,13 @@ impl<B: Bucket> Objects<B> {
             }
             let new = lines.partition_point(|line| line.seq <= base.seq);
             let after = digest::after(base, &lines[new..]);
-            if let Some(state) = &state {
-                let state = if end == last { state.clone() } else { state.without_record() };
-                // Any state that a server writes later counts as newer.
-                let captured_at = state.updated_at;
-                let (life, lines) = (life.clone(), lines.clone());
-                let part = Part { life, state, captured_at, base, lines };
-                folder::put(self.bucket(), &part.encode()).await?;
-            }
+            let state = if end == last { state.clone() } else { state.without_record() };
+            // Any state that a server writes later counts as newer.
+            let (life, captured_at) = (life.clone(), state.updated_at);
+            let part = Part { life, state, captured_at, base, lines: lines.clone() };
+            folder::put(self.bucket(), &part.encode()).await?;
             if end == last {
-                return Ok(after);
+                return Ok(());
             }
             base = after;
             lines = part::overlap(lines);

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
@@ -26,9 +27,11 @@ const SESSIONS_AT_ONCE: usize = 128;
 pub struct Catalog {
     /// The packs, with descriptions of their damage.
     packs: RefCell<BTreeMap<String, Option<String>>>,
-    /// The parts by the folder of their session.
-    parts: RefCell<BTreeMap<String, Vec<Frame>>>,
+    /// The parts by the folder of their session, each with its pack.
+    parts: RefCell<BTreeMap<String, Vec<Held>>>,
 }
+
+type Held = (Rc<str>, Frame);
 
 /// A page of sessions, in the order of their folders.
 #[derive(Debug, Default)]
@@ -77,18 +80,32 @@ impl Marked {
 }
 
 impl Catalog {
-    /// Reads the packs that are new. One call runs at a time.
+    /// Reads the packs that are new, and drops those that have gone. No other call of this method or
+    /// of [`Catalog::page`] may be running.
     pub async fn refresh(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
         let mut keys = packs::list(bucket).await?;
+        let is_listed = |pack: &str| keys.binary_search_by(|key| key.as_str().cmp(pack)).is_ok();
+        if self.packs.borrow().keys().any(|pack| !is_listed(pack)) {
+            self.packs.borrow_mut().retain(|pack, _| is_listed(pack));
+            self.parts.borrow_mut().retain(|_, parts| {
+                parts.retain(|(pack, _)| is_listed(pack));
+                !parts.is_empty()
+            });
+        }
         keys.retain(|key| !self.packs.borrow().contains_key(key));
         for some in keys.chunks(REQUESTS_AT_ONCE) {
             let packs = join_all(some.iter().map(|key| packs::get(bucket, key))).await;
             for (key, pack) in some.iter().zip(packs) {
                 let pack = pack?;
                 self.packs.borrow_mut().insert(key.clone(), pack.damage);
+                let key: Rc<str> = key.as_str().into();
                 for frame in pack.frames {
                     let folder = keys::packed_folder(frame.life.session());
-                    self.parts.borrow_mut().entry(folder).or_default().push(frame);
+                    self.parts
+                        .borrow_mut()
+                        .entry(folder)
+                        .or_default()
+                        .push((Rc::clone(&key), frame));
                 }
             }
         }
@@ -108,9 +125,14 @@ impl Catalog {
         session: &SessionId,
     ) -> Result<Option<History>, Trouble> {
         let folder = keys::packed_folder(session);
+        let parts = self.parts_of(&folder);
         let keys = list_all(bucket, &folder).await?;
         let names = keys.iter().filter_map(|key| Name::parse(&key[folder.len()..])).collect();
-        self.living(bucket, marked, folder, names).await
+        living(bucket, marked, folder, names, parts).await
+    }
+
+    fn parts_of(&self, folder: &str) -> Vec<Frame> {
+        self.parts.borrow().get(folder).into_iter().flatten().map(|held| held.1.clone()).collect()
     }
 
     /// A page of the living sessions. The first page has `after: None`.
@@ -127,7 +149,8 @@ impl Catalog {
             folders.entry(folder.clone()).or_default();
         }
         let reads = folders.into_iter().map(async |(folder, names)| {
-            (folder.clone(), self.living(bucket, marked, folder, names).await)
+            let parts = self.parts_of(&folder);
+            (folder.clone(), living(bucket, marked, folder, names, parts).await)
         });
         let mut reads = std::pin::pin!(stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE));
         let mut page = Histories { next: next.clone(), ..Histories::default() };
@@ -141,26 +164,25 @@ impl Catalog {
         page.sessions.sort_by_cached_key(|history| keys::name(history.life.session()));
         Ok(page)
     }
+}
 
-    /// The history of the life without a mark. An id has several such lives only if a cluster was
-    /// restored from an older backup; the life that was written last counts then.
-    async fn living(
-        &self,
-        bucket: &impl Bucket,
-        marked: &Marked,
-        folder: String,
-        mut names: Vec<Name>,
-    ) -> Result<Option<History>, Trouble> {
-        let mut parts = self.parts.borrow().get(&folder).cloned().unwrap_or_default();
-        let all = names.iter().chain(parts.iter().map(|part| &part.name));
-        let living = all.filter(|name| !marked.has(&folder, name.life()));
-        let Some(life) = living.max_by_key(|name| name.captured_at).map(Name::life) else {
-            return Ok(None);
-        };
-        names.retain(|name| name.life() == life);
-        parts.retain(|part| part.name.life() == life);
-        History::read(bucket, Folder::new(folder, names), &parts).await
-    }
+/// The history of the life without a mark. An id has several such lives only if a cluster was
+/// restored from an older backup; the life that was written last counts then.
+async fn living(
+    bucket: &impl Bucket,
+    marked: &Marked,
+    folder: String,
+    mut names: Vec<Name>,
+    mut parts: Vec<Frame>,
+) -> Result<Option<History>, Trouble> {
+    let all = names.iter().chain(parts.iter().map(|part| &part.name));
+    let living = all.filter(|name| !marked.has(&folder, name.life()));
+    let Some(life) = living.max_by_key(|name| name.captured_at).map(Name::life) else {
+        return Ok(None);
+    };
+    names.retain(|name| name.life() == life);
+    parts.retain(|part| part.name.life() == life);
+    History::read(bucket, Folder::new(folder, names), &parts).await
 }
 
 /// The names in some whole folders, and where the next ones begin.

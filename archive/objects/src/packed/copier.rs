@@ -1,8 +1,8 @@
 //! Copies a node's sessions to a packed archive. Two tasks share a [`Copier`]: one writes a pack
 //! each flush interval, and the other writes sessions' own objects and removes covered packs.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,7 +13,8 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::{
-    ARCHIVE_OVERLAP_EVENTS, ARCHIVE_PACK_BYTES, ARCHIVE_PART_BYTES, PAGE_LIMIT_MAX,
+    ARCHIVE_OVERLAP_EVENTS, ARCHIVE_PACK_BYTES, ARCHIVE_PART_BYTES, ARCHIVE_WAITING_SESSIONS_MAX,
+    PAGE_LIMIT_MAX,
 };
 
 use super::jobs::{PackedJob, PackedOutcome};
@@ -86,6 +87,10 @@ pub struct Copier {
     pace: Pace,
     waiting: RefCell<Waiting>,
     adopt_at: Cell<Duration>,
+    /// The wall-clock time of its first pack.
+    began: OnceCell<Micros>,
+    /// Sessions from before that time that have no deletion mark.
+    unmarked: RefCell<BTreeSet<NumberedLife>>,
 }
 
 /// A part of the next pack.
@@ -99,11 +104,13 @@ struct Encoded {
 impl Copier {
     /// The copier of one archive.
     pub fn new(pace: Pace) -> Copier {
-        Copier { pace, waiting: RefCell::default(), adopt_at: Cell::default() }
+        let (waiting, adopt_at, began, unmarked) = Default::default();
+        Copier { pace, waiting, adopt_at, began, unmarked }
     }
 
     /// Writes the news of all sessions that the node leads, as one pack unless it is very large.
     pub async fn write_packs(&self, ends: &impl PackedEnds) {
+        self.began.get_or_init(|| ends.now().1);
         let (mut round, pack, began) = (Round::default(), RefCell::new(Vec::new()), ends.now().0);
         let (bytes, has_failed) = (Cell::new(0), Cell::new(false));
         while !round.is_over() && !has_failed.get() {
@@ -134,8 +141,14 @@ impl Copier {
         if !has_news || self.waiting.borrow().is_large(&life) {
             return None;
         }
+        if !self.is_unmarked(ends, &life).await {
+            return None;
+        }
         let lines = read(ends, &session, base.seq).await?;
-        if lines.last().is_some_and(|line| line.seq < last) {
+        // Nodes differ in what they have evicted to another archive. So a history that begins
+        // after such events begins with an object, whose mark tells all nodes where.
+        let begins_later = base.digest == 0 && Seq(0) < base.seq && !lines.is_empty();
+        if begins_later || lines.last().is_some_and(|line| line.seq < last) {
             self.waiting.borrow_mut().hurry(life, ends.now().0, true);
             return None;
         }
@@ -148,6 +161,23 @@ impl Copier {
             }
             _ => None,
         }
+    }
+
+    /// Whether a session has no deletion mark. Only a backup can bring a marked session back, so a
+    /// session that is newer than the copier costs no request.
+    async fn is_unmarked(&self, ends: &impl PackedEnds, life: &NumberedLife) -> bool {
+        let is_new = self.began.get().is_some_and(|began| *began < life.life.created_at);
+        if is_new || self.unmarked.borrow().contains(life) {
+            return true;
+        }
+        let is_unmarked =
+            ends.run(PackedJob::CheckLiving(life.clone())).await == Some(PackedOutcome::Done);
+        let mut unmarked = self.unmarked.borrow_mut();
+        if ARCHIVE_WAITING_SESSIONS_MAX <= unmarked.len() {
+            unmarked.clear();
+        }
+        unmarked.extend(is_unmarked.then(|| life.clone()));
+        is_unmarked
     }
 
     /// Returns false if the archive did not take the pack.
@@ -227,6 +257,12 @@ impl Copier {
         let (mut base, mut written) = (progress(&session).stored, None);
         if !news.is_in_packs() && session.progress.is_some() && base.seq == last {
             return Storing::Covered;
+        }
+        // Another node has begun the history earlier. An adoption covers the packs.
+        let is_begun =
+            session.progress.is_some_and(|it| it.stored.seq < base.seq && base.seq < it.packed.seq);
+        if is_begun || !self.is_unmarked(ends, &life).await {
+            return Storing::Failed;
         }
         for _ in 0..OBJECTS_PER_TURN {
             let Some(lines) = read_with_overlap(ends, &session, base.seq).await else { break };

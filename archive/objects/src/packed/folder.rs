@@ -186,27 +186,6 @@ impl Folder {
         self.must_agree(bucket, head, &self.chain(head.end.digest)).await
     }
 
-    /// Reads the newest history, and checks that it begins with the one that ends at `end`.
-    pub(crate) async fn verify_up_to(
-        &self,
-        bucket: &impl Bucket,
-        end: Point,
-    ) -> Result<(), Trouble> {
-        let lacks = || Trouble::Broken(format!("{} lacks events up to {}", self.prefix, end.seq));
-        let head = self.newest().ok_or_else(lacks)?;
-        let chain = self.chain(head.end.digest);
-        self.get(bucket, head).await?;
-        for name in chain.iter().filter(|name| name.first <= end.seq) {
-            self.get_lines(bucket, name).await?;
-        }
-        let is_whole = chain.last().is_none_or(|oldest| oldest.base == 0);
-        match self.passes(bucket, &chain, end).await? {
-            Some(true) if is_whole => Ok(()),
-            Some(false) => Err(branches(&self.key(head), "the objects of the layout v1")),
-            Some(true) | None => Err(lacks()),
-        }
-    }
-
     /// The faults of the objects outside a chain.
     pub(crate) async fn verify_others(
         &self,

@@ -1,7 +1,7 @@
 //! What a node's copier asks of the archive. Compression and requests run on the archive's thread.
 
 use model::ending::NumberedLife;
-use model::ids::Micros;
+use model::ids::{Micros, Seq};
 
 use super::name::Name;
 use super::part::{Frame, Part};
@@ -25,6 +25,8 @@ pub enum PackedJob {
     RemovePack(String),
     /// Erases a life if it has a mark; answered by [`PackedOutcome::IsDeleted`].
     EraseIfDeleted(NumberedLife),
+    /// The same for a session that lives, such as one from an old backup. A mark is a conflict then.
+    CheckLiving(NumberedLife),
     /// Covers and removes packs that are older than `age` microseconds.
     Adopt {
         now: Micros,
@@ -65,6 +67,7 @@ impl PackedJob {
             PackedJob::PutPack { frames, .. } => frames.iter().map(|it| it.bytes.len()).sum(),
             PackedJob::RemovePack(_)
             | PackedJob::EraseIfDeleted(_)
+            | PackedJob::CheckLiving(_)
             | PackedJob::Adopt { .. }
             | PackedJob::Confirm => 0,
         }
@@ -99,6 +102,12 @@ impl PackedJob {
                     folder::erase(bucket, life).await?;
                 }
                 PackedOutcome::IsDeleted(is_deleted)
+            }
+            PackedJob::CheckLiving(life) if !objects.is_deleted(life).await? => PackedOutcome::Done,
+            PackedJob::CheckLiving(life) if is_forgotten(life) => PackedOutcome::IsDeleted(true),
+            PackedJob::CheckLiving(life) => {
+                folder::erase(bucket, life).await?;
+                return Err(Trouble::Conflict(Seq(0)));
             }
             PackedJob::Adopt { now, age } => {
                 PackedOutcome::Adopted(orphans::adopt(bucket, *now, *age).await?)

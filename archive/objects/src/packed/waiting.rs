@@ -8,6 +8,9 @@ use std::time::Duration;
 use model::ending::NumberedLife;
 use model::limits::{ARCHIVE_PART_BYTES, ARCHIVE_WAITING_SESSIONS_MAX};
 
+/// Attempts for a session that holds no pack. The cluster may not have the session at all.
+const ATTEMPTS_WITHOUT_PACKS: u32 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     sessions: BTreeMap<NumberedLife, News>,
@@ -30,6 +33,7 @@ pub(super) struct News {
     is_large: bool,
     /// After a failure, the time of the next attempt.
     retry_at: Duration,
+    failures: u32,
 }
 
 /// When a session gets its own object.
@@ -50,6 +54,7 @@ impl News {
             packs: None,
             is_urgent: false,
             is_large: false,
+            failures: 0,
             retry_at,
         }
     }
@@ -137,10 +142,14 @@ impl Waiting {
     /// Returns a session whose object could not be written. It is dropped once its packs have
     /// become orphans: the archiver's backlog or an adoption brings it back.
     pub(super) fn retry(&mut self, life: NumberedLife, news: News, at: Duration) {
-        let Some((first, last)) = news.packs else { return };
-        if self.packs.range(first..=last).next().is_some()
-            && !self.add(life, News { retry_at: at, is_large: false, ..news })
-        {
+        let news = News { retry_at: at, is_large: false, failures: news.failures + 1, ..news };
+        let Some((first, last)) = news.packs else {
+            if news.failures < ATTEMPTS_WITHOUT_PACKS {
+                self.add(life, news);
+            }
+            return;
+        };
+        if self.packs.range(first..=last).next().is_some() && !self.add(life, news) {
             self.packs.retain(|number, _| !(first..=last).contains(number));
         }
     }

@@ -92,3 +92,14 @@ fn no_changed_bit_of_an_object_is_returned() {
         assert_eq!(read().unwrap(), expected);
     }
 }
+
+#[test]
+fn a_sweep_spares_a_life_that_has_lost_its_document() {
+    let bucket = Memory::default();
+    let (node, (old, _), (new, row)) = (bucket.node(), session("a", 10), session("a", 30));
+    delete(&node, &old);
+    done(node.write(&new, &row, &lines(&new, 1, 300, "living"))).unwrap();
+    bucket.objects.borrow_mut().remove(&keys::session(new.session()));
+    done(node.sweep(DELETED_AT, None)).unwrap();
+    assert_eq!(bucket.with_text("living").len(), 2);
+}

@@ -51,6 +51,8 @@ fn a_stopped_owner_loses_the_archive_after_two_of_its_checks() {
         assert_eq!(ownerships, [Ownership::Claiming { owner: 1 }; 2]);
     }
     assert_eq!(nodes[0].check(&mut archive, 12), Ownership::Claiming { owner: 1 });
+    assert_eq!(archive.map(|note| note.cluster), Some(1));
+    nodes[0].check(&mut archive, 13);
     assert_eq!(nodes.each_mut().map(|node| node.check(&mut archive, 13)), [Ownership::Owner; 2]);
     // It had only hung.
     assert_eq!(owner.check(&mut archive, 14), Ownership::Rejected { owner: 2 });

@@ -199,7 +199,8 @@ fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
         requests = (requests.0 + bucket.requests.get().0, requests.1 + bucket.requests.get().1);
         assert_whole(&node);
     }
-    assert_eq!(requests, (0, 4 + 20));
+    // These sessions are older than the copier, so each costs a look for a deletion mark.
+    assert_eq!(requests, (20, 4 + 20));
     assert_eq!((bucket.keys(keys::PACKS).len(), bucket.keys(keys::PACKED).len()), (0, 20));
     assert!(node.may_evict("chat \"0\""));
 }
@@ -338,4 +339,35 @@ fn sessions_of_v1_are_read_before_and_after_repacking() {
     }
     assert_eq!(bucket.keys("").len(), 1 + 2);
     assert_eq!(restore(&bucket).0["a"], events);
+}
+
+#[test]
+fn an_interrupted_repacking_finishes() {
+    for removed in [1, 257, 513] {
+        let bucket = Memory::default();
+        let (life, row) = session("a", 10);
+        let events = lines(&life, 1, 600, "token");
+        done(bucket.node().write(&life, &row, &events)).unwrap();
+        let node = Node::on(&bucket).objects;
+        let mut old = bucket.objects.borrow().clone();
+        done(node.repack(life.session())).unwrap();
+        old.remove(&keys::events(life.session(), Seq(removed)));
+        bucket.objects.borrow_mut().extend(old);
+        done(node.repack(life.session())).unwrap();
+        assert_eq!(done(node.finish_repacking()), Ok(true));
+        assert_eq!(restore(&bucket).0["a"], events);
+    }
+}
+
+#[test]
+fn a_deleted_session_from_a_backup_is_not_archived_again() {
+    let node = Node::on(&Memory::default());
+    node.append("a", 5, "secret");
+    node.flush(2 * MINUTE);
+    let backup = node.copy();
+    node.delete("a");
+    backup.append("a", 1, "secret");
+    backup.flush(2 * MINUTE);
+    assert_eq!(backup.get("a").progress.unwrap().packed.seq, Seq(5));
+    assert_eq!(node.bucket.with_text("secret"), [""; 0]);
 }

@@ -8,6 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
+use crate::limits::ARCHIVE_OBJECT_EVENTS;
 
 /// A history up to an event. The default is the empty history.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -117,4 +118,10 @@ impl PackedProgress {
 /// The command for marks of one group.
 pub fn mark_packed(archive: ArchiveId, marks: Vec<PackedMark>) -> Command {
     Command::MarkPacked(Box::new(MarkPacked { archive, marks }))
+}
+
+/// The end of the object of the layout `v1` that has an event. That layout begins no object in the
+/// middle: an object without its beginning could overwrite a complete one.
+pub fn whole_objects(seq: Seq) -> Seq {
+    Seq(seq.0.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS)
 }

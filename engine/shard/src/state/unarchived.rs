@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
 
 use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
+use model::archived::whole_objects;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
@@ -234,7 +235,8 @@ impl Machine {
             let row_changed = backlog.rows.contains_key(&slot);
             let row = unarchived_row(sessions, slot, archive, row_changed, has_records);
             // If another archive holds its events, and so its mark, no mark will confirm this row.
-            let is_last = row.elsewhere == session.last_seq && backlog.events.contains_key(&slot);
+            let is_last = session.last_seq <= whole_objects(row.elsewhere)
+                && backlog.events.contains_key(&slot);
             if row_changed {
                 backlog.set_row(slot, Some(RowProgress::Given).filter(|_| !is_last));
             }
@@ -526,9 +528,7 @@ fn next_turns(
     next
 }
 
-/// The last event that is left to another archive. That archive has complete objects, of which this
-/// node may have only the last part. An object without its beginning could overwrite a complete
-/// one.
+/// The last event that only another archive has.
 pub(crate) fn left_to_others(sessions: &Sessions, slot: Slot, archive: ArchiveId) -> Seq {
     let session = sessions.get(slot);
     let (mut last, mut shown) = (0, session.last_seq);
@@ -536,8 +536,7 @@ pub(crate) fn left_to_others(sessions: &Sessions, slot: Slot, archive: ArchiveId
         last = last.max(source.only_elsewhere(archive).min(shown).0);
         shown = source.shared_seq();
     }
-    let end = last.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS;
     // A keeper is archived only so that its own events can leave the disks.
     let shared = if session.role() == Role::Keeper { session.shared_seq().0 } else { 0 };
-    Seq(end.max(shared / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)).min(session.last_seq)
+    Seq(last.max(shared / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS)).min(session.last_seq)
 }

@@ -290,6 +290,10 @@ async fn copy_page(
 }
 
 impl Ends for Core {
+    fn begins_anywhere(&self) -> bool {
+        self.archiver.status().has_tails()
+    }
+
     async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
         read_events(&self.gateway, life, kind, page).await
     }

@@ -180,9 +180,10 @@ impl PackedEnds for Node<'_> {
                 }
                 Some(outcome)
             }
-            PackedJob::RemovePack(_) | PackedJob::EraseIfDeleted(_) | PackedJob::Adopt { .. } => {
-                archiver.attempts(run).await.ok()
-            }
+            PackedJob::RemovePack(_)
+            | PackedJob::CheckLiving(_)
+            | PackedJob::EraseIfDeleted(_)
+            | PackedJob::Adopt { .. } => archiver.attempts(run).await.ok(),
         }
     }
 

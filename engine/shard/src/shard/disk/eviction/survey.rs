@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::archived::whole_objects;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_reserved;
 use model::limits::IN_USE_KEPT_EVENTS;
@@ -118,8 +119,9 @@ impl Evictable {
             readers.extend(forks.map(|(seq, fork)| (shared.min(*seq), *fork)));
         }
         let idle = idle_class(idle_micros);
+        let elsewhere = left_to_others(&machine.sessions, slot, order.archive);
         Evictable {
-            after: left_to_others(&machine.sessions, slot, order.archive),
+            after: if order.has_tails { elsewhere } else { whole_objects(elsewhere) },
             last: if is_trusted && idle_min <= idle { last } else { Seq(0) },
             archived: session.evictable(order.archive, true),
             differs: !is_trusted,
