@@ -34,17 +34,19 @@ use model::cluster::{MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
 use model::error::Code;
 use model::health::Cause;
-use model::ids::{GroupId, Seq};
-use model::life::Life;
+use model::ids::GroupId;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
 use peer::Links;
 use runtime::rt;
 use serde_json::{Map, Value, json};
 use sessions::Notices;
 
-pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
+pub use archive::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
 pub(crate) use follow::follow;
 pub(crate) use gauges::{follow_other_archive, measure};
+pub use import::{
+    ArchiveLookup, FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, Position, PositionQuery,
+};
 #[cfg(test)]
 pub(crate) use members::shares;
 pub(crate) use overview::{overview, reason, report, says_ready};
@@ -118,7 +120,7 @@ pub struct Operator {
     config: Arc<OperatorConfig>,
     /// `None` for a node without an archive.
     archive: Option<ArchiveWatch>,
-    archived_end: Option<import::ArchivedEnd>,
+    archive_lookup: Option<Arc<dyn ArchiveLookup>>,
     notices: Vec<(Cause, Notices)>,
     bounds: Bounds,
     other_archive: OtherArchive,
@@ -130,7 +132,7 @@ impl Operator {
         Operator {
             config: Arc::new(config),
             archive: None,
-            archived_end: None,
+            archive_lookup: None,
             notices: Vec::new(),
             bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
             other_archive: OtherArchive::default(),
@@ -143,14 +145,10 @@ impl Operator {
         Operator { archive, ..self }
     }
 
-    /// Lets imports ask the node's archive, if it has one, for the last event of a session. `find`
-    /// may block, and returns 0 for a session that the archive lacks.
+    /// Lets imports read the node's archive, if it has one.
     #[must_use]
-    pub fn with_archived_end(
-        self,
-        find: Option<impl Fn(&Life) -> Result<Seq, String> + Send + Sync + 'static>,
-    ) -> Operator {
-        Operator { archived_end: find.map(import::ArchivedEnd::new), ..self }
+    pub fn with_archive_lookup(self, archive_lookup: Option<Arc<dyn ArchiveLookup>>) -> Operator {
+        Operator { archive_lookup, ..self }
     }
 
     #[must_use]

@@ -19,6 +19,11 @@ pub struct ArchiveState {
     pub place: String,
     /// Its id, once it was reached.
     pub id: Option<ArchiveId>,
+    /// The name of its layout, once that is known.
+    pub layout: Option<&'static str>,
+    /// The id by which the archive knows this cluster.
+    pub cluster: Option<u64>,
+    pub ownership: ArchiveOwnership,
     /// Why it cannot be used; `None` if it can.
     pub error: Option<String>,
     /// What operators should change, although it works.
@@ -34,6 +39,22 @@ pub struct ArchiveState {
     pub refused: Vec<SessionId>,
 }
 
+/// Whether this cluster may write to its archive. `owner` is the id of another cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ArchiveOwnership {
+    /// The archive was not reached yet, or some nodes run a version without owners.
+    Unknown,
+    Owner,
+    /// This cluster becomes the owner unless the present owner responds.
+    Claiming {
+        owner: u64,
+    },
+    /// The owner is running, and has rejected this cluster's claim.
+    Rejected {
+        owner: u64,
+    },
+}
+
 /// What is not archived yet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveBacklog {
@@ -43,12 +64,27 @@ pub struct ArchiveBacklog {
 }
 
 impl ArchiveState {
+    pub(super) fn owns(&self, archive: ArchiveId) -> bool {
+        self.id == Some(archive) && self.ownership == ArchiveOwnership::Owner
+    }
+
     /// The JSON for other nodes and for operators.
     pub(super) fn to_json(&self) -> Value {
         let refused: Vec<&str> =
             self.refused.iter().take(NAMED_MAX).map(SessionId::as_str).collect();
+        let (ownership, owner) = match self.ownership {
+            ArchiveOwnership::Unknown => ("unknown", None),
+            ArchiveOwnership::Owner => ("owner", self.cluster),
+            ArchiveOwnership::Claiming { owner } => ("claiming", Some(owner)),
+            ArchiveOwnership::Rejected { owner } => ("rejected", Some(owner)),
+        };
+        let hex = |cluster: u64| format!("{cluster:016x}");
         json!({
             "place": self.place,
+            "layout": self.layout,
+            "ownership": ownership,
+            "owner": owner.map(hex),
+            "cluster": self.cluster.map(hex),
             "id": self.id.map(|id| id.to_string()),
             "error": self.error,
             "advice": self.advice,
@@ -127,13 +163,20 @@ pub(super) fn disagreement(nodes: &[Value]) -> Option<String> {
     (1 < each.len()).then(|| format!("nodes have different archives: {}", each.join("; ")))
 }
 
-/// All archives that nodes use, each with its advice and with the backlog of all nodes together,
-/// which is `null` while one of them has not counted its own.
+/// All archives that nodes use, each with its layout, its advice, another cluster that owns it,
+/// and the backlog of all nodes together, which is `null` while one of them has not counted its
+/// own.
 pub(super) fn archives(nodes: &[Value]) -> Vec<Value> {
     let mut archives: BTreeMap<&str, Option<ArchiveBacklog>> = BTreeMap::new();
     let mut advice: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut layouts: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut not_owned: BTreeMap<&str, &Value> = BTreeMap::new();
     for archive in nodes.iter().map(|node| &node["report"]["archive"]) {
         let Some(place) = archive["place"].as_str() else { continue };
+        layouts.extend(archive["layout"].as_str().map(|name| (place, name)));
+        if matches!(archive["ownership"].as_str(), Some("claiming" | "rejected")) {
+            not_owned.insert(place, archive);
+        }
         advice.extend(archive["advice"].as_str().map(|text| (place, text)));
         let sum = archives.entry(place).or_insert_with(|| Some(ArchiveBacklog::default()));
         let counted = archive["pending_sessions"].as_u64().zip(archive["pending_events"].as_u64());
@@ -145,6 +188,9 @@ pub(super) fn archives(nodes: &[Value]) -> Vec<Value> {
     let write = |(place, backlog): (&str, Option<ArchiveBacklog>)| {
         json!({
             "place": place,
+            "layout": layouts.get(place),
+            "other_owner": not_owned.get(place).map(|archive| &archive["owner"]),
+            "is_claiming": not_owned.get(place).is_some_and(|it| it["ownership"] == "claiming"),
             "advice": advice.get(place),
             "pending_sessions": backlog.map(|backlog| backlog.sessions),
             "pending_events": backlog.map(|backlog| backlog.events),

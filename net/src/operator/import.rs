@@ -1,7 +1,11 @@
 //! Imports sessions with their history, one part at a time. Events that a session already has are
 //! compared, so an import can be repeated.
 
+mod archive_lookup;
+mod attach;
+mod position;
 mod restore;
+pub(super) mod routes;
 mod run_end;
 
 use model::api::{Event, EventsPage, Reply};
@@ -16,22 +20,26 @@ use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
-pub(crate) use run_end::ArchivedEnd;
+use super::Operator;
+pub use archive_lookup::{ArchiveLookup, MarkedLife};
+pub use position::{FoundSession, Position, PositionQuery};
 
+/// The most sessions in one request for their positions, or in one batch of parts.
+pub const IMPORT_BATCH_SESSIONS_MAX: usize = 256;
 /// How often a part is retried when another import changes the session at the same time.
 const TRIES: u32 = 4;
 const NEEDS_UPGRADE: &str = "an import continues it once all nodes and this command are upgraded";
 
 /// What a command of `import` or `archive restore` asks for.
 #[derive(Debug)]
-pub(crate) enum ImportRequest {
+enum ImportRequest {
     /// A part that `starcite import` of 0.2.0 sends.
     Earlier(Box<ImportWith>),
     Restore(Restore),
 }
 
 impl ImportRequest {
-    pub(crate) fn session(&self) -> &SessionId {
+    fn session(&self) -> &SessionId {
         match self {
             ImportRequest::Earlier(with) => &with.part.session,
             ImportRequest::Restore(restore) => restore.session(),
@@ -43,7 +51,7 @@ impl ImportRequest {
 ///
 /// # Errors
 /// `InvalidParameter`, with what is wrong.
-pub(crate) fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
+fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
     use rkyv::rancor::Error;
     let invalid = |why: String| Refusal::because(Code::InvalidParameter, why);
     let earlier = |with| ImportRequest::Earlier(Box::new(with));
@@ -68,7 +76,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
 
 /// What became of a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Imported {
+enum Imported {
     New,
     /// All of it was there already.
     Known,
@@ -76,13 +84,13 @@ pub(crate) enum Imported {
     Deleted,
 }
 
-/// Adds a part to its session, or ends a run that the import cuts through.
+/// Adds a part or a record to its session, or ends a run that the import cuts through.
 ///
 /// # Errors
 /// `SessionExists` if the session has another history; or why the part cannot be added now.
-pub(crate) async fn import(
+async fn import(
     gateway: &Gateway,
-    archive: Option<&ArchivedEnd>,
+    operator: &Operator,
     request: ImportRequest,
     takes_deleted: bool,
 ) -> Result<Imported, Refusal> {
@@ -100,10 +108,11 @@ pub(crate) async fn import(
         ImportRequest::Earlier(with) => import_part(gateway, *with).await,
         ImportRequest::Restore(Restore { created_at, step, .. }) => match step {
             RestoreStep::Part(part) => restore::restore_part(gateway, created_at, *part).await,
-            RestoreStep::EndRun(cut) => run_end::end_run(gateway, archive, created_at, cut).await,
-            step @ RestoreStep::Attach(_) => {
-                let restore = Box::new(Restore { created_at, step, at: 0 });
-                ask(gateway, model::command::Command::Restore(restore)).await.map(|_| Imported::New)
+            RestoreStep::EndRun(cut) => {
+                run_end::end_run(gateway, operator.archive_lookup.as_ref(), created_at, cut).await
+            }
+            RestoreStep::Attach(step) => {
+                attach::attach(gateway, operator, created_at, step, takes_deleted).await
             }
         },
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use http::meters::exposition::Exposition;
-use http::{Connection, Handled, Params, Problem, Request, body, reply};
+use http::{Connection, Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use model::api;
@@ -13,15 +13,14 @@ use model::ask::Query;
 use model::error::Code;
 use model::ids::SessionId;
 use model::intent::OperatorCommand;
-use model::limits::RECORD_BYTES_MAX;
 use node::{Readiness, StartStep};
 use serde_json::{Value, json};
-use sessions::audit::{Action, Actor, Entry};
+use sessions::audit::{Actor, Entry};
 use sessions::openapi::Details;
 use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpected};
 
 use crate::operator::health::{detail, live, ready};
-use crate::operator::import::Imported;
+use crate::operator::import::routes as import;
 use crate::operator::{self, Operator, commands, members, pages, tenants};
 
 /// The header with the operators' token.
@@ -44,6 +43,10 @@ sessions::routes! {
     AnySessions GET "/ops/sessions" Operator SessionList "List the sessions of all tenants";
     Overview GET "/ops/overview" Operator OpsStatus "Read the state of the whole cluster";
     Import POST "/ops/import" Operator OpsImport "Import a part of a session";
+    ImportBatch POST "/ops/import/batch" Operator OpsImport "Import parts of several sessions";
+    ImportPositions POST "/ops/import/positions" Operator OpsImport
+        "Tell how much the cluster has of some sessions";
+    ImportMarks GET "/ops/import/marks" Operator OpsImport "List the archive's deletion marks";
     Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
@@ -157,7 +160,10 @@ async fn handle(
         Operation::AnySessions => return sessions(shared, &request).await,
         Operation::Overview => operator::overview(operator, &shared.gateway).await,
         Operation::Members => members::members(operator, &shared.gateway).await,
-        Operation::Import => import(connection, operator, request).await?,
+        Operation::Import => import::part(connection, operator, request).await?,
+        Operation::ImportBatch => import::batch(connection, operator, request).await?,
+        Operation::ImportPositions => import::positions(connection, operator, request).await?,
+        Operation::ImportMarks => import::marks(operator).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,
     };
     let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
@@ -187,32 +193,6 @@ async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order));
     reply::end_connection(&mut reply);
     Ok(reply)
-}
-
-/// Imports a part of a session.
-async fn import(
-    connection: &Connection,
-    operator: &Operator,
-    request: Request,
-) -> Result<Value, Problem> {
-    let Connection { server, link, .. } = connection;
-    let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
-    let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
-    let part = operator::import::parse(&body).map_err(Box::new)?;
-    drop(body);
-    let archive = operator.archived_end.as_ref();
-    let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
-    let change = entry.begin(Actor::operator(connection));
-    let imported = operator::import::import(&server.gateway, archive, part, takes_deleted).await;
-    change.end(match &imported {
-        // The import skips a session that was deleted.
-        Ok(Imported::Deleted) => Err(Code::SessionNotFound),
-        Ok(Imported::New | Imported::Known) => Ok(()),
-        Err(refusal) => Err(refusal.code),
-    });
-    let imported = imported.map_err(Box::new)?;
-    let is = |what| imported == what;
-    Ok(json!({"imported": is(Imported::New), "deleted": is(Imported::Deleted)}))
 }
 
 /// Carries out an operator's command that changes the cluster, and writes its audit line.

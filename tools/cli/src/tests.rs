@@ -8,6 +8,7 @@ mod notify;
 mod ops;
 mod pipe;
 mod ports;
+mod progress;
 mod proxy;
 mod setting_warnings;
 mod settings;

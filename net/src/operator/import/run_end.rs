@@ -2,8 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::Query;
@@ -11,49 +9,11 @@ use model::command::Command;
 use model::error::{Code, Refusal};
 use model::history::{CutRun, Restore, RestoreStep, RunEvent};
 use model::ids::{Micros, Seq, SessionId};
-use model::life::Life;
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
-use runtime::rt;
 
-use super::{Imported, TRIES, ask};
-
-/// How long the archive may take to respond. The command waits ten seconds for this node.
-const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(6);
-const ARCHIVE_POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Finds the last event that the node's archive has of a session. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct ArchivedEnd(Arc<FindEnd>);
-
-type FindEnd = dyn Fn(&Life) -> Result<Seq, String> + Send + Sync;
-
-impl ArchivedEnd {
-    pub(crate) fn new(
-        find: impl Fn(&Life) -> Result<Seq, String> + Send + Sync + 'static,
-    ) -> ArchivedEnd {
-        ArchivedEnd(Arc::new(find))
-    }
-
-    async fn of(&self, life: Life) -> Result<Seq, String> {
-        let (find, began) = (Arc::clone(&self.0), Instant::now());
-        let thread = thread::Builder::new().name("archived-end".to_owned());
-        let thread = thread.spawn(move || find(&life)).map_err(|error| error.to_string())?;
-        while !thread.is_finished() {
-            if ARCHIVE_TIMEOUT < began.elapsed() {
-                return Err("it did not respond in time".to_owned());
-            }
-            rt::sleep(ARCHIVE_POLL_INTERVAL).await;
-        }
-        thread.join().map_err(|_| "its reader panicked".to_owned())?
-    }
-}
-
-impl fmt::Debug for ArchivedEnd {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ArchivedEnd").finish_non_exhaustive()
-    }
-}
+use super::archive_lookup::look_up;
+use super::{ArchiveLookup, Imported, TRIES, ask};
 
 /// Returns `Known` if the run needs no end: it has one, it is active here, or its session is gone.
 ///
@@ -61,7 +21,7 @@ impl fmt::Debug for ArchivedEnd {
 /// `SessionImporting` if the run must stay open, with the cause; or why it cannot end now.
 pub(super) async fn end_run(
     gateway: &Gateway,
-    archive: Option<&ArchivedEnd>,
+    archive: Option<&Arc<dyn ArchiveLookup>>,
     created_at: Micros,
     mut cut: CutRun,
 ) -> Result<Imported, Refusal> {
@@ -79,7 +39,8 @@ pub(super) async fn end_run(
         }
         cut.last_seq = row.last_seq;
         if let Some(archive) = archive {
-            match archive.of(row.life()).await {
+            let life = row.life();
+            match look_up(archive, move |archive| archive.last_seq(&life)).await {
                 Ok(last) if last <= row.last_seq => {}
                 Ok(_) => return Err(stays("the archive has later events: run `archive restore`")),
                 Err(why) => return Err(stays(format_args!("the archive cannot be read: {why}"))),

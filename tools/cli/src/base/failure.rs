@@ -30,11 +30,6 @@ impl Failure {
         Failure { end, message: None }
     }
 
-    /// Whether data was damaged after it was written.
-    pub(crate) fn is_damage(&self) -> bool {
-        self.end == Fatal::Corruption
-    }
-
     /// Handles clap's result: help, or invalid arguments.
     pub(crate) fn arguments(error: &clap::Error) -> Result<(), Failure> {
         // If the help cannot be printed, there is nothing else to do.

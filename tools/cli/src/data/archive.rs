@@ -1,7 +1,10 @@
-//! `starcite archive`: reads an archive without a server, and never writes to it.
+//! `starcite archive`: reads, checks and converts an archive without a server, and restores its
+//! sessions to one.
 
 pub(crate) mod messages;
+mod repack;
 mod restore;
+mod verify;
 
 use archive::Browser;
 use clap::{Args, Subcommand};
@@ -16,6 +19,7 @@ use serde_json::value::RawValue;
 
 use crate::base::failure::Failure;
 use crate::base::output;
+use crate::data::export_format::GivenArchive;
 use crate::settings::ServeFlags;
 
 #[derive(Debug, Args)]
@@ -28,7 +32,7 @@ pub(crate) struct Archive {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the archive's identity and whether it is readable.
+    /// Show the archive's identity and layout, and whether it is readable.
     Status,
     /// List the sessions, one JSON object a line.
     Ls,
@@ -37,9 +41,13 @@ enum Action {
         /// The session's id.
         session: String,
     },
-    /// Read every event and report damage and gaps.
-    Verify,
-    /// Restore sessions to a running server.
+    /// Read every event and record, compare them with their checksums, and report damage and gaps.
+    Verify(verify::Verify),
+    /// Convert the sessions of layout v1 to the layout packed, while servers run. Repeat the
+    /// command after an interruption.
+    Repack,
+    /// Restore sessions to a running server. If the server uses the same packed archive, their
+    /// events stay there. Repeat the command after an interruption.
     Restore(restore::Restore),
 }
 
@@ -99,8 +107,11 @@ impl Archive {
                 })?;
                 cat(&browser, &session)
             }
-            Action::Verify => verify(&browser),
-            Action::Restore(restore) => restore.run(&browser),
+            Action::Verify(verify) => verify.run(&browser),
+            Action::Repack => repack::repack(&browser),
+            Action::Restore(restore) => {
+                restore.run(&GivenArchive::new(browser, &settings).map_err(Failure::failed)?)
+            }
         }
     }
 }
@@ -108,7 +119,9 @@ impl Archive {
 fn status(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> {
     let id = browser.id().map_err(Failure::failed)?.map(|id| id.to_string());
     let place = settings.adapter.to_string();
-    output::line(&json!({ "archive": place, "reason": settings.reason, "id": id }).to_string())
+    let layout = browser.layout().map_err(Failure::failed)?.name();
+    let status = json!({ "archive": place, "reason": settings.reason, "id": id, "layout": layout });
+    output::line(&status.to_string())
 }
 
 /// A line of `ls`.
@@ -204,30 +217,4 @@ fn read(
         };
     }
     Ok(gaps)
-}
-
-fn verify(browser: &Browser) -> Result<(), Failure> {
-    let (mut checked, mut events, mut faults) = (0_u64, 0_u64, 0_u64);
-    sessions(browser, |row| {
-        checked += 1;
-        let faults_found = match browser.bounds(&row.id) {
-            Ok(None) => return Ok(()),
-            Ok(Some(bounds)) => {
-                let count = |_: &[u8]| {
-                    events += 1;
-                    Ok(())
-                };
-                // Events missing before the first one count too.
-                read(browser, &row.id, Seq(1), bounds.1, count)?
-            }
-            Err(error) => vec![error],
-        };
-        for fault in faults_found {
-            faults += 1;
-            output::line(&json!({ "session": row.id.as_str(), "fault": fault }).to_string())?;
-        }
-        Ok(())
-    })?;
-    output::line(&json!({ "sessions": checked, "events": events, "faults": faults }).to_string())?;
-    if faults == 0 { Ok(()) } else { Err(Failure::failed(format!("found {faults} faults"))) }
 }

@@ -12,6 +12,8 @@
 mod archived;
 mod digests;
 mod event;
+mod given_archive;
+mod recorded;
 mod replay;
 mod state;
 mod tokens;
@@ -30,11 +32,13 @@ use model::stream::{StreamFork, StreamSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-pub(crate) use archived::{ArchivedSession, archived_end, archived_end_of, configured_archive};
+pub(crate) use archived::{ArchivedSession, archived_end};
 pub(crate) use digests::{PIECE_BYTES, PIECE_EVENTS, Pieces, Proof};
 pub(crate) use event::reordered;
+pub(crate) use given_archive::{GivenArchive, archive_lookup, configured_archive};
+pub(crate) use recorded::Recorded;
 pub(crate) use replay::Replay;
-pub(crate) use state::{SessionState, empty_part};
+pub(crate) use state::{SessionState, empty_part, now};
 pub(crate) use tokens::{opened, tokens};
 
 use digests::{Digest, changed, digest, hex};
@@ -106,6 +110,13 @@ pub(crate) struct SessionLine {
     /// Digests of this line and of the events. Exports of older versions have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     digests: Vec<Digest>,
+    /// In hexadecimal, unless it is 0. The line's digest leaves out this member and the next one:
+    /// older versions drop both before they compute it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    generation: Option<String>,
+    /// In base64. It has its own checksum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    record: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,7 +204,7 @@ impl SessionLine {
         events: Pieces,
     ) -> Result<SessionLine, serde_json::Error> {
         let expires_at = state.expires_at().map(|time| time.to_string());
-        let SessionState { rest: state, extras, on_lost, ttl_from: _ } = state;
+        let SessionState { rest: state, extras, on_lost, record, ttl_from: _ } = state;
         let lost_event =
             |(run, members)| serde_json::from_str(&format!("{{\"run\":{run},{members}}}"));
         let made = state.made.expect("the state includes the session");
@@ -235,9 +246,13 @@ impl SessionLine {
             producer_batches: known(state.batches),
             state: made.context.map(|context| StateDocument::new(context, window)).transpose()?,
             digests: Vec::new(),
+            generation: None,
+            record: None,
         };
         let own = Digest { to: 0, digest: hex(digest(&serde_json::to_string(&line)?)) };
         line.digests = [vec![own], events.finish()].concat();
+        line.generation = (extras.generation != 0).then(|| format!("{:016x}", extras.generation));
+        line.record = record.and_then(|bytes| recorded::exported(&bytes));
         Ok(line)
     }
 
@@ -248,6 +263,8 @@ impl SessionLine {
     pub(crate) fn proof(&mut self) -> Result<Proof, String> {
         let mut digests = std::mem::take(&mut self.digests);
         if digests.is_empty() {
+            // The record would undo a deliberate change of the line.
+            self.record = None;
             return Ok(Proof::default());
         }
         let own = digests.remove(0);
@@ -256,7 +273,9 @@ impl SessionLine {
         for time in times.into_iter().chain(&mut self.expires_at).chain(origin) {
             *time = whole_time(time);
         }
+        let uncovered = (self.generation.take(), self.record.take());
         let text = serde_json::to_string(self).map_err(|error| error.to_string())?;
+        (self.generation, self.record) = uncovered;
         if own.to != 0 || own.digest != hex(digest(&text)) {
             return Err(changed(&format!("the line of session {}", self.id)));
         }
@@ -272,19 +291,24 @@ impl SessionLine {
             (RunId(run), members.into())
         };
         let (extras, on_lost) = (self.extras(expires_at)?, self.on_lost.take().map(members));
-        Ok(SessionState { on_lost, ..SessionState::new(self.into_part()?, extras, expires_at) })
+        let record = self.record.take();
+        let state = SessionState::new(self.into_part()?, extras, expires_at);
+        let record = record.map(|text| recorded::imported(&text, &state)).transpose();
+        let record = record.map_err(|why| format!("`record` cannot be used: {why}"))?;
+        Ok(SessionState { on_lost, record, ..state })
     }
 
     fn extras(&self, expires_at: Option<Micros>) -> Result<OptionalFields, String> {
         let after = self.ttl_seconds.map(Expiry::After);
         let origin = |from: &Origin| from.read(|text| time("forked_from.created_at", text));
+        let generation = self.generation.as_ref().map_or(Ok(0), |it| u64::from_str_radix(it, 16));
         Ok(OptionalFields {
+            generation: generation.map_err(|error| format!("`generation`: {error}"))?,
             closed: self.closed,
             expiry: after.or(expires_at.map(Expiry::At)),
             forked_from: self.forked_from.as_ref().map(origin).transpose()?,
             stream: self.stream.as_ref().map(StreamDocument::settings).transpose()?,
             epochs: dedupes(self.producer_epochs.clone())?,
-            generation: 0,
         })
     }
 

@@ -2,9 +2,12 @@
 //! already has are compared, so an interrupted import can be repeated.
 
 mod cut_runs;
+mod marks;
 mod parts;
 mod sender;
+mod server_archive;
 mod split;
+mod target;
 mod values;
 
 use std::collections::hash_map::DefaultHasher;
@@ -13,25 +16,28 @@ use std::hash::{Hash, Hasher};
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 
 use clap::Args;
 
 use crate::base::failure::Failure;
 use crate::base::output;
+use crate::base::parallel::join;
+use crate::base::progress::Progress;
 use crate::base::text::utf_8;
 use crate::data::archive::ArchiveFlags;
 use crate::data::export_format::configured_archive;
 use crate::operate::ops::LocalServer;
-use cut_runs::CutRuns;
+pub(crate) use cut_runs::CutRuns;
+pub(crate) use marks::Marks;
 use parts::Parts;
-use sender::Sum;
-pub(crate) use sender::{Sender, Target};
+pub(crate) use sender::{Sender, Sum};
+pub(crate) use server_archive::{Ownership, ServerArchive};
 pub(crate) use split::{Part, Splitter};
+pub(crate) use target::Target;
+use target::{Outcome, REQUESTS_MAX};
 use values::Values;
 
-/// Concurrent requests. Operators' requests have 16 connections a core.
-const SENDERS: usize = 8;
 /// Parts queued for each sender.
 const WAITING_PARTS: usize = 2;
 
@@ -41,7 +47,7 @@ pub(crate) struct Import {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Import deleted sessions too. By default, sessions that were deleted in the last 30 days stay
-    /// deleted.
+    /// deleted, if the server remembers the deletion or the archive has a mark of it.
     #[arg(long)]
     deleted: bool,
     #[command(flatten)]
@@ -54,16 +60,19 @@ impl Import {
     /// Sends all sessions, ends the runs that they cut through, and prints the result.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let target = &Target::new(self.server.console()?, self.deleted);
+        let archive = configured_archive(self.archive);
+        let (marks, progress) = (&Marks::of_import(archive.as_ref()), &Progress::new("import"));
         let (read, senders) = thread::scope(|scope| {
-            let (queues, senders): (Vec<SyncSender<Part>>, Vec<_>) = (0..SENDERS)
+            let (queues, senders): (Vec<SyncSender<Part>>, Vec<_>) = (0..REQUESTS_MAX)
                 .map(|_| {
                     let (queue, parts) = sync_channel(WAITING_PARTS);
-                    (queue, scope.spawn(move || send_all(target, &parts)))
+                    let sender = Sender::new(target, marks, progress, "imported");
+                    (queue, scope.spawn(move || send_all(sender, &parts)))
                 })
                 .unzip();
             let read = read_all(&self.files, &queues);
             drop(queues);
-            (read, senders.into_iter().map(ended).collect::<Result<Vec<_>, Failure>>())
+            (read, senders.into_iter().map(join).collect::<Result<Vec<_>, Failure>>())
         });
         let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
         // The failure of a sender is the cause if reading stopped early.
@@ -74,27 +83,19 @@ impl Import {
         output::line(&sum.to_string())?;
         // What was not read may continue the runs. The repeated import ends them.
         read?;
-        if !cut_runs.is_empty() {
-            let archive = configured_archive(self.archive).map(|(browser, _)| browser);
-            match cut_runs.end(target, archive.as_ref(), 0)? {
-                0 => {}
-                count => output::note(&format!("{count} runs were cut off, and ended as lost")),
-            }
+        match cut_runs.end(target, archive.as_ref().map(|given| &given.browser), 0)? {
+            0 => {}
+            count => output::note(&format!("{count} runs were cut off, and ended as lost")),
         }
         sum.complete()
     }
 }
 
-fn send_all<'a>(target: &'a Target, parts: &Receiver<Part>) -> Result<Sender<'a>, Failure> {
-    let mut sender = Sender::new(target, "imported");
+fn send_all<'a>(mut sender: Sender<'a>, parts: &Receiver<Part>) -> Result<Sender<'a>, Failure> {
     for part in parts {
         sender.send(part)?;
     }
     Ok(sender)
-}
-
-fn ended<T>(sender: ScopedJoinHandle<'_, Result<T, Failure>>) -> Result<T, Failure> {
-    sender.join().unwrap_or_else(|_| Err(Failure::failed("a thread of the import panicked")))
 }
 
 /// Distributes the parts of all files to the senders.

@@ -127,7 +127,7 @@ fn repacking(node: &Value) -> Option<String> {
     Some(format!("old chunks on {name}: {left} left, {progress}"))
 }
 
-/// The archive, and how many events are not archived yet.
+/// The archive, how many events are not archived yet, and whether another cluster owns it.
 fn archive(archive: &Value) -> String {
     let place = archive["place"].as_str().unwrap_or_default();
     let lag = match (archive["pending_events"].as_u64(), archive["pending_sessions"].as_u64()) {
@@ -138,7 +138,13 @@ fn archive(archive: &Value) -> String {
         _ => "the number of unarchived events is unknown".to_owned(),
     };
     let advice = archive["advice"].as_str().map(|advice| format!("\n  {}", escaped(advice)));
-    format!("archive: {place}; {lag}{}", advice.unwrap_or_default())
+    let layout = archive["layout"].as_str().map(|name| format!("; layout {name}"));
+    let owner = archive["other_owner"].as_str().map(|owner| {
+        let claim = if archive["is_claiming"] == true { "is waiting" } else { "was rejected" };
+        format!("\n  cluster {owner} owns the archive; this cluster's claim {claim}")
+    });
+    let [layout, owner, advice] = [layout, owner, advice].map(Option::unwrap_or_default);
+    format!("archive: {place}; {lag}{layout}{owner}{advice}")
 }
 
 fn row(node: &Value) -> Vec<String> {

@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use archive::Archiver;
+use archive::{Archiver, Ownership};
 use model::api::Unarchived;
-use net::{ArchiveBacklog, ArchiveState, ArchiveWatch};
+use net::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
 use node::{Gateway, ListenerTask};
 use runtime::rt;
 
@@ -41,6 +41,14 @@ impl Backlog {
         ArchiveState {
             place: status.place,
             id: status.id,
+            layout: status.layout.map(|layout| layout.name()),
+            cluster: status.cluster,
+            ownership: match status.ownership {
+                Ownership::Unknown => ArchiveOwnership::Unknown,
+                Ownership::Owner => ArchiveOwnership::Owner,
+                Ownership::Claiming { owner } => ArchiveOwnership::Claiming { owner },
+                Ownership::Rejected { owner } => ArchiveOwnership::Rejected { owner },
+            },
             error: status.error,
             advice: status.advice,
             lasts: status.since.elapsed().unwrap_or_default(),

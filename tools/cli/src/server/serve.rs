@@ -196,7 +196,7 @@ fn serve_configured(
     let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
-        .with_archived_end(export_format::archived_end_of(&config.archive))
+        .with_archive_lookup(export_format::archive_lookup(&config.archive))
         .with_bounds(Bounds {
             session_store_bytes: config.session_store_bytes,
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),

@@ -1,6 +1,10 @@
 //! Backups and archives as ways back.
 
+mod attaching;
 mod both;
+mod checking;
+mod deleted;
+mod records;
 mod runs;
 mod values;
 
@@ -9,6 +13,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use archive::Browser;
+use model::config::ArchiveSettings;
+use model::ids::SessionId;
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
@@ -42,16 +49,75 @@ impl Ended {
     }
 }
 
-/// An archive in a directory.
+/// An archive: in a directory, unless its settings name another place.
 struct Archive {
-    _directory: Directory,
-    settings: [(&'static str, String); 2],
+    directory: Directory,
+    settings: Vec<(&'static str, String)>,
 }
 
 impl Archive {
     fn new() -> Archive {
         let directory = Directory::new();
-        Archive { settings: local(&directory), _directory: directory }
+        Archive { settings: local(&directory).into(), directory }
+    }
+
+    fn packed() -> Archive {
+        Archive::new().with("STARCITE_ARCHIVE_LAYOUT", "packed")
+    }
+
+    fn postgres(database: &str) -> Archive {
+        let url = services::Postgres::shared().database(database);
+        let empty = Archive { directory: Directory::new(), settings: Vec::new() };
+        empty.with("STARCITE_ARCHIVE_ADAPTER", "postgres").with("DATABASE_URL", &url)
+    }
+
+    fn with(mut self, name: &'static str, value: &str) -> Archive {
+        self.settings.push((name, value.to_owned()));
+        self
+    }
+
+    fn path(&self, key: &str) -> PathBuf {
+        self.directory.path().join("archive").join(key)
+    }
+
+    /// A copy of a directory, taken while no server writes.
+    fn copy(&self) -> Archive {
+        let copy = Archive::new();
+        let mut command = Command::new("cp");
+        Ended::of(command.arg("-R").arg(self.path("")).arg(copy.path(""))).says(0, "");
+        copy
+    }
+
+    fn command(&self, words: &[&str]) -> Ended {
+        Ended::of(starcite().arg("archive").args(words).envs(self.settings()))
+    }
+
+    fn browser(&self) -> Browser {
+        let pairs = self.settings.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
+        Browser::new(&ArchiveSettings::read(&pairs.collect()).unwrap()).unwrap()
+    }
+
+    /// Waits until it has all events of some sessions, and the record after them.
+    fn await_records(&self, server: &Server, ids: &[&str]) {
+        for id in ids {
+            let last = server.api().row(id)["last_seq"].as_u64();
+            let id = SessionId::new(*id).unwrap();
+            await_that("the record is archived", || {
+                let browser = self.browser();
+                let bounds = browser.bounds(&id).ok().map(|it| it.map_or(0, |(_, last)| last.0));
+                bounds == last && browser.record(&id).is_ok_and(|it| it.map(|it| it.0.0) == last)
+            });
+        }
+    }
+
+    /// Waits until the own objects of some sessions hold all that the packed archive has of them.
+    fn await_objects(&self, ids: &[&str]) {
+        for id in ids.iter().map(|id| SessionId::new(*id).unwrap()) {
+            await_that("the session has its own objects", || {
+                let found = self.browser().attachment(&id).ok().flatten();
+                found.and_then(|it| it.packed).is_some_and(|packed| packed.tail.is_empty())
+            });
+        }
     }
 
     fn settings(&self) -> Vec<(&str, &str)> {
@@ -59,7 +125,11 @@ impl Archive {
     }
 
     fn server(&self) -> Server {
-        Server::start_with(&[&self.settings()[..], &[FAST]].concat())
+        self.server_with(&[])
+    }
+
+    fn server_with(&self, more: &[(&str, &str)]) -> Server {
+        Server::start_with(&[&self.settings()[..], &[FAST], more].concat())
     }
 
     /// Waits until it has a session's events up to `last`, and the server has nothing left to
@@ -82,9 +152,11 @@ impl Archive {
     }
 
     fn restore(&self, to: &Server, flags: &[&str]) -> Ended {
-        let mut command = starcite();
-        command.args(["archive", "restore", "--all", "--data-dir"]).arg(to.data());
-        Ended::of(command.args(flags).envs(self.settings()))
+        self.restore_some(to, &[&["--all"], flags].concat())
+    }
+
+    fn restore_some(&self, to: &Server, words: &[&str]) -> Ended {
+        self.command(&[&["restore", "--data-dir", to.data().to_str().unwrap()], words].concat())
     }
 }
 

@@ -1,21 +1,41 @@
-//! `archive restore`: sends sessions of an archive to a running server or cluster. Events that a
-//! session already has are compared, so an interrupted restore can be repeated.
+//! `archive restore`: sends sessions of an archive to a running server or cluster.
+//!
+//! ```text
+//!  reader --batches--> attachers --sessions that need events--> copiers
+//! ```
+//!
+//! Both kinds of thread first ask what the server has, so a repeated restore sends only the rest.
 
-use archive::Browser;
+mod attach;
+mod cleanup;
+mod copy;
+mod ownership;
+mod reader;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+
+use archive::Attachment;
 use clap::{Args, value_parser};
-use model::api::SessionRow;
 use model::error::Fatal;
-use model::ids::Seq;
+use model::ids::{ArchiveId, SessionId};
 use model::limits::RUN_TTL_SECONDS_MAX;
 
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::base::text::escaped;
-use crate::data::archive::messages::Messages;
-use crate::data::archive::sessions;
-use crate::data::export_format::{ArchivedSession, Replay};
-use crate::data::import::{Sender, Splitter, Target};
+use crate::base::parallel::{READERS, join};
+use crate::base::progress::Progress;
+use crate::data::export_format::GivenArchive;
+use crate::data::import::{CutRuns, Marks, Sender, Sum, Target};
 use crate::operate::ops::LocalServer;
+use reader::Listed;
+
+/// Threads that attach, each with one batch in flight.
+const ATTACHERS: usize = 4;
+/// Batches that the reader may be ahead of the attachers.
+const WAITING_BATCHES: usize = 16;
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
@@ -25,10 +45,14 @@ pub(crate) struct Restore {
     /// Restore every session of the archive.
     #[arg(long, conflicts_with = "sessions")]
     all: bool,
-    /// Restore deleted sessions too. By default, sessions that were deleted in the last 30 days
-    /// stay deleted.
+    /// Restore deleted sessions too, from a copy of the archive that is older than the deletion. By
+    /// default, sessions that were deleted in the last 30 days stay deleted.
     #[arg(long)]
     deleted: bool,
+    /// Make the server's cluster the owner of the archive, even if the present owner is running.
+    /// That cluster then stops archiving, evicting and erasing.
+    #[arg(long)]
+    take_over: bool,
     /// Seconds until a run that is unfinished in the archive ends as lost. During this time
     /// `import` can continue the run from a backup.
     #[arg(
@@ -42,77 +66,150 @@ pub(crate) struct Restore {
     server: LocalServer,
 }
 
+/// What the threads of a restore share.
+#[derive(Debug)]
+struct Restoring<'a> {
+    source: &'a GivenArchive,
+    target: Target,
+    marks: Marks<'a>,
+    progress: Progress,
+    run_wait_seconds: u32,
+    /// Sessions that cannot be read from the archive.
+    damaged: AtomicU64,
+    /// Sessions whose records count events that the archive lacks.
+    short: AtomicU64,
+    /// Runs that attached sessions cut through.
+    attached_runs: AtomicU64,
+    /// Whether the archive lacks events that a fork shared with its origin.
+    has_partial_fork: AtomicBool,
+}
+
 impl Restore {
-    /// Restores the sessions one after another, and prints the results.
-    pub(super) fn run(self, browser: &Browser) -> Result<(), Failure> {
-        let target = Target::new(self.server.console()?, self.deleted);
-        let mut sender = Sender::new(&target, "restored");
-        let (mut missing, mut damaged) = (self.sessions, 0);
-        let listed = sessions(browser, |row| {
-            let id = row.id.as_str();
-            if !self.all && !missing.iter().any(|wanted| wanted == id) {
-                return Ok(());
-            }
-            missing.retain(|wanted| wanted != id);
-            match restore(browser, row, &mut sender) {
-                // The other sessions can still be restored.
-                Err(failure) if failure.is_damage() && browser.id().is_ok() => {
-                    output::note(&format!("{failure}; the session was not restored"));
-                    damaged += 1;
-                    Ok(())
-                }
-                done => done,
-            }
-        });
-        let (sum, wait) = (sender.sum, self.run_wait);
+    /// Restores the sessions, and prints the results.
+    pub(super) fn run(self, source: &GivenArchive) -> Result<(), Failure> {
+        let empty = || Failure::new(Fatal::Configuration, "a session's id is empty");
+        let named = self.sessions.into_iter().map(|id| SessionId::new(id).ok_or_else(empty));
+        let named: Vec<SessionId> = named.collect::<Result<_, _>>()?;
+        let restoring = Restoring {
+            source,
+            target: Target::new(self.server.console()?, self.deleted),
+            marks: Marks::of_restore(source),
+            progress: Progress::new("restore"),
+            run_wait_seconds: self.run_wait,
+            damaged: AtomicU64::new(0),
+            short: AtomicU64::new(0),
+            attached_runs: AtomicU64::new(0),
+            has_partial_fork: AtomicBool::new(false),
+        };
+        if self.take_over {
+            restoring.take_over()?;
+        }
+        let (listed, senders) = restoring.restore((!self.all).then_some(named))?;
+        let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
+        for sender in senders {
+            sum.add(sender.sum);
+            cut_runs.append(sender.cut_runs);
+        }
         output::line(&sum.to_string())?;
-        match sender.cut_runs.end(&target, None, wait) {
-            Ok(0) => {}
-            Ok(count) => output::note(&format!(
-                "{count} runs were cut off; they end as lost after {wait} s, unless `import` \
-                 continues them"
-            )),
-            Err(failure) => return listed.and(Err(failure)),
+        if let short @ 1.. = restoring.short.load(Ordering::Relaxed) {
+            output::note(&format!(
+                "the archive lacks the newest events of {short} sessions; a backup may have them"
+            ));
         }
-        listed?;
-        if let Some(id) = missing.first() {
-            return Err(Failure::failed(format!("the archive has no session {id}")));
+        restoring.end_runs(cut_runs)?;
+        if let Some(failure) = restoring.target.failure() {
+            return Err(failure.clone());
         }
+        listed.complete()?;
+        let damaged = restoring.damaged.load(Ordering::Relaxed);
         if 0 < damaged {
             let text =
                 format!("{damaged} sessions were not restored: they are damaged in the archive");
             return Err(Failure::new(Fatal::Corruption, text));
         }
-        sum.complete()
+        sum.complete()?;
+        if self.all { restoring.clean_up(&listed.keepers) } else { Ok(()) }
     }
 }
 
-fn restore(browser: &Browser, row: &SessionRow, sender: &mut Sender<'_>) -> Result<(), Failure> {
-    let unreadable = |what: String| {
-        Failure::new(Fatal::Corruption, escaped(&format!("session {}: {what}", row.id)))
-    };
-    let archived = ArchivedSession::open(browser, row.clone()).map_err(unreadable)?;
-    let mut replay = begin(&archived).map_err(unreadable)?;
-    let mut splitter = Splitter::new(replay.state());
-    for event in archived.events(Seq(1), archived.last) {
-        let (seq, json) = event.map_err(unreadable)?;
-        let at = replay.add(seq, &json).map_err(unreadable)?;
-        if splitter.is_full(json.len()) && !sender.send(splitter.cut())? {
-            return Ok(());
+impl Restoring<'_> {
+    /// Runs the threads. A failure of one of them is left in `target`.
+    fn restore(&self, named: Option<Vec<SessionId>>) -> Result<(Listed, Vec<Sender<'_>>), Failure> {
+        thread::scope(|scope| {
+            let (to_attachers, batches) = sync_channel(WAITING_BATCHES);
+            let reader = scope.spawn(move || self.read(named, &to_attachers));
+            let attached: Option<ArchiveId> = self.archive_to_attach()?;
+            let (to_copiers, copies) = sync_channel(READERS);
+            // A queue closes when its last thread ends, which releases the threads that fill it.
+            let (batches, copies) = (Arc::new(Mutex::new(batches)), Arc::new(Mutex::new(copies)));
+            let mut threads = Vec::new();
+            for _ in 0..ATTACHERS {
+                let (batches, to_copiers) = (Arc::clone(&batches), to_copiers.clone());
+                threads.push(scope.spawn(move || {
+                    self.work(&batches, |batch: Vec<Attachment>, sender| {
+                        let rest = match attached {
+                            Some(archive) => self.attach(archive, batch, sender)?,
+                            None => batch,
+                        };
+                        rest.into_iter().try_for_each(|session| to_copiers.send(session)).ok();
+                        Ok(())
+                    })
+                }));
+            }
+            for _ in 0..READERS {
+                let copies = Arc::clone(&copies);
+                let copy = |session, sender: &mut Sender<'_>| self.copy(session, sender);
+                threads.push(scope.spawn(move || self.work(&copies, copy)));
+            }
+            drop((batches, copies, to_copiers));
+            let (listed, sender) = join(reader);
+            Ok((listed, threads.into_iter().map(join).chain([sender]).collect()))
+        })
+    }
+
+    /// Takes items from a queue, until it is closed or any thread has failed.
+    fn work<T>(
+        &self,
+        queue: &Mutex<Receiver<T>>,
+        each: impl Fn(T, &mut Sender<'_>) -> Result<(), Failure>,
+    ) -> Sender<'_> {
+        let mut sender = self.sender();
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
+        while let Some(item) = next().filter(|_| self.target.failure().is_none()) {
+            if let Err(failure) = each(item, &mut sender) {
+                self.target.fail(failure);
+            }
         }
-        splitter.add(&json, at);
+        sender
     }
-    splitter.set_state(replay.state());
-    splitter.finish().into_iter().try_for_each(|part| sender.send(part).map(drop))
-}
 
-/// The state of a session before its first event.
-fn begin(archived: &ArchivedSession<'_>) -> Result<Replay, String> {
-    let last = archived.last;
-    let newest = (Seq(0) < last).then(|| archived.event(last)).transpose()?;
-    let messages = match archived.context()? {
-        Some(context) => Some(Messages::from_state(context, last)),
-        None => newest.as_deref().and_then(Messages::from_last),
-    };
-    Ok(Replay::new(archived.state(newest.as_deref())?, messages))
+    fn sender(&self) -> Sender<'_> {
+        Sender::new(&self.target, &self.marks, &self.progress, "restored")
+    }
+
+    /// Reports a session that cannot be read. The other sessions can still be restored.
+    ///
+    /// # Errors
+    /// If the whole archive is unavailable.
+    fn skip_damaged(&self, session: &SessionId, why: &str) -> Result<(), Failure> {
+        if self.source.browser.id().is_err() {
+            return Err(Failure::new(Fatal::Corruption, format!("session {session}: {why}")));
+        }
+        output::note(&format!("session {session}: {why}; the session was not restored"));
+        self.damaged.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn end_runs(&self, cut_runs: CutRuns) -> Result<(), Failure> {
+        let wait = self.run_wait_seconds;
+        let ended = cut_runs.end(&self.target, None, wait)?;
+        match ended + self.attached_runs.load(Ordering::Relaxed) {
+            0 => {}
+            count => output::note(&format!(
+                "{count} runs were cut off; they end as lost after {wait} s, unless `import` \
+                 continues them"
+            )),
+        }
+        Ok(())
+    }
 }

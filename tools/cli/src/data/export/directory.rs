@@ -2,29 +2,23 @@
 
 use std::borrow::Cow;
 
-use archive::Browser;
+use model::ending::NumberedLife;
 use model::error::Fatal;
-use model::ids::{ArchiveId, Seq};
+use model::ids::{ArchiveId, Micros, Seq};
 use node::storage::offline::OfflineShard;
 use shard::offline::{StoredSession, StoredSessions};
 
 use crate::base::failure::Failure;
 use crate::base::text::escaped;
-use crate::data::export_format::ArchivedSession;
-
-/// The archive that the command was given.
-#[derive(Debug)]
-pub(super) struct GivenArchive {
-    pub(super) browser: Browser,
-    /// `None` for a copy without `archive.json`.
-    pub(super) id: Option<ArchiveId>,
-}
+use crate::data::export_format::{ArchivedSession, GivenArchive};
 
 /// Why a session's events cannot be read.
 #[derive(Debug)]
 pub(super) enum Unreadable {
     /// Evicted events are not at hand. Other sessions can still be exported.
     Evicted(String),
+    /// The session was deleted at this time, and the archive has removed its evicted events.
+    Deleted(Micros),
     Failed(Failure),
 }
 
@@ -44,10 +38,11 @@ pub(super) struct Directory<'a> {
 }
 
 impl Directory<'_> {
-    /// Reads all events of a session, each as one line.
+    /// Reads all events of a session, each as one line. `archived` is the session in the archive.
     pub(super) fn events(
         &mut self,
         session: &StoredSession<'_>,
+        archived: Option<&ArchivedSession<'_>>,
         each: &mut Each<'_>,
     ) -> Result<(), Unreadable> {
         let missing = |seq| damaged(session, &format!("event {seq} is missing in this directory"));
@@ -67,7 +62,7 @@ impl Directory<'_> {
                 if let Some(archive) = extent.archive() {
                     if extent.first <= next && next < end {
                         let range = (next, Seq(end.0 - 1));
-                        self.evicted([&source, session], archive, range, each)?;
+                        self.evicted([&source, session], archived, archive, range, each)?;
                         next = end;
                     }
                     continue;
@@ -91,11 +86,12 @@ impl Directory<'_> {
         Ok(())
     }
 
-    /// Reads evicted events from the first of `holders` that the archive has. A fork's origin may
-    /// have been deleted since the backup, but the archive has the fork whole.
+    /// Reads evicted events from `source`, which stores them for `session`, or else from `session`.
+    /// A fork's origin may have been deleted since the backup, but the archive has the fork whole.
     fn evicted(
         &self,
-        holders: [&StoredSession<'_>; 2],
+        [source, session]: [&StoredSession<'_>; 2],
+        archived: Option<&ArchivedSession<'_>>,
         id: ArchiveId,
         (first, last): (Seq, Seq),
         each: &mut Each<'_>,
@@ -109,16 +105,49 @@ impl Directory<'_> {
         if let Some(other) = given.id.filter(|given| *given != id) {
             return Err(lacks(&format!("the given archive is {other}")));
         }
-        for holder in holders {
-            let found = ArchivedSession::find(&given.browser, &holder.life());
-            let Some(archived) = found.map_err(|why| lacks(&why))? else { continue };
-            for event in archived.events(first, last) {
+        let mut read = |holder: &ArchivedSession<'_>| {
+            holder.events(first, last).try_for_each(|event| {
                 let (seq, json) = event.map_err(|why| lacks(&why))?;
-                each(seq, &one_line(&json))?;
-            }
-            return Ok(());
+                Ok(each(seq, &one_line(&json))?)
+            })
+        };
+        let is_own = source.id == session.id;
+        if let Some(archived) = archived.filter(|_| is_own) {
+            return read(archived);
         }
-        Err(lacks("it no longer has this session, which may have been deleted since"))
+        for holder in [source, session] {
+            if let Some(archived) = find(given, &life_of(holder)).map_err(|why| lacks(&why))? {
+                return read(&archived);
+            }
+        }
+        let marks = given.browser.deletions(session.id).map_err(|why| lacks(&why))?;
+        match marks.iter().find(|mark| mark.is_of(&life_of(session))) {
+            Some(mark) => Err(Unreadable::Deleted(mark.deleted_at)),
+            None => Err(lacks("it no longer has this session, which may have been deleted since")),
+        }
+    }
+}
+
+/// A session's life, as archives tell it from the others.
+pub(super) fn life_of(session: &StoredSession<'_>) -> NumberedLife {
+    NumberedLife { life: session.life(), number: 0, generation: session.extras().generation }
+}
+
+pub(super) fn find<'a>(
+    given: &'a GivenArchive,
+    life: &NumberedLife,
+) -> Result<Option<ArchivedSession<'a>>, String> {
+    let found = ArchivedSession::find(&given.browser, &life.life)?;
+    Ok(found.filter(|archived| archived.generation == life.generation))
+}
+
+/// The last of a session's first events that only an archive holds; 0 if event 1 is on the disk.
+pub(super) fn evicted_seq(session: &StoredSession<'_>) -> Seq {
+    match session.extents() {
+        [first, rest @ ..] if first.first == Seq(1) && first.archive().is_some() => {
+            Seq(rest.first().map_or(session.recent().0, |next| next.first).0 - 1)
+        }
+        _ => Seq(0),
     }
 }
 

@@ -1,9 +1,8 @@
 //! Adds to a backup's session what the archive has got since the backup.
 
-use model::history::{ContextState, is_same_event};
+use model::history::is_same_event;
 
-use crate::data::archive::messages::Messages;
-use crate::data::export_format::{ArchivedSession, Pieces, Replay, SessionState};
+use crate::data::export_format::{ArchivedSession, Pieces, SessionState};
 
 /// The state and the digests of a session after the archive's later events and changes; `None` if
 /// it has none. `shared` is the backup's text of the last event that both have.
@@ -29,24 +28,21 @@ pub(super) fn with_later(
     {
         return Err(format!("it has another event {seq}"));
     }
-    let mut state = own.clone();
-    if is_newer {
-        state.take_row(&theirs);
+    let recorded = archived.recorded()?.map(|it| it.state).filter(|recorded| {
+        (last, own.made().updated_at) < (recorded.last_seq(), recorded.made().updated_at)
+            && recorded.last_seq() <= archived.last
+    });
+    let mut state = recorded.unwrap_or_else(|| own.clone());
+    if state.made().updated_at < own.made().updated_at {
+        state.take_row(own);
     }
-    let messages = match own.rest.kind.zip(own.made().context.clone()) {
-        None => None,
-        Some((kind, context)) => {
-            let window = own.rest.window.clone().map(|it| it.entries).unwrap_or_default();
-            let later =
-                archived.context()?.filter(|(at, _)| last < *at || (last == *at && is_newer));
-            let start = later.unwrap_or((last, ContextState { kind, context, window }));
-            Some(Messages::from_state(start, last.max(archived.last)))
-        }
-    };
-    let (mut replay, mut pieces) = (Replay::new(state, messages), pieces.clone());
+    let known = state.last_seq();
+    let (mut replay, mut pieces) = (archived.continuing(state)?, pieces.clone());
     for event in archived.events(last.next(), archived.last) {
         let (seq, json) = event?;
-        replay.add(seq, &json)?;
+        if known < seq {
+            replay.add(seq, &json)?;
+        }
         pieces.add(&json);
     }
     Ok(Some((replay.state(), pieces)))

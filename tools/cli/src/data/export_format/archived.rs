@@ -1,42 +1,96 @@
 //! Reads one session of an archive.
 
-use archive::{Browser, Members};
+use archive::{Attachment, Browser, Members};
 use model::api::{Event, SessionRow};
-use model::config::{Adapter, ArchiveSettings};
 use model::expiry::Expiry;
 use model::history::{ContextState, Import, ImportedSession, OptionalFields};
-use model::ids::{ArchiveId, Seq};
+use model::ids::Seq;
 use model::life::Life;
 
-use super::SessionState;
-use crate::base::output;
-use crate::base::text::escaped;
-use crate::data::archive::ArchiveFlags;
+use super::{PIECE_BYTES, Recorded, Replay, SessionState};
+use crate::data::archive::messages::Messages;
 
 #[derive(Debug)]
 pub(crate) struct ArchivedSession<'a> {
     browser: &'a Browser,
-    row: SessionRow,
+    pub(crate) row: SessionRow,
+    pub(crate) generation: u64,
     /// Its last event in the archive; 0 if it has none.
     pub(crate) last: Seq,
+    /// Its record, if that came with the row.
+    record: Option<Box<[u8]>>,
+    /// Its first events, if they were read ahead.
+    ahead: Vec<(Seq, String)>,
 }
 
 impl<'a> ArchivedSession<'a> {
     /// # Errors
     /// If the archive cannot be read, here and below.
-    pub(crate) fn open(browser: &'a Browser, row: SessionRow) -> Result<Self, String> {
-        let last = browser.bounds(&row.id)?.map_or(Seq(0), |(_, last)| last);
-        Ok(ArchivedSession { browser, row, last })
+    pub(crate) fn open(browser: &'a Browser, session: Attachment) -> Result<Self, String> {
+        let Attachment { row, generation, packed } = session;
+        let last = match packed {
+            Some(_) => row.last_seq,
+            None => browser.bounds(&row.id)?.map_or(Seq(0), |(_, last)| last),
+        };
+        let record = packed.map(|packed| packed.record);
+        Ok(ArchivedSession { browser, row, generation, last, record, ahead: Vec::new() })
     }
 
-    /// `None` if the archive lacks the id, or has another life of it.
+    /// `None` if the archive lacks the id, or has a session that was created at another time.
     pub(crate) fn find(browser: &'a Browser, life: &Life) -> Result<Option<Self>, String> {
-        let row = browser.session(&life.session)?.filter(|row| row.created_at == life.created_at);
-        row.map(|row| ArchivedSession::open(browser, row)).transpose()
+        let found = browser.attachment(&life.session)?;
+        let found = found.filter(|it| it.row.created_at == life.created_at);
+        found.map(|session| ArchivedSession::open(browser, session)).transpose()
+    }
+
+    /// Keeps about one part of its first events, up to `last`. A later read reports an error.
+    pub(crate) fn read_ahead(&mut self, last: Seq) {
+        let (last, mut bytes) = (last.min(self.last), 0);
+        while bytes < PIECE_BYTES && (self.ahead.len() as u64) < last.0 {
+            let Ok(page) = self.page(Seq(self.ahead.len() as u64 + 1), last) else { return };
+            bytes += page.iter().map(|(_, json)| json.len()).sum::<usize>();
+            self.ahead.extend(page);
+        }
+    }
+
+    /// Its record, if the archive has one. It may count events that the archive lacks.
+    pub(crate) fn recorded(&self) -> Result<Option<Recorded>, String> {
+        let recorded = match &self.record {
+            Some(bytes) => Some(Recorded::read(bytes)?),
+            None => {
+                self.browser.record(&self.row.id)?.map(|it| Recorded::read(&it.1)).transpose()?
+            }
+        };
+        Ok(recorded.filter(|Recorded { state, .. }| {
+            let life = (state.made().created_at, state.extras.generation);
+            life == (self.row.created_at.0, self.generation)
+        }))
+    }
+
+    /// Prepares an earlier state of this session for the archive's later events, and gives it the
+    /// archive's row if that is newer.
+    pub(crate) fn continuing(&self, mut state: SessionState) -> Result<Replay, String> {
+        let (last, theirs) = (state.last_seq(), self.state(None)?);
+        let is_newer = state.made().updated_at < theirs.made().updated_at;
+        if is_newer {
+            state.take_row(&theirs);
+        }
+        let context = state.rest.kind.zip(state.made().context.clone());
+        let Some((kind, context)) = context.filter(|_| is_newer || last < self.last) else {
+            return Ok(Replay::new(state, None));
+        };
+        let window = state.rest.window.clone().map(|it| it.entries).unwrap_or_default();
+        let later = self.context()?.filter(|(at, _)| last < *at || (last == *at && is_newer));
+        let start = later.unwrap_or((last, ContextState { kind, context, window }));
+        Ok(Replay::new(state, Some(Messages::from_state(start, last.max(self.last)))))
     }
 
     /// Event `first` and some of those that follow it, up to `last` and without a gap.
     fn page(&self, first: Seq, last: Seq) -> Result<Vec<(Seq, String)>, String> {
+        if self.ahead.last().is_some_and(|(seq, _)| first <= *seq) {
+            let wanted = self.ahead.iter().filter(|(seq, _)| (first..=last).contains(seq));
+            return Ok(wanted.cloned().collect());
+        }
         let events = self.browser.events(&self.row.id, first)?.into_iter().zip(first.0..=last.0);
         self.confirm_life()?;
         let text = |(Event { seq, json }, _)| {
@@ -114,7 +168,7 @@ impl<'a> ArchivedSession<'a> {
             forked_from: row.forked_from.as_deref().cloned(),
             stream: row.stream.as_deref().cloned(),
             epochs: Vec::new(),
-            generation: 0,
+            generation: self.generation,
         };
         Ok(SessionState::new(rest, extras, row.expires_at))
     }
@@ -126,28 +180,4 @@ impl<'a> ArchivedSession<'a> {
 /// If the archive cannot be read.
 pub(crate) fn archived_end(browser: &Browser, life: &Life) -> Result<Seq, String> {
     Ok(ArchivedSession::find(browser, life)?.map_or(Seq(0), |session| session.last))
-}
-
-/// The same for a server, which needs it too rarely to keep a connection.
-pub(crate) fn archived_end_of(
-    settings: &ArchiveSettings,
-) -> Option<impl Fn(&Life) -> Result<Seq, String> + Send + Sync + use<>> {
-    let settings = Some(settings.clone()).filter(|it| it.adapter != Adapter::None)?;
-    Some(move |life: &Life| archived_end(&Browser::new(&settings)?, life))
-}
-
-/// The archive of a command that also works without one, and its id. If it cannot be used, the
-/// command says so and goes on: an archive that is lost must not block the way back from a backup.
-pub(crate) fn configured_archive(flags: ArchiveFlags) -> Option<(Browser, Option<ArchiveId>)> {
-    let open = || -> Result<_, String> {
-        let settings = flags.settings().map_err(|failure| failure.to_string())?;
-        if settings.adapter == Adapter::None {
-            return Ok(None);
-        }
-        let browser = Browser::new(&settings)?;
-        let id = browser.id()?;
-        Ok(Some((browser, id)))
-    };
-    let note = |why| output::note(&escaped(&format!("the archive is not used: {why}")));
-    open().map_err(note).ok()?
 }

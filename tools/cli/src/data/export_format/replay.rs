@@ -50,6 +50,7 @@ impl Replay {
     pub(crate) fn add(&mut self, seq: Seq, json: &str) -> Result<Micros, String> {
         let wrong = |error: String| format!("event {seq}: {error}");
         let event = Members::read(json.as_bytes()).map_err(wrong)?;
+        self.state.record = None;
         let (rest, at) = (&mut self.state.rest, event.at().map_err(wrong)?);
         (rest.first, rest.last_at) = (seq.next().0, rest.last_at.max(at.0));
         match event.recognized().map_err(wrong)? {

@@ -1,5 +1,7 @@
 //! A session without its events, as an export or an archive has it.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use model::expiry::Expiry;
 use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
@@ -16,6 +18,8 @@ pub(crate) struct SessionState {
     pub(crate) ttl_from: Micros,
     /// The active run and its `on_lost`, as members of an event.
     pub(crate) on_lost: Option<(RunId, Box<str>)>,
+    /// The record of exactly this state. It also has runs and what streams need.
+    pub(crate) record: Option<Box<[u8]>>,
 }
 
 impl SessionState {
@@ -26,7 +30,8 @@ impl SessionState {
         extras: OptionalFields,
         expires_at: Option<Micros>,
     ) -> SessionState {
-        let mut state = SessionState { rest, extras, ttl_from: Micros(0), on_lost: None };
+        let mut state =
+            SessionState { rest, extras, ttl_from: Micros(0), on_lost: None, record: None };
         let made = state.made();
         // The last change may have set the ttl, and no session may expire early.
         let latest = if made.version == 1 { made.created_at } else { made.updated_at };
@@ -59,6 +64,7 @@ impl SessionState {
 
     /// Takes title, metadata, tenant, visibility and expiry from a later state of the same life.
     pub(crate) fn take_row(&mut self, later: &SessionState) {
+        self.record = None;
         let context = self.made_mut().context.take();
         *self.made_mut() = ImportedSession { context, ..later.made().clone() };
         self.extras.closed |= later.extras.closed;
@@ -73,6 +79,12 @@ impl SessionState {
             Expiry::At(_) => None,
         }
     }
+}
+
+/// The time on this machine's clock.
+pub(crate) fn now() -> Micros {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
 /// An empty part that continues a session with event `first`.

@@ -27,12 +27,8 @@ impl CutRuns {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Adds those of another sender, which has other sessions.
-    pub(super) fn append(&mut self, mut other: CutRuns) {
+    pub(crate) fn append(&mut self, mut other: CutRuns) {
         self.0.append(&mut other.0);
     }
 

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use model::ids::Seq;
+
 use super::{Part, Splitter};
 use crate::data::export_format::{End, Export, FORMAT, Line, Proof, reordered};
 
@@ -78,7 +80,10 @@ impl Parts {
                 let state = line.into_state()?;
                 let rest = &state.rest;
                 rest.check().map_err(|what| format!("session {}: {what}", rest.session))?;
-                self.current = Some(Current { splitter: Splitter::new(state), proof });
+                // Without digests, any event may have been edited since an earlier import.
+                let unchanged = if proof.goes_on() { state.last_seq() } else { Seq(0) };
+                let splitter = Splitter::new(state).unchanged_up_to(unchanged);
+                self.current = Some(Current { splitter, proof });
                 self.sum.sessions += 1;
                 self.finish_if_whole();
             }

@@ -1,55 +1,52 @@
 //! Sends the parts of sessions to the server, and counts what became of the sessions.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use model::command::Command;
-use model::error::Code;
-use model::history::{Restore, RestoreStep, RestoredPart};
-use model::ids::Micros;
+use model::archived::Attach;
+use model::history::CutRun;
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
+use model::limits::RUN_TTL_SECONDS_MAX;
+use net::MarkedLife;
 
-use super::{CutRuns, Part};
+use super::{CutRuns, Marks, Outcome, Part, Target};
 use crate::base::failure::Failure;
 use crate::base::output;
+use crate::base::progress::Progress;
 use crate::base::text::escaped;
-use crate::operate::ops::{Console, Imported, Trouble};
-
-/// The import fails if the server accepts nothing for this long.
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two attempts to send a part.
-const PAUSE: Duration = Duration::from_millis(200);
-
-/// The server that all senders use.
-#[derive(Debug)]
-pub(crate) struct Target {
-    console: Console,
-    /// Whether it imports sessions that were deleted.
-    takes_deleted: bool,
-    /// Whether a sender has failed.
-    has_failed: AtomicBool,
-    /// Whether it runs a version without [`Restore`].
-    is_earlier: AtomicBool,
-}
+use crate::data::export_format::now;
+use crate::operate::ops::Imported;
 
 /// Sends parts of sessions in order.
 #[derive(Debug)]
 pub(crate) struct Sender<'a> {
     target: &'a Target,
+    marks: &'a Marks<'a>,
+    progress: &'a Progress,
     /// `imported` or `restored`.
     verb: &'static str,
-    /// Whether the present session is left out.
-    skips: bool,
-    /// Whether the present session has got anything new.
-    is_new: bool,
+    current: Current,
     pub(crate) sum: Sum,
     pub(crate) cut_runs: CutRuns,
+}
+
+/// The session whose parts are being sent.
+#[derive(Debug, Default)]
+struct Current {
+    is_left_out: bool,
+    /// Whether it has got anything new.
+    is_new: bool,
+    generation: u64,
+    /// Parts that end before this event are not sent: the server has their seqs. Histories that
+    /// have parted never meet again, so the comparison of this event covers the earlier ones.
+    known_seq: Seq,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Sum {
     imported: u64,
+    /// Those of `imported` whose events stay in the archive.
+    attached: u64,
     known: u64,
     differing: u64,
     /// Deleted sessions, and those that have expired.
@@ -57,9 +54,14 @@ pub(crate) struct Sum {
 }
 
 impl<'a> Sender<'a> {
-    pub(crate) fn new(target: &'a Target, verb: &'static str) -> Sender<'a> {
-        let (sum, cut_runs) = (Sum::default(), CutRuns::default());
-        Sender { target, verb, skips: false, is_new: false, sum, cut_runs }
+    pub(crate) fn new(
+        target: &'a Target,
+        marks: &'a Marks<'a>,
+        progress: &'a Progress,
+        verb: &'static str,
+    ) -> Sender<'a> {
+        let (current, sum, cut_runs) = Default::default();
+        Sender { target, marks, progress, verb, current, sum, cut_runs }
     }
 
     /// Sends the next part. Returns false if its session is left out.
@@ -67,128 +69,136 @@ impl<'a> Sender<'a> {
     /// # Errors
     /// If the server cannot take it.
     pub(crate) fn send(&mut self, part: Part) -> Result<bool, Failure> {
-        let Part { created_at, restored, is_first, expires_at, cut_run } = part;
-        let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
-        let verb = self.verb;
-        let note = |why: &str| {
-            output::note(&escaped(&format!("session {session} was not {verb}: {why}")));
-        };
-        if is_first {
-            let expired_at = expires_at.filter(|time| is_past(*time));
-            (self.skips, self.is_new) = (expired_at.is_some(), false);
-            if let Some(time) = expired_at {
-                note(&format!("it expired at {time}"));
-                self.sum.over += 1;
-            }
+        if part.is_first {
+            self.begin(&part)?;
         }
-        if self.skips {
+        if self.current.is_left_out {
             return Ok(false);
         }
-        match self.target.send_part(created_at, restored)? {
-            Ok(Imported::New) => self.is_new = true,
-            Ok(Imported::Known) => {}
-            Ok(Imported::Deleted) => (self.skips, self.sum.over) = (true, self.sum.over + 1),
-            Err(why) => {
-                note(&why);
-                (self.skips, self.sum.differing) = (true, self.sum.differing + 1);
-            }
+        let Part { created_at, mut restored, record, cut_run, .. } = part;
+        let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
+        self.progress.add(0, restored.part.events.len() as u64);
+        if !is_last && restored.part.next() <= self.current.known_seq.0 {
+            return Ok(true);
         }
-        if is_last && !self.skips {
-            self.sum.imported += u64::from(self.is_new);
-            self.sum.known += u64::from(!self.is_new);
-            if let Some(cut) = cut_run {
-                self.cut_runs.add(created_at, cut);
-            }
-        }
-        Ok(!self.skips)
-    }
-}
-
-impl Target {
-    pub(crate) fn new(console: Console, takes_deleted: bool) -> Target {
-        let (has_failed, is_earlier) = (AtomicBool::new(false), AtomicBool::new(false));
-        Target { console, takes_deleted, has_failed, is_earlier }
-    }
-
-    /// Returns what became of a part, or why it conflicts with an existing session.
-    fn send_part(
-        &self,
-        created_at: Micros,
-        restored: RestoredPart,
-    ) -> Result<Result<Imported, String>, Failure> {
-        let earlier = || self.request(&restored.clone().into_import().into_command());
-        let outcome = if self.is_earlier.load(Ordering::Relaxed) {
-            earlier()
-        } else {
-            match self.restore(created_at, RestoreStep::Part(Box::new(restored.clone()))) {
-                // A node of 0.2.0 cannot decode the command.
-                Err(trouble) if is(&trouble, &[Code::InvalidParameter]) => {
-                    earlier().inspect(|_| self.is_earlier.store(true, Ordering::Relaxed))
-                }
-                outcome => outcome,
-            }
+        let record = match record {
+            Some(record) if self.target.is_upgraded()? => Some(record),
+            Some(_) | None => None,
         };
-        self.judge(outcome, &[Code::SessionExists, Code::SessionImporting, Code::IdInUse])
-    }
-
-    /// Returns whether a run was ended, or why it stays open.
-    pub(super) fn end_run(
-        &self,
-        created_at: Micros,
-        step: RestoreStep,
-    ) -> Result<Result<Imported, String>, Failure> {
-        let open = [Code::SessionImporting, Code::ClusterUpgrading, Code::InvalidParameter];
-        self.judge(self.restore(created_at, step), &open)
-    }
-
-    fn restore(&self, created_at: Micros, step: RestoreStep) -> Result<Imported, Trouble> {
-        self.request(&Command::Restore(Box::new(Restore { created_at, step, at: 0 })))
-    }
-
-    /// Separates refusals that concern one session from failures that end the command.
-    fn judge(
-        &self,
-        outcome: Result<Imported, Trouble>,
-        of_session: &[Code],
-    ) -> Result<Result<Imported, String>, Failure> {
-        let trouble = match outcome {
-            Ok(imported) => return Ok(Ok(imported)),
-            Err(trouble) => trouble,
-        };
-        if is(&trouble, of_session) {
-            return Ok(Err(Failure::from(trouble).to_string()));
-        }
-        self.has_failed.store(true, Ordering::Relaxed);
-        Err(Failure::failed(escaped(&Failure::from(trouble).to_string())))
-    }
-
-    /// Sends a command until the server has decided.
-    fn request(&self, command: &Command) -> Result<Imported, Trouble> {
-        // A restarted server has another token, and refuses this one until its file is read again.
-        const PASSING: [Code; 4] = [
-            Code::RaftTimeout,
-            Code::RaftUnavailable,
-            Code::EventStoreBackpressure,
-            Code::Unauthorized,
-        ];
-        let began = Instant::now();
-        loop {
-            let trouble = match self.console.import(command, self.takes_deleted) {
-                Ok(imported) => return Ok(imported),
-                Err(trouble) => trouble,
+        // The record completes the session.
+        restored.part.is_last &= record.is_none();
+        restored.extras.generation = self.current.generation;
+        let outcome = self.target.send_part(created_at, restored)?;
+        self.note_outcome(&session, outcome);
+        if let Some(record) = record.filter(|_| !self.current.is_left_out) {
+            let attach = Attach {
+                session: session.clone(),
+                record,
+                generation: self.current.generation,
+                stored: None,
+                first: 1,
+                events: Vec::new(),
+                // `CutRuns` ends the run, unless later events continue it.
+                run_wait_seconds: RUN_TTL_SECONDS_MAX,
             };
-            let may_pass = !matches!(trouble, Trouble::Refused { .. }) || is(&trouble, &PASSING);
-            if !may_pass || TIMEOUT <= began.elapsed() || self.has_failed.load(Ordering::Relaxed) {
-                return Err(trouble);
-            }
-            thread::sleep(PAUSE);
+            let outcome = self.target.send_record(created_at, attach)?;
+            self.note_outcome(&session, outcome);
         }
+        if is_last && !self.current.is_left_out {
+            self.count_whole(self.current.is_new, created_at, cut_run);
+        }
+        Ok(!self.current.is_left_out)
+    }
+
+    /// Counts a session that the server has whole.
+    pub(crate) fn count_whole(&mut self, is_new: bool, created_at: Micros, cut: Option<CutRun>) {
+        self.sum.imported += u64::from(is_new);
+        self.sum.known += u64::from(!is_new);
+        self.progress.add(1, 0);
+        if let Some(cut) = cut {
+            self.cut_runs.add(created_at, cut);
+        }
+    }
+
+    /// Counts a new session with this many events, of which some or all stay in the archive.
+    pub(crate) fn count_attached(&mut self, events: u64) {
+        self.sum.imported += 1;
+        self.sum.attached += 1;
+        self.progress.add(1, events);
+    }
+
+    /// Counts a session that stays deleted or expired.
+    pub(crate) fn count_over(&mut self) {
+        self.sum.over += 1;
+        self.progress.add(1, 0);
+    }
+
+    /// Reports and counts a session if it has expired. Returns whether it has.
+    pub(crate) fn skips_expired(
+        &mut self,
+        session: &SessionId,
+        expires_at: Option<Micros>,
+    ) -> bool {
+        let Some(time) = expires_at.filter(|time| *time <= now()) else { return false };
+        self.note(session, &format!("it expired at {time}"));
+        self.count_over();
+        true
+    }
+
+    fn begin(&mut self, part: &Part) -> Result<(), Failure> {
+        let (session, created_at) = (&part.restored.part.session, part.created_at);
+        let generation = part.restored.extras.generation;
+        self.current = Current { generation, is_left_out: true, ..Current::default() };
+        if self.skips_expired(session, part.expires_at) {
+            return Ok(());
+        }
+        let life = MarkedLife {
+            session: session.as_str().to_owned(),
+            created_at: created_at.0,
+            generation,
+        };
+        if self.marks.has(self.target, &life)? {
+            if !self.target.takes_deleted {
+                self.count_over();
+                return Ok(());
+            }
+            let life = Life { session: session.clone(), created_at };
+            self.current.generation = self.marks.next_generation(&life)?;
+        }
+        self.current.is_left_out = false;
+        if part.restored.part.next() <= part.unchanged_seq.0 {
+            let found = self.target.find(session, created_at)?;
+            self.current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));
+        }
+        Ok(())
+    }
+
+    fn note_outcome(&mut self, session: &SessionId, outcome: Outcome) {
+        match outcome {
+            Ok(Imported::New) => self.current.is_new = true,
+            Ok(Imported::Known) => {}
+            Ok(Imported::Deleted) => {
+                self.current.is_left_out = true;
+                self.count_over();
+            }
+            Err(why) => {
+                self.note(session, &why);
+                self.current.is_left_out = true;
+                self.sum.differing += 1;
+                self.progress.add(1, 0);
+            }
+        }
+    }
+
+    fn note(&self, session: &SessionId, why: &str) {
+        output::note(&escaped(&format!("session {session} was not {}: {why}", self.verb)));
     }
 }
 
 impl Sum {
-    pub(super) fn add(&mut self, other: Sum) {
+    pub(crate) fn add(&mut self, other: Sum) {
         self.imported += other.imported;
+        self.attached += other.attached;
         self.known += other.known;
         self.differing += other.differing;
         self.over += other.over;
@@ -208,17 +218,10 @@ impl Sum {
 
 impl fmt::Display for Sum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Sum { imported, known, differing, over } = self;
+        let Sum { imported, attached, known, differing, over } = self;
         write!(f, "imported={imported} already_there={known} differing={differing}")?;
-        if 0 < *over { write!(f, " deleted_or_expired={over}") } else { Ok(()) }
+        let rare = [("deleted_or_expired", over), ("attached", attached)];
+        let mut rare = rare.into_iter().filter(|(_, count)| 0 < **count);
+        rare.try_for_each(|(name, count)| write!(f, " {name}={count}"))
     }
-}
-
-fn is(trouble: &Trouble, codes: &[Code]) -> bool {
-    matches!(trouble, Trouble::Refused { code, .. } if codes.iter().any(|it| it.name() == code))
-}
-
-fn is_past(time: Micros) -> bool {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u128::from(time.0) <= now.as_micros()
 }

@@ -22,6 +22,16 @@ pub(crate) struct Part {
     pub(crate) expires_at: Option<Micros>,
     /// In the last part: the run whose end the source lacks.
     pub(crate) cut_run: Option<CutRun>,
+    /// The session's record after the part's last event.
+    pub(crate) record: Option<Box<[u8]>>,
+    /// The source has the events up to this one as a server wrote them.
+    pub(crate) unchanged_seq: Seq,
+}
+
+impl Part {
+    pub(crate) fn followed_by(self, record: Option<Box<[u8]>>) -> Part {
+        Part { record, ..self }
+    }
 }
 
 #[derive(Debug)]
@@ -31,12 +41,25 @@ pub(crate) struct Splitter {
     bytes: usize,
     is_first: bool,
     open_run: Option<CutRun>,
+    unchanged_seq: Seq,
 }
 
 impl Splitter {
     pub(crate) fn new(state: SessionState) -> Splitter {
-        let part = Import { made: state.rest.made.clone(), ..empty(&state.rest, 1) };
-        Splitter { bytes: part.bytes(), part, state, is_first: true, open_run: None }
+        Splitter::resuming(state, Seq(1), None)
+    }
+
+    /// Begins with event `first`. `open_run` is open after the last event, unless a later event
+    /// begins or ends a run.
+    pub(crate) fn resuming(state: SessionState, first: Seq, open_run: Option<CutRun>) -> Splitter {
+        let part = Import { made: state.rest.made.clone(), ..empty(&state.rest, first.0) };
+        let bytes = part.bytes();
+        Splitter { state, part, bytes, is_first: true, open_run, unchanged_seq: Seq(0) }
+    }
+
+    /// Sets [`Part::unchanged_seq`].
+    pub(crate) fn unchanged_up_to(self, unchanged_seq: Seq) -> Splitter {
+        Splitter { unchanged_seq, ..self }
     }
 
     pub(crate) fn state(&self) -> &SessionState {
@@ -109,6 +132,7 @@ impl Splitter {
             parts.extend(others.into_iter().map(|part| self.ready(part)));
         }
         if let Some(last) = parts.last_mut().filter(|last| last.restored.part.is_last) {
+            last.record = self.state.record.take();
             last.cut_run = self.cut_run();
         }
         parts
@@ -125,7 +149,16 @@ impl Splitter {
             ttl_from: state.ttl_from,
         };
         let (created_at, expires_at) = (Micros(made.created_at), state.expires_at());
-        Part { created_at, restored, is_first, expires_at, cut_run: None }
+        let unchanged_seq = self.unchanged_seq;
+        Part {
+            created_at,
+            restored,
+            is_first,
+            expires_at,
+            cut_run: None,
+            record: None,
+            unchanged_seq,
+        }
     }
 
     fn follow_runs(&mut self, event: &str) {

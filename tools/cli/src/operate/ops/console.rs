@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use model::command::Command;
 use model::config::Secret;
-use net::ClientTls;
+use net::{ClientTls, MarkedLife, Position, PositionQuery};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::Agent;
 
@@ -25,6 +26,8 @@ const CERTIFICATE_FILE: &str = "ops-certificate";
 const TOKEN_HEADER: &str = "x-starcite-ops-token";
 const TOKEN_BYTES: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest response is the list of an archive's deletion marks.
+const RESPONSE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// How long a starting server may take to accept a command.
 const STARTS: Duration = Duration::from_secs(30);
 /// The pause between two polls.
@@ -265,13 +268,37 @@ impl Console {
     /// Sends a part of an imported session.
     pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported, Trouble> {
         let target = if takes_deleted { "/ops/import?deleted=true" } else { "/ops/import" };
-        let response = self.request("POST", target, Some(&part.to_bytes()))?;
-        let is = |name: &str| response[name] == Value::Bool(true);
-        Ok(match (is("imported"), is("deleted")) {
-            (true, _) => Imported::New,
-            (_, true) => Imported::Deleted,
-            _ => Imported::Known,
-        })
+        Ok(imported(&self.request("POST", target, Some(&part.to_bytes()))?))
+    }
+
+    /// Sends encoded commands for different sessions. Returns an outcome for each.
+    pub(crate) fn import_batch(
+        &self,
+        commands: &[&[u8]],
+    ) -> Result<Vec<Result<Imported, Trouble>>, Trouble> {
+        let mut body = Vec::new();
+        for command in commands {
+            let length = u32::try_from(command.len()).expect("a command is bounded");
+            body.extend(length.to_le_bytes());
+            body.extend_from_slice(command);
+        }
+        let replies: Vec<Value> = list(self.request("POST", "/ops/import/batch", Some(&body))?)?;
+        let outcome = |reply: &Value| match reply["status"].as_u64() {
+            Some(status) => Err(refusal(status, reply)),
+            None => Ok(imported(reply)),
+        };
+        Ok(replies.iter().map(outcome).collect())
+    }
+
+    /// How much the cluster has of some sessions.
+    pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Trouble> {
+        let body = serde_json::to_vec(queries).expect("text and numbers can be written");
+        list(self.request("POST", "/ops/import/positions", Some(&body))?)
+    }
+
+    /// The lives that have a deletion mark in the server's archive.
+    pub(crate) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Trouble> {
+        list(self.ask("GET", "/ops/import/marks")?)
     }
 
     fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {
@@ -292,15 +319,13 @@ impl Console {
         };
         let mut response = response.map_err(unreachable)?;
         let status = response.status().as_u16();
-        let text = response.body_mut().read_to_string().map_err(unreachable)?;
+        let reader = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).lossy_utf8(true);
+        let text = reader.read_to_string().map_err(unreachable)?;
         let body: Value = serde_json::from_str(&text).unwrap_or_default();
         if (200..300).contains(&status) {
             return Ok(body);
         }
-        let part = |name: &str| body[name].as_str().unwrap_or("no reason given").to_owned();
-        let (code, message) = (part("error"), part("message"));
-        let text = format!("the server refused with status {status}, {code}: {message}");
-        Err(Trouble::Refused { code, text, passes: status == 503 })
+        Err(refusal(status.into(), &body))
     }
 
     /// Reads a file that the server has written.
@@ -329,6 +354,28 @@ fn patiently<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> 
             outcome => return outcome,
         }
     }
+}
+
+fn refusal(status: u64, body: &Value) -> Trouble {
+    let part = |name: &str| body[name].as_str().unwrap_or("no reason given").to_owned();
+    let (code, message) = (part("error"), part("message"));
+    let text = format!("the server refused with status {status}, {code}: {message}");
+    Trouble::Refused { code, text, passes: status == 503 }
+}
+
+fn imported(response: &Value) -> Imported {
+    let is = |name: &str| response[name] == Value::Bool(true);
+    match (is("imported"), is("deleted")) {
+        (true, _) => Imported::New,
+        (_, true) => Imported::Deleted,
+        _ => Imported::Known,
+    }
+}
+
+fn list<T: DeserializeOwned>(response: Value) -> Result<Vec<T>, Trouble> {
+    serde_json::from_value(response).map_err(|error| {
+        Trouble::Failed(Failure::failed(format!("cannot read the server's response: {error}")))
+    })
 }
 
 fn words(list: &Value) -> Vec<String> {

@@ -44,7 +44,7 @@ fn evicted_events_come_from_the_archive() {
     });
     append_many(&old, &id, 1_300);
     archive.await_events(&old, &id, 1_300);
-    let later = export(&monday, &archive.settings()).says(1, "may have been deleted since");
+    let later = export(&monday, &archive.settings()).says(0, "was not exported: it was deleted at");
     assert!(!later.output.contains(&format!("\"id\":\"{id}\"")));
 }
 

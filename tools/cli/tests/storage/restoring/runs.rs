@@ -109,16 +109,16 @@ fn a_restore_ends_a_cut_run_unless_a_backup_continues_it() {
     create(&old, "other");
     let run = begin(&old);
     let expires_at = old.api().row("s")["expires_at"].clone();
-    archive.await_events(&old, "s", 2);
+    archive.await_records(&old, &["s", "other"]);
     stop_archiving(&mut old);
     finish(&old, &run);
 
     let new = Server::start();
     archive.restore(&new, &["--run-wait", "1"]).says(0, "1 runs were cut off");
-    await_that("the run ends", || kinds(&new, "s") == "run.started token run.ended");
+    await_that("the run ends", || kinds(&new, "s") == "run.started token error run.ended");
     let (row, events) = seen(&new, "s");
     assert_eq!(
-        (&events[2]["payload"]["status"], &row["expires_at"]),
+        (&events[3]["payload"]["status"], &row["expires_at"]),
         (&json!("lost"), &expires_at)
     );
 
@@ -129,7 +129,7 @@ fn a_restore_ends_a_cut_run_unless_a_backup_continues_it() {
     let late = json!({"type": "token", "payload": {}, "run": run});
     new.api().append("s", &late).refused(409, "run_ended");
     new.api().post("/v1/sessions/s/runs", &json!({})).expect(201);
-    assert_eq!(kinds(&new, "s"), "run.started token run.ended run.started");
+    assert_eq!(kinds(&new, "s"), "run.started token error run.ended run.started");
 
     let new = archive.server();
     archive.restore(&new, &["--run-wait", "3600"]).says(0, "1 runs were cut off");

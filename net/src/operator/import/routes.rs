@@ -1,0 +1,104 @@
+//! The handlers of the routes that `import` and `archive restore` call.
+
+use futures_util::future::join_all;
+use http::{Connection, Problem, Request, body};
+use model::error::{Code, Refusal};
+use model::limits::RECORD_BYTES_MAX;
+use serde_json::{Value, json};
+use sessions::audit::{Action, Actor, Entry};
+use sessions::input;
+
+use super::archive_lookup::look_up;
+use super::{IMPORT_BATCH_SESSIONS_MAX, ImportRequest, Imported, import, parse, position};
+use crate::operator::Operator;
+
+/// Each command of a batch follows its length.
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// Imports a part of a session.
+pub(crate) async fn part(
+    connection: &Connection,
+    operator: &Operator,
+    request: Request,
+) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = connection;
+    let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
+    let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
+    let part = parse(&body).map_err(Box::new)?;
+    drop(body);
+    Ok(audited(connection, operator, part, takes_deleted).await.map_err(Box::new)?)
+}
+
+/// Imports parts of different sessions concurrently. Each part has its own outcome.
+pub(crate) async fn batch(
+    connection: &Connection,
+    operator: &Operator,
+    request: Request,
+) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = connection;
+    let bytes_max = RECORD_BYTES_MAX + LENGTH_BYTES;
+    let body = body::read(request.into_body(), link, &server.bodies, bytes_max).await?;
+    let parts = parse_batch(&body).map_err(Box::new)?;
+    drop(body);
+    let each = parts.into_iter().map(|part| audited(connection, operator, part, false));
+    let refused = |it: Refusal| json!({"status": it.code.status(), "error": it.code.name(), "message": &*it.message});
+    Ok(join_all(each).await.into_iter().map(|outcome| outcome.unwrap_or_else(refused)).collect())
+}
+
+/// How much the cluster has of some sessions.
+pub(crate) async fn positions(
+    connection: &Connection,
+    operator: &Operator,
+    request: Request,
+) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = connection;
+    let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
+    Ok(json!(position::positions(operator, &server.gateway, &body).await.map_err(Box::new)?))
+}
+
+/// The lives that have a deletion mark in the node's archive.
+pub(crate) async fn marks(operator: &Operator) -> Result<Value, Problem> {
+    let Some(archive) = &operator.archive_lookup else { return Ok(json!([])) };
+    let marks = look_up(archive, |archive| archive.marked_lives()).await;
+    Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
+}
+
+fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {
+    let mut parts = Vec::new();
+    while !body.is_empty() {
+        let invalid = |cause: &str| {
+            let cause = format_args!("command {} of the batch {cause}", parts.len() + 1);
+            Refusal::because(Code::InvalidParameter, cause)
+        };
+        if parts.len() == IMPORT_BATCH_SESSIONS_MAX {
+            return Err(invalid("exceeds the number that a batch may have"));
+        }
+        let split = body
+            .split_first_chunk::<LENGTH_BYTES>()
+            .and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
+        let (command, rest) = split.ok_or_else(|| invalid("is truncated"))?;
+        parts.push(parse(command)?);
+        body = rest;
+    }
+    Ok(parts)
+}
+
+async fn audited(
+    connection: &Connection,
+    operator: &Operator,
+    part: ImportRequest,
+    takes_deleted: bool,
+) -> Result<Value, Refusal> {
+    let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
+    let change = entry.begin(Actor::operator(connection));
+    let imported = import(&connection.server.gateway, operator, part, takes_deleted).await;
+    change.end(match &imported {
+        // The import skips a session that was deleted.
+        Ok(Imported::Deleted) => Err(Code::SessionNotFound),
+        Ok(Imported::New | Imported::Known) => Ok(()),
+        Err(refusal) => Err(refusal.code),
+    });
+    let imported = imported?;
+    let is = |what| imported == what;
+    Ok(json!({"imported": is(Imported::New), "deleted": is(Imported::Deleted)}))
+}

@@ -1,0 +1,77 @@
+//! Removes the text of deleted sessions that a lost cluster has left in its archive: the objects of
+//! its keepers, and those of deletions that it did not finish.
+
+use std::sync::atomic::Ordering;
+
+use model::ending::NumberedLife;
+use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
+
+use super::Restoring;
+use super::ownership::Access;
+use crate::base::failure::Failure;
+use crate::base::{output, parallel};
+use crate::data::export_format::now;
+
+impl Restoring<'_> {
+    /// Runs after every session of the archive was restored.
+    pub(super) fn clean_up(&self, keepers: &[NumberedLife]) -> Result<(), Failure> {
+        let browser = &self.source.browser;
+        let failed = |why: String| {
+            Failure::failed(format!(
+                "all sessions were restored, but text of deleted sessions may remain in the \
+                 archive: {why}; repeat the command"
+            ))
+        };
+        if !self.target.archive()?.is_some_and(|server| server.is(self.source)) {
+            return Ok(());
+        }
+        let mut marks = browser.all_deletions().map_err(failed)?;
+        // The owner's regular sweep finishes the others.
+        marks.retain(|mark| !mark.is_erasable);
+        if keepers.is_empty() && marks.is_empty() {
+            return Ok(());
+        }
+        let obstacle = if self.has_partial_fork.load(Ordering::Relaxed) {
+            Some("the archive lacks events of a fork, which a backup may need".to_owned())
+        } else {
+            match self.access()? {
+                Access::Owner => None,
+                Access::Rejected(owner) => Some(format!("cluster {owner} owns the archive")),
+                Access::None(why) => Some(why),
+            }
+        };
+        if let Some(why) = obstacle {
+            output::note(&format!("the archive keeps what is left of deleted sessions: {why}"));
+            return Ok(());
+        }
+        let unused = self.unused(keepers)?;
+        let erased = parallel::map(&unused, |keeper| browser.erase(keeper, now()));
+        erased.into_iter().collect::<Result<(), String>>().map_err(failed)?;
+        let mut unused =
+            self.unused(&marks.into_iter().map(|mark| mark.life).collect::<Vec<_>>())?;
+        unused.sort_unstable();
+        // A mark that is newer than the list belongs to this cluster.
+        browser.finish_deletions(|life| unused.binary_search(life).is_err()).map_err(failed)
+    }
+
+    /// The lives that the cluster neither has nor deletes by itself.
+    fn unused(&self, lives: &[NumberedLife]) -> Result<Vec<NumberedLife>, Failure> {
+        let query = |life: &NumberedLife| PositionQuery {
+            session: life.session().as_str().to_owned(),
+            created_at: Some(life.life.created_at.0),
+        };
+        let mut unused = Vec::new();
+        for some in lives.chunks(IMPORT_BATCH_SESSIONS_MAX) {
+            let positions = self.target.positions(&some.iter().map(query).collect::<Vec<_>>())?;
+            for (life, position) in some.iter().zip(positions) {
+                let wanted = (life.life.created_at.0, life.generation);
+                let has_it =
+                    position.found.is_some_and(|it| (it.created_at, it.generation) == wanted);
+                if !has_it && !position.is_deleted {
+                    unused.push(life.clone());
+                }
+            }
+        }
+        Ok(unused)
+    }
+}

@@ -1,0 +1,116 @@
+//! Finds out whether the server owns the archive. Only its owner may leave events in an archive, or
+//! remove anything from it.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use archive::Layout;
+use model::error::Fatal;
+use model::ids::ArchiveId;
+
+use super::Restoring;
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::data::import::{Ownership, ServerArchive};
+
+/// Several times the longest wait for the response to a claim.
+const TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The server's relation to the archive that is restored.
+#[derive(Debug)]
+pub(super) enum Access {
+    Owner,
+    /// The running cluster with this id owns the archive.
+    Rejected(String),
+    /// The server cannot own the archive, for this reason.
+    None(String),
+}
+
+impl Restoring<'_> {
+    /// The archive's id if its sessions are attached, and `None` if they are copied.
+    ///
+    /// # Errors
+    /// If another cluster owns the packed archive that the server uses.
+    pub(super) fn archive_to_attach(&self) -> Result<Option<ArchiveId>, Failure> {
+        if self.source.browser.layout().map_err(Failure::failed)? == Layout::V1 {
+            return Ok(None);
+        }
+        match self.access()? {
+            Access::Owner => Ok(self.source.id),
+            Access::Rejected(owner) => Err(Failure::failed(format!(
+                "cluster {owner} owns the archive and is running, so nothing was restored. Stop \
+                 that cluster and restart this one, or pass `--take-over`. For a drill, give this \
+                 cluster another archive or none"
+            ))),
+            Access::None(why) => {
+                output::note(&format!("all events are copied to the server, because {why}"));
+                Ok(None)
+            }
+        }
+    }
+
+    /// Waits until the server's claim is decided.
+    pub(super) fn access(&self) -> Result<Access, Failure> {
+        self.await_access(false)
+    }
+
+    /// Makes the server's cluster the owner, and waits until the server knows it.
+    pub(super) fn take_over(&self) -> Result<(), Failure> {
+        let Access::None(why) = self.await_access(true)? else { return Ok(()) };
+        Err(Failure::new(Fatal::Configuration, format!("cannot take the archive over: {why}")))
+    }
+
+    fn await_access(&self, takes_over: bool) -> Result<Access, Failure> {
+        let (began, mut has_explained, mut is_given) = (Instant::now(), false, false);
+        loop {
+            let server = match self.shared_archive()? {
+                Ok(server) => server,
+                Err(why) => return Ok(Access::None(why)),
+            };
+            let owner = server.owner.unwrap_or_default();
+            let cluster = server.cluster.and_then(|id| u64::from_str_radix(&id, 16).ok());
+            match server.ownership {
+                Ownership::Owner => return Ok(Access::Owner),
+                // The server learns of a takeover when it next checks the archive.
+                Ownership::Claiming | Ownership::Rejected if takes_over => {
+                    if let Some(cluster) = cluster.filter(|_| !is_given) {
+                        self.source.browser.give_to(cluster).map_err(Failure::failed)?;
+                        output::note(&format!("the archive now belongs to cluster {cluster:016x}"));
+                        is_given = true;
+                    }
+                }
+                Ownership::Rejected => return Ok(Access::Rejected(owner)),
+                Ownership::Claiming if !std::mem::replace(&mut has_explained, true) => {
+                    output::note(&format!(
+                        "the archive belonged to cluster {owner}; waiting a few seconds to be sure \
+                         that the former owner has stopped"
+                    ));
+                }
+                Ownership::Claiming | Ownership::Unknown => {}
+            }
+            if TIMEOUT < began.elapsed() {
+                let (seconds, cause) = (TIMEOUT.as_secs(), server.error);
+                let cause = cause.unwrap_or_else(|| "see `starcite status`".to_owned());
+                let text =
+                    format!("the server does not own the archive after {seconds} s: {cause}");
+                return Err(Failure::failed(text));
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// The server's archive if it is the restored one, or why the server cannot own that.
+    fn shared_archive(&self) -> Result<Result<ServerArchive, String>, Failure> {
+        Ok(match self.target.archive()? {
+            None => Err("the server has no archive".to_owned()),
+            Some(server) if !server.is(self.source) => {
+                Err(format!("the server uses another archive ({})", server.place))
+            }
+            Some(_) if !self.target.is_upgraded()? => {
+                Err("some nodes run an older version, or have not joined yet".to_owned())
+            }
+            Some(server) => Ok(server),
+        })
+    }
+}

@@ -1,0 +1,239 @@
+//! The server that an import or a restore fills. Requests are retried until the server has decided.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Condvar, Mutex, OnceLock, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::archived::Attach;
+use model::command::Command;
+use model::error::Code;
+use model::history::{Restore, RestoreStep, RestoredPart};
+use model::ids::{Micros, SessionId};
+use net::{FoundSession, MarkedLife, Position, PositionQuery};
+
+use super::ServerArchive;
+use crate::base::failure::Failure;
+use crate::base::text::escaped;
+use crate::operate::ops::{Console, Imported, Trouble};
+
+/// Concurrent requests. Operators' requests have 16 connections a core.
+pub(super) const REQUESTS_MAX: usize = 8;
+/// The command fails if the server accepts nothing for this long.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two attempts of a request.
+const PAUSE: Duration = Duration::from_millis(200);
+/// A restarted server has another token, and refuses the old one until its file is read again.
+const PASSING: [Code; 4] =
+    [Code::RaftTimeout, Code::RaftUnavailable, Code::EventStoreBackpressure, Code::Unauthorized];
+
+/// What became of a command, or why it conflicts with an existing session.
+pub(crate) type Outcome = Result<Imported, String>;
+
+/// The server that all threads of a command use. A method fails if the server takes no requests.
+#[derive(Debug)]
+pub(crate) struct Target {
+    console: Console,
+    /// Whether it imports sessions that were deleted.
+    pub(crate) takes_deleted: bool,
+    /// The first failure of any thread.
+    failure: OnceLock<Failure>,
+    /// Whether it runs a version without [`Restore`].
+    is_earlier: AtomicBool,
+    is_upgraded: OnceLock<Result<bool, Failure>>,
+    in_flight: Mutex<usize>,
+    has_room: Condvar,
+}
+
+impl Target {
+    pub(crate) fn new(console: Console, takes_deleted: bool) -> Target {
+        Target {
+            console,
+            takes_deleted,
+            failure: OnceLock::new(),
+            is_earlier: AtomicBool::new(false),
+            is_upgraded: OnceLock::new(),
+            in_flight: Mutex::new(0),
+            has_room: Condvar::new(),
+        }
+    }
+
+    /// Ends the retries of all threads. Returns the first failure, which may have caused this one.
+    pub(crate) fn fail(&self, failure: Failure) -> Failure {
+        self.failure.get_or_init(|| failure).clone()
+    }
+
+    pub(crate) fn failure(&self) -> Option<&Failure> {
+        self.failure.get()
+    }
+
+    /// Whether the cluster has recorded protocol 5. Only then does it know records and positions.
+    pub(crate) fn is_upgraded(&self) -> Result<bool, Failure> {
+        let ask = || match self.request(|console| console.positions(&[])) {
+            Ok(_) => Ok(true),
+            // A node of 0.2.0 lacks the route.
+            Err(trouble) if is(&trouble, &[Code::ClusterUpgrading, Code::NotFound]) => Ok(false),
+            Err(trouble) => Err(self.failed(trouble)),
+        };
+        self.is_upgraded.get_or_init(ask).clone()
+    }
+
+    /// The state of the server's archive; `None` if it has none.
+    pub(crate) fn archive(&self) -> Result<Option<ServerArchive>, Failure> {
+        let status = self.request(Console::status).map_err(|trouble| self.failed(trouble))?;
+        Ok(ServerArchive::of(&status["archive"]))
+    }
+
+    /// The deletion marks in the server's archive, or why it cannot list them.
+    pub(super) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Failure> {
+        Ok(self.request(Console::marked_lives)?)
+    }
+
+    /// For a cluster that [is upgraded](Target::is_upgraded).
+    pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Failure> {
+        self.request(|console| console.positions(queries)).map_err(|trouble| self.failed(trouble))
+    }
+
+    /// A life of a session on the server; `None` also if the server cannot tell.
+    pub(crate) fn find(
+        &self,
+        session: &SessionId,
+        created_at: Micros,
+    ) -> Result<Option<FoundSession>, Failure> {
+        if !self.is_upgraded()? {
+            return Ok(None);
+        }
+        let query = PositionQuery { session: session.as_str().to_owned(), created_at: None };
+        let found = self.positions(&[query])?.pop().and_then(|position| position.found);
+        Ok(found.filter(|found| found.created_at == created_at.0))
+    }
+
+    pub(super) fn send_part(
+        &self,
+        created_at: Micros,
+        restored: RestoredPart,
+    ) -> Result<Outcome, Failure> {
+        let earlier = || self.import(&restored.clone().into_import().into_command());
+        let outcome = if self.is_earlier.load(Ordering::Relaxed) {
+            earlier()
+        } else {
+            match self.import(&command(created_at, RestoreStep::Part(Box::new(restored.clone())))) {
+                // A node of 0.2.0 cannot decode the command.
+                Err(trouble) if is(&trouble, &[Code::InvalidParameter]) => {
+                    earlier().inspect(|_| self.is_earlier.store(true, Ordering::Relaxed))
+                }
+                outcome => outcome,
+            }
+        };
+        self.judge(outcome, &[Code::SessionExists, Code::SessionImporting, Code::IdInUse])
+    }
+
+    /// Sends the record of a session whose events the server has compared.
+    pub(super) fn send_record(
+        &self,
+        created_at: Micros,
+        attach: Attach,
+    ) -> Result<Outcome, Failure> {
+        match self.import(&command(created_at, RestoreStep::Attach(Box::new(attach)))) {
+            // The session is complete, and at least as new as the record.
+            Err(trouble) if is(&trouble, &[Code::SessionExists]) => Ok(Ok(Imported::Known)),
+            outcome => self.judge(outcome, &[Code::SessionImporting, Code::IdInUse]),
+        }
+    }
+
+    /// Creates different sessions concurrently. Returns an outcome for each, in order.
+    pub(crate) fn attach(&self, sessions: Vec<(Micros, Attach)>) -> Result<Vec<Outcome>, Failure> {
+        let encode = |(created_at, attach)| {
+            command(created_at, RestoreStep::Attach(Box::new(attach))).to_bytes()
+        };
+        let mut left: Vec<_> = sessions.into_iter().map(encode).enumerate().collect();
+        let (mut outcomes, mut accepted) = (Vec::new(), Instant::now());
+        while !left.is_empty() {
+            let commands: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
+            let replies = self.request(|console| console.import_batch(&commands));
+            let replies = replies.map_err(|trouble| self.failed(trouble))?;
+            for ((place, bytes), reply) in std::mem::take(&mut left).into_iter().zip(replies) {
+                match reply {
+                    Err(trouble) if self.is_retried(&trouble, accepted) => {
+                        left.push((place, bytes))
+                    }
+                    reply => {
+                        let taken = [Code::SessionExists, Code::SessionImporting, Code::IdInUse];
+                        outcomes.push((place, self.judge(reply, &taken)?));
+                        accepted = Instant::now();
+                    }
+                }
+            }
+            if !left.is_empty() {
+                thread::sleep(PAUSE);
+            }
+        }
+        outcomes.sort_unstable_by_key(|(place, _)| *place);
+        Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+    }
+
+    /// Returns whether a run was ended, or why it stays open.
+    pub(super) fn end_run(
+        &self,
+        created_at: Micros,
+        step: RestoreStep,
+    ) -> Result<Outcome, Failure> {
+        let open = [Code::SessionImporting, Code::ClusterUpgrading, Code::InvalidParameter];
+        self.judge(self.import(&command(created_at, step)), &open)
+    }
+
+    fn import(&self, command: &Command) -> Result<Imported, Trouble> {
+        self.request(|console| console.import(command, self.takes_deleted))
+    }
+
+    /// Separates refusals that concern one session from failures that end the command.
+    fn judge(
+        &self,
+        outcome: Result<Imported, Trouble>,
+        of_session: &[Code],
+    ) -> Result<Outcome, Failure> {
+        match outcome {
+            Ok(imported) => Ok(Ok(imported)),
+            Err(trouble) if is(&trouble, of_session) => Ok(Err(Failure::from(trouble).to_string())),
+            Err(trouble) => Err(self.failed(trouble)),
+        }
+    }
+
+    fn failed(&self, trouble: Trouble) -> Failure {
+        self.fail(Failure::failed(escaped(&Failure::from(trouble).to_string())))
+    }
+
+    fn request<T>(&self, send: impl Fn(&Console) -> Result<T, Trouble>) -> Result<T, Trouble> {
+        let began = Instant::now();
+        loop {
+            match self.in_turn(&send) {
+                Err(trouble) if self.is_retried(&trouble, began) => thread::sleep(PAUSE),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn is_retried(&self, trouble: &Trouble, since: Instant) -> bool {
+        let may_pass = !matches!(trouble, Trouble::Refused { .. }) || is(trouble, &PASSING);
+        may_pass && since.elapsed() < TIMEOUT && self.failure().is_none()
+    }
+
+    /// Sends a request once fewer than [`REQUESTS_MAX`] are in flight.
+    fn in_turn<T>(&self, send: impl Fn(&Console) -> T) -> T {
+        let lock = || self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        let room = self.has_room.wait_while(lock(), |in_flight| *in_flight == REQUESTS_MAX);
+        *room.unwrap_or_else(PoisonError::into_inner) += 1;
+        let outcome = send(&self.console);
+        *lock() -= 1;
+        self.has_room.notify_one();
+        outcome
+    }
+}
+
+fn command(created_at: Micros, step: RestoreStep) -> Command {
+    Command::Restore(Box::new(Restore { created_at, step, at: 0 }))
+}
+
+fn is(trouble: &Trouble, codes: &[Code]) -> bool {
+    matches!(trouble, Trouble::Refused { code, .. } if codes.iter().any(|it| it.name() == code))
+}

@@ -1,0 +1,165 @@
+//! Deleted sessions stay deleted on every way back, unless an operator asks for them.
+
+use std::fs;
+
+use archive::DeletionMark;
+use model::ending::NumberedLife;
+use model::fork::is_keeper;
+use model::ids::SessionId;
+use serde_json::json;
+
+use super::{Archive, Ended, await_that, backup, create, exported, import_command, seen};
+use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::server::{Server, starcite};
+use crate::harness::session::loose;
+
+fn chat(server: &Server, id: &str, text: &str) {
+    create(server, id);
+    server.api().append(id, &loose(text)).expect(201);
+}
+
+fn erase(server: &Server, id: &str) {
+    server.api().delete(id);
+    server.api().await_erased(id);
+}
+
+fn check_mistake(archive: &Archive) {
+    let mut old = archive.server_with(&[AT_ONCE]);
+    let ids = ["mistake", "private", "living"];
+    ids.iter().for_each(|id| chat(&old, id, id));
+    archive.await_records(&old, &ids);
+    let (wanted, (directory, _)) = (seen(&old, "mistake"), backup(&old, "monday"));
+    let export = |flags: &[&str]| Ended::of(starcite().arg("export").arg(&directory).args(flags));
+    let (all, one) = (export(&[]).output, export(&["--session", "mistake"]).says(0, "exported 1"));
+    export(&["--session", "nothing"]).says(1, "the directory has no session nothing");
+    ids[..2].iter().for_each(|id| erase(&old, id));
+    old.kill();
+
+    // Either the command or the server knows the archive.
+    let (elsewhere, mut new) = (Server::start(), archive.server());
+    for (server, settings) in [(&elsewhere, archive.settings()), (&new, Vec::new())] {
+        Ended::of(import_command(server, &[&all]).envs(settings))
+            .says(0, "imported=1 already_there=0 differing=0 deleted_or_expired=2");
+    }
+    archive.restore_some(&new, &["mistake"]).says(0, "it was deleted at");
+    archive.restore_some(&new, &["mistake", "--deleted"]).says(1, "use a backup");
+    Ended::of(import_command(&new, &[&one.output]).arg("--deleted")).says(0, "imported=1");
+    archive.await_records(&new, &["mistake"]);
+    let tuesday = exported(&new, "tuesday");
+    assert_eq!(tuesday.matches("\"generation\":").count(), 1);
+    new.kill();
+
+    let last = archive.server();
+    archive.restore(&last, &[]).says(0, "imported=2 already_there=0 differing=0");
+    assert_eq!(seen(&last, "mistake"), wanted);
+    last.api().get("/v1/sessions/private").refused(404, "session_not_found");
+    Ended::of(import_command(&elsewhere, &[&tuesday]).envs(archive.settings()))
+        .says(0, "imported=1 already_there=1");
+    assert_eq!(seen(&elsewhere, "mistake"), wanted);
+}
+
+#[test]
+fn a_session_deleted_by_mistake_returns_to_layout_v1() {
+    check_mistake(&Archive::new());
+}
+
+#[test]
+fn a_session_deleted_by_mistake_returns_to_a_packed_archive() {
+    check_mistake(&Archive::packed());
+}
+
+#[test]
+fn a_session_deleted_by_mistake_returns_to_postgres() {
+    check_mistake(&Archive::postgres("restore_mistake"));
+}
+
+#[test]
+fn a_copy_of_the_archive_is_never_attached() {
+    let archive = Archive::packed();
+    let mut server = archive.server_with(&[AT_ONCE]);
+    chat(&server, "s", "text");
+    archive.await_records(&server, &["s"]);
+    archive.await_objects(&["s"]);
+    server.kill();
+    let copy = archive.copy();
+    server.run();
+    let wanted = seen(&server, "s");
+    erase(&server, "s");
+    copy.restore_some(&server, &["s"]).says(0, "deleted_or_expired=1");
+    copy.restore_some(&server, &["s", "--take-over"]).says(64, "another archive");
+    copy.restore_some(&server, &["s", "--deleted"]).says(0, "are copied").says(0, "imported=1");
+    archive.await_records(&server, &["s"]);
+    assert_eq!(seen(&server, "s"), wanted);
+}
+
+fn check_keepers(archive: &Archive) {
+    const SECRET: &str = "a secret of the parent";
+    let mut old = archive.server_with(&[AT_ONCE]);
+    chat(&old, "parent", SECRET);
+    // Only a fork whose id the server chooses is sure to share events.
+    let fork = old.api().post("/v1/sessions", &json!({"fork": {"session": "parent"}})).expect(201);
+    let fork = fork["id"].as_str().unwrap();
+    archive.await_records(&old, &["parent", fork]);
+    erase(&old, "parent");
+    let has_keeper = || {
+        let page = archive.browser().sessions(None).unwrap();
+        page.rows.iter().any(|row| is_keeper(row.id.as_str()))
+    };
+    await_that("the keeper is archived", has_keeper);
+    archive.restore(&old, &[]).says(0, "already_there=1");
+    assert!(has_keeper(), "a cluster keeps its own keepers");
+    let wanted = old.api().events(fork);
+    old.kill();
+
+    let new = archive.server_with(&[AT_ONCE]);
+    archive.restore(&new, &[]).says(0, "imported=1");
+    assert!(!has_keeper() && new.api().events(fork) == wanted);
+    let has_secret = || has_text(archive.directory.path(), SECRET);
+    assert!(has_secret() || !archive.path("").exists());
+    erase(&new, fork);
+    await_that("the text is gone", || !has_secret());
+}
+
+#[test]
+fn a_restore_removes_the_lost_keepers_of_layout_v1() {
+    check_keepers(&Archive::new());
+}
+
+#[test]
+fn a_restore_removes_the_lost_keepers_of_a_packed_archive() {
+    check_keepers(&Archive::packed());
+}
+
+#[test]
+fn a_restore_removes_the_lost_keepers_of_postgres() {
+    check_keepers(&Archive::postgres("restore_keepers"));
+}
+
+#[test]
+fn a_restore_finishes_a_deletion_unless_a_fork_is_damaged() {
+    let archive = Archive::new();
+    let mut old = archive.server_with(&[AT_ONCE]);
+    chat(&old, "s", "shared");
+    old.api().post("/v1/sessions", &json!({"id": "f", "fork": {"session": "s"}})).expect(201);
+    old.api().append("s", &loose("the parent alone")).expect(201);
+    archive.await_records(&old, &["s", "f"]);
+    old.kill();
+    // The mark of a cluster that was lost while it copied the shared events.
+    let row = archive.browser().session(&SessionId::new("s").unwrap()).unwrap().unwrap();
+    let life = NumberedLife::of(&row, 0);
+    let key = format!("deletions/v1/cw/{:016}-0-kept.json", row.created_at.0);
+    let mark = DeletionMark { life, deleted_at: row.created_at, is_erasable: false };
+    fs::create_dir_all(archive.path("deletions/v1/cw")).unwrap();
+    fs::write(archive.path(&key), mark.json()).unwrap();
+    let events = archive.path("events/v1/Zg/1.ndjson");
+    let whole = fs::read(&events).unwrap();
+    fs::write(&events, "{").unwrap();
+
+    let new = archive.server();
+    archive.restore(&new, &[]).says(70, "1 sessions were not restored");
+    assert!(has_text(&archive.path(""), "the parent alone"));
+    fs::write(&events, whole).unwrap();
+    archive.restore(&new, &[]).says(0, "imported=1");
+    assert!(!has_text(&archive.path(""), "the parent alone"));
+    new.api().get("/v1/sessions/s").refused(404, "session_not_found");
+}
