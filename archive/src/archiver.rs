@@ -108,8 +108,8 @@ impl Archiver {
         Ok(())
     }
 
-    /// Tells that all nodes of the cluster speak protocol 5. From then on the archive gets an owner,
-    /// checksums, and the configured layout.
+    /// Tells that all nodes of the cluster speak protocol 5. From then on the archive gets an
+    /// owner, checksums, and the configured layout.
     pub fn upgrade(&self, cluster: u64) {
         self.board.upgrade(cluster);
         self.check.notify_one();

@@ -8,8 +8,8 @@ use crate::deletion::DeletionMark;
 use crate::record::RecordDocument;
 use crate::store::{Store, Trouble};
 
-/// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one of
-/// the two always sees the other.
+/// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one
+/// of the two always sees the other.
 pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Result<(), Trouble> {
     let (deleted_at, is_erasable) = match what {
         Forget::Writes => return Ok(()),
@@ -23,8 +23,8 @@ pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Re
     if is_erasable { store.erase(life).await } else { Ok(()) }
 }
 
-/// Ends the turn of a session in the layout `v1` or in PostgreSQL: stores its record, and undoes the
-/// turn's writes if the session was deleted meanwhile.
+/// Ends the turn of a session in the layout `v1` or in PostgreSQL: stores its record, and undoes
+/// the turn's writes if the session was deleted meanwhile.
 ///
 /// # Errors
 /// [`Trouble::Conflict`] if the life has a mark.

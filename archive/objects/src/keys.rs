@@ -9,7 +9,7 @@
 //! | a session's record | `records/v1/<session>.json` |
 //! | the checksum of a complete event object | `checksums/v1/<session>/<first seq>.json` |
 //! | a deletion mark | `deletions/v1/<session>/<life>.json`, or `<life>-kept.json` |
-//! | a session's object in the layout `packed` | `events/v2/<session>/<life>-….ndjson.zst` |
+//! | a session's object in the layout `packed` | `events/v2/<session>/<life>-....ndjson.zst` |
 //! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
 //! | the archive's id and layout | `archive.json` |
 //! | the owner, in the layout `v1` | `owner.json` |

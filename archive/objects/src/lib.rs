@@ -6,8 +6,9 @@
 //! and [`context`] the data apart from events, [`timestamp`] their times. `open_objects` caches the
 //! objects that are still growing. `paced` delays writes of objects that the store throttles.
 //! [`copying`] copies sessions from a node to the archive, with their [`record`]. [`packed`] is the
-//! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and [`ownership`]
-//! says which cluster may do that. [`comparing`] precedes an eviction. [`digest`] and `sealed` detect damage.
+//! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and
+//! [`ownership`] says which cluster may do that. [`comparing`] precedes an eviction. [`digest`] and
+//! `sealed` detect damage.
 #![forbid(unsafe_code)]
 
 pub mod bucket;

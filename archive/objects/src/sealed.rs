@@ -1,4 +1,4 @@
-//! Small JSON documents with a checksum: `{"checksum":"…","content":{…}}`.
+//! Small JSON documents with a checksum: `{"checksum":"...","content":{...}}`.
 
 use model::ending::NumberedLife;
 use model::ids::SessionId;

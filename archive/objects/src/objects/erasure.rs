@@ -59,8 +59,8 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(
     Ok(())
 }
 
-/// Deletes the event objects of a folder. Folders inside it stay: they hold the sessions of a tenant
-/// with the same name.
+/// Deletes the event objects of a folder. Folders inside it stay: they hold the sessions of a
+/// tenant with the same name.
 pub(super) async fn erase_folder(bucket: &impl Bucket, folder: &str) -> Result<(), Trouble> {
     let starts = listing::starts(bucket, folder).await?;
     let keys: Vec<String> = starts.iter().map(|start| keys::object(folder, *start)).collect();

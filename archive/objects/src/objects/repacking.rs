@@ -78,8 +78,8 @@ impl<B: Bucket> Objects<B> {
         Ok(last.0 + 1 - first.0)
     }
 
-    /// Checks that the packed objects have each event that `v1` still has. An interrupted conversion
-    /// may have removed some.
+    /// Checks that the packed objects have each event that `v1` still has. An interrupted
+    /// conversion may have removed some.
     async fn read_back(
         &self,
         life: &NumberedLife,

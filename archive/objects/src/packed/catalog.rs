@@ -80,8 +80,8 @@ impl Marked {
 }
 
 impl Catalog {
-    /// Reads the packs that are new, and drops those that have gone. No other call of this method or
-    /// of [`Catalog::page`] may be running.
+    /// Reads the packs that are new, and drops those that have gone. No other call of this method
+    /// or of [`Catalog::page`] may be running.
     pub async fn refresh(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
         let mut keys = packs::list(bucket).await?;
         let is_listed = |pack: &str| keys.binary_search_by(|key| key.as_str().cmp(pack)).is_ok();

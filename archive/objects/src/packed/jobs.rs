@@ -25,7 +25,8 @@ pub enum PackedJob {
     RemovePack(String),
     /// Erases a life if it has a mark; answered by [`PackedOutcome::IsDeleted`].
     EraseIfDeleted(NumberedLife),
-    /// The same for a session that lives, such as one from an old backup. A mark is a conflict then.
+    /// The same for a session that lives, such as one from an old backup. A mark is a conflict
+    /// then.
     CheckLiving(NumberedLife),
     /// Covers and removes packs that are older than `age` microseconds.
     Adopt {

@@ -82,8 +82,8 @@ impl News {
 }
 
 impl Waiting {
-    /// Records a pack, and the bytes of JSON that it has of each life. If the list is full, the pack
-    /// is left to become an orphan.
+    /// Records a pack, and the bytes of JSON that it has of each life. If the list is full, the
+    /// pack is left to become an orphan.
     pub(super) fn add_pack(
         &mut self,
         key: String,
