@@ -151,7 +151,8 @@ impl Restoring<'_> {
                             Some(archive) => self.attach(archive, batch, sender)?,
                             None => batch,
                         };
-                        rest.into_iter().try_for_each(|session| to_copiers.send(session)).ok();
+                        // The queue closes only after a failure, which `target` has.
+                        rest.into_iter().for_each(|session| drop(to_copiers.send(session)));
                         Ok(())
                     })
                 }));
