@@ -1,5 +1,5 @@
-//! Attaches sessions of a packed archive. The server gets each record and the events that only packs
-//! hold. The events of the session's own objects stay in the archive.
+//! Attaches sessions of a packed archive. The server gets each record and the events that only
+//! packs hold. The events of the session's own objects stay in the archive.
 
 use std::sync::atomic::Ordering;
 
