@@ -28,6 +28,10 @@ pub(crate) struct Delete {
     /// this command prints them; `-` for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "sessions")]
     from: Option<String>,
+    /// Skip sessions that the server does not have, for example after a restore. Without this flag
+    /// they are an error.
+    #[arg(long)]
+    ignore_missing: bool,
     /// Delete the sessions that match the metadata without a confirmation.
     #[arg(long)]
     yes: bool,
@@ -57,15 +61,22 @@ impl Delete {
             None if self.metadata.is_empty() => self.named(&client)?,
             None => self.found(&client)?,
         };
-        let mut failed = 0;
+        let (mut failed, mut missing) = (0, 0);
         for target in &targets {
             match self.delete(&client, target) {
-                Ok(line) => output::line(&line)?,
+                Ok(Some(line)) => output::line(&line)?,
+                Ok(None) => missing += 1,
                 Err(failure) => {
                     failed += 1;
                     output::note(&format!("{}: {failure}", target.id));
                 }
             }
+        }
+        if 0 < missing {
+            output::note(&format!(
+                "the server does not have {missing} of {} sessions",
+                targets.len()
+            ));
         }
         if !self.metadata.is_empty() {
             targets.iter().try_for_each(|target| self.name_keepers(&client, target))?;
@@ -114,17 +125,22 @@ impl Delete {
         Ok(())
     }
 
-    fn delete(&self, client: &Client, target: &Target) -> Result<String, Failure> {
+    /// Returns the line to print; `None` if the session is skipped.
+    fn delete(&self, client: &Client, target: &Target) -> Result<Option<String>, Failure> {
         let mut url = self.server.v1(&["sessions", &target.id])?;
         if let Some(created_at) = &target.created_at {
             url = format!("{url}?created_at={}", escape(created_at));
         }
-        let reply = client.delete(&url)?.success()?;
+        let reply = client.delete(&url)?;
+        if self.ignore_missing && reply.is(Code::SessionNotFound) {
+            return Ok(None);
+        }
+        let reply = reply.success()?;
         let mut deleted: Value = serde_json::from_str(&reply).unwrap_or_default();
         if let (Value::Object(members), Some(created_at)) = (&mut deleted, &target.created_at) {
             members.insert("created_at".to_owned(), created_at.as_str().into());
         }
-        Ok(deleted.to_string())
+        Ok(Some(deleted.to_string()))
     }
 }
 

@@ -130,6 +130,11 @@ fn deleting_by_metadata_finds_numbers_and_follows_forks() {
     let file = "\u{feff}{\"id\":\"seventy\"}\r\n";
     assert_eq!(run(command(&server, &["delete", "--from", "-"]), file.as_bytes()).status, Some(0));
     api.get("/v1/sessions/seventy").refused(404, "session_not_found");
+    let file = b"{\"id\":\"unknown\"}\n{\"id\":\"seventy\"}\n";
+    assert_eq!(run(command(&server, &["delete", "--from", "-"]), file).status, Some(1));
+    let skipped = run(command(&server, &["delete", "--from", "-", "--ignore-missing"]), file);
+    assert_eq!(skipped.status, Some(0));
+    assert!(skipped.errors.contains("does not have 1 of 2 sessions"), "{}", skipped.errors);
 }
 
 #[test]
