@@ -1,0 +1,218 @@
+//! The rows of `docs/operating/disasters.md`. Each test causes a disaster, runs the page's commands
+//! on real nodes, and compares what is left with what the page says.
+
+mod chats;
+mod page;
+mod site;
+
+use std::fs;
+
+use crate::harness::disk::flip;
+use crate::harness::http::Request;
+use crate::harness::wait::until;
+use chats::{ANSWERING, Chats, Client, DOOMED, History, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
+use page::follow;
+use site::{AFFECTED, NODES, Site};
+
+const ALL: [usize; NODES] = [0, 1, 2];
+const OTHERS: [usize; NODES - 1] = [0, 2];
+
+fn without(mut chats: Chats, ids: &[&str]) -> Chats {
+    ids.iter().for_each(|id| drop(chats.remove(*id).expect("there was such a chat")));
+    chats
+}
+
+/// Checks that a new cluster is healthy, and that its archive has everything again.
+fn check_protected(site: &Site) {
+    site.await_archived(&site.client().chats());
+    site.await_healthy();
+}
+
+#[test]
+fn the_disk_of_a_node() {
+    let mut site = Site::new();
+    chats::write(&site);
+    site.kill(AFFECTED);
+    flip(&site.node(AFFECTED).data().join("manifest"), 30);
+    let meanwhile = Client(site.node(OTHERS[0]).api());
+    meanwhile.go_on();
+    let chats = meanwhile.chats();
+
+    follow(&mut site, "The disk of a node").succeeded();
+    // Every quorum includes the repaired node now.
+    site.kill(OTHERS[0]);
+    let client = site.client();
+    client.check(&chats);
+    client.check_producer(&chats[SHORT]);
+    assert!(client.has_subscription());
+}
+
+#[test]
+fn two_nodes_of_three() {
+    let mut site = Site::new();
+    let History { chats, .. } = chats::write(&site);
+    // Only the survivor will know of these changes.
+    site.set_archive_reachable(false);
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    let chats = client.chats_since(&chats);
+    site.lose(&OTHERS);
+    site.set_archive_reachable(true);
+
+    follow(&mut site, "Two nodes of three").succeeded();
+    site.client().check_restored(&chats);
+    assert!(site.client().has_subscription());
+    check_protected(&site);
+}
+
+#[test]
+fn all_nodes_with_the_archive() {
+    let mut site = Site::new();
+    chats::write(&site);
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    let mut chats = client.chats();
+    site.await_archived(&chats);
+    site.await_unarchived(DOOMED[0]);
+    // The nodes die within a flush interval of these appends.
+    let responses: Vec<_> = (2..=20).map(|n| client.say(NEWER, n)).collect();
+    let acknowledged = client.chat(NEWER).events;
+    site.lose(&ALL);
+
+    follow(&mut site, "All nodes, with the archive").succeeded();
+    let newer = site.client().chat(NEWER);
+    let committed = responses.iter().filter_map(|it| it["committed_cursor"].as_u64()).max();
+    assert!(committed.expect("responses have it").max(1) <= newer.events.len() as u64);
+    assert!(acknowledged.starts_with(&newer.events));
+    chats.insert(NEWER.to_owned(), newer);
+    site.client().check_restored(&chats);
+    assert!(site.client().has_subscription());
+    check_protected(&site);
+}
+
+#[test]
+fn all_nodes_with_backups() {
+    let mut site = Site::new();
+    let History { chats, fork } = chats::write(&site);
+    site.back_up();
+    site.client().go_on();
+    site.delete_and_list(DOOMED[0]);
+    site.client().delete(DOOMED[1]);
+    site.lose(&ALL);
+    fs::remove_dir_all(site.mounts().join("volume")).expect("the archive can be removed");
+    ALL.into_iter().for_each(|node| site.change_archive(node));
+
+    follow(&mut site, "All nodes, with backups").skipped(&[LONG, &fork]);
+    site.client().check_restored(&without(chats, &[LONG, &fork, DOOMED[0]]));
+    assert!(!site.client().has_subscription());
+    check_protected(&site);
+}
+
+#[test]
+fn all_nodes_with_both() {
+    let mut site = Site::new();
+    chats::write(&site);
+    site.back_up();
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    // The backup has its fork, and needs its evicted events for that.
+    client.delete(LONG);
+    let chats = client.chats();
+    site.await_archived(&chats);
+    [DOOMED[0], LONG].iter().for_each(|id| site.await_unarchived(id));
+    site.lose(&ALL);
+
+    follow(&mut site, "All nodes, with backups and the archive").succeeded();
+    site.client().check_restored(&chats);
+    assert!(site.client().has_subscription());
+    check_protected(&site);
+}
+
+#[test]
+fn the_archive_without_a_copy() {
+    let mut site = Site::new();
+    let History { chats, fork } = chats::write(&site);
+    site.set_archive_reachable(false);
+
+    follow(&mut site, "The archive, without a copy").succeeded();
+    let client = site.client();
+    let complete = without(chats.clone(), &[LONG, &fork]);
+    for (id, chat) in &complete {
+        assert!(client.chat(id) == *chat, "{id} has changed");
+    }
+    for (id, kept) in [(LONG, 100), (&fork, 1)] {
+        let first = Request::get(&format!("/v1/sessions/{id}/events?cursor=0"));
+        until("evicted events are reported as unavailable", || {
+            let response = client.0.call(&first);
+            assert_eq!(response.status, 503);
+            response.text().contains("archive_read_unavailable")
+        });
+        let cursor = chats[id].events.len() - kept;
+        assert!(client.events_after(id, cursor) == chats[id].events[cursor..], "the end of {id}");
+        assert_eq!(client.say(id, 2 - u64::from(id == LONG))["seq"], cursor + kept + 1);
+    }
+    assert!(client.has_subscription());
+    site.await_archived(&complete);
+}
+
+#[test]
+fn the_archive_with_a_copy() {
+    const LATE: &str = "evicted-after-the-copy";
+    let mut site = Site::new();
+    chats::write(&site);
+    site.copy_archive();
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    client.long_chat(LATE);
+    // The first long chat alone can give only 200 events.
+    site.await_evicted(250 * LONG_EVENT_BYTES);
+    let chats = client.chats();
+    site.set_archive_reachable(false);
+
+    follow(&mut site, "The archive, with a copy").skipped(&[LATE]);
+    site.client().check_restored(&without(chats, &[LATE]));
+    assert!(!site.client().has_subscription());
+    check_protected(&site);
+}
+
+#[test]
+fn a_chat_deleted_by_mistake() {
+    let mut site = Site::new();
+    let History { chats: monday, .. } = chats::write(&site);
+    site.back_up();
+    site.copy_archive();
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    client.delete(LONG);
+    site.await_unarchived(LONG);
+    let mut chats = client.chats();
+
+    follow(&mut site, "A chat deleted by mistake").succeeded();
+    chats.insert(LONG.to_owned(), monday[LONG].clone());
+    client.check(&chats);
+    site.await_archived(&chats);
+}
+
+#[test]
+fn a_bad_upgrade() {
+    let Some(release) = services::released_binary() else { return };
+    let mut site = Site::new();
+    site.release = Some(release);
+    chats::write(&site);
+    site.client().go_on();
+    let mut chats = site.client().chats();
+
+    follow(&mut site, "A bad upgrade").succeeded();
+    let answering = &mut chats.get_mut(ANSWERING).expect("there is such a chat").row;
+    answering.as_object_mut().and_then(|row| row.remove("run")).expect("its run was active");
+    let client = site.client();
+    client.check(&chats);
+    client.check_producer(&chats[SHORT]);
+    assert!(!client.has_subscription());
+    site.await_healthy();
+}

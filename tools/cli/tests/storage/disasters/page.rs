@@ -1,0 +1,126 @@
+//! Runs the commands of `docs/operating/disasters.md` on the nodes of a [`Site`].
+//!
+//! A comment line names the nodes for the commands below it. Commands that manage the machine act
+//! on the test's processes and settings. All other commands run in a shell, with the node's paths.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::site::{AFFECTED, NODES, Site};
+
+const PAGE: &str = "../../docs/operating/disasters.md";
+
+/// What the commands of a section have printed.
+#[derive(Debug, Default)]
+pub(super) struct Transcript {
+    text: String,
+    /// The commands whose exit status was not 0.
+    failed: Vec<String>,
+}
+
+impl Transcript {
+    #[track_caller]
+    pub(super) fn succeeded(self) {
+        assert!(self.failed.is_empty(), "{}", self.text);
+    }
+
+    /// Checks that only `export` has failed, and that it has named exactly these sessions.
+    #[track_caller]
+    pub(super) fn skipped(self, sessions: &[&str]) {
+        let is_export = matches!(&self.failed[..], [command] if command.contains(" export "));
+        assert!(is_export, "{}", self.text);
+        let lines = self.text.lines();
+        let mut named: Vec<&str> = lines
+            .filter_map(|line| line.split_once(" was not exported: ")?.0.rsplit(' ').next())
+            .collect();
+        let mut expected = sessions.to_vec();
+        named.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(named, expected, "{}", self.text);
+    }
+}
+
+/// Runs the section with this heading.
+pub(super) fn follow(site: &mut Site, heading: &str) -> Transcript {
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE));
+    let page = page.expect("there is such a page");
+    let mut transcript = Transcript::default();
+    for (nodes, commands) in steps(&page, heading) {
+        for node in nodes {
+            commands.iter().for_each(|command| run(site, node, command, &mut transcript));
+        }
+    }
+    transcript
+}
+
+/// The nodes and the commands of each step.
+fn steps(page: &str, heading: &str) -> Vec<(Vec<usize>, Vec<String>)> {
+    let (_, section) = page.split_once(&format!("## {heading}\n")).expect("the page has it");
+    let section = section.split("\n##").next().unwrap_or_default().replace("\\\n", "");
+    let blocks = section.split("\n```").skip(1).step_by(2);
+    let mut steps: Vec<(Vec<usize>, Vec<String>)> = Vec::new();
+    for line in blocks.filter_map(|block| block.strip_prefix("sh\n")).flat_map(str::lines) {
+        match line.strip_prefix("# On ") {
+            Some("every node" | "each node in turn") => steps.push(((0..NODES).collect(), vec![])),
+            Some("one node" | "the affected node" | "the surviving node") => {
+                steps.push((vec![AFFECTED], vec![]));
+            }
+            Some(other) => panic!("which nodes are {other}?"),
+            None if line.is_empty() => {}
+            None => steps.last_mut().expect("a comment names the nodes").1.push(line.to_owned()),
+        }
+    }
+    assert!(!steps.is_empty(), "{heading} has commands");
+    steps
+}
+
+fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
+    let (command, comment) = line.split_once(" # ").unwrap_or((line, ""));
+    transcript.text += &format!("{node}$ {line}\n");
+    match (command.trim_end(), comment) {
+        ("systemctl stop starcite", _) => site.stop(node),
+        ("systemctl start starcite", _) => site.start(node),
+        ("systemctl restart starcite", _) => {
+            site.stop(node);
+            site.start(node);
+        }
+        ("editor /etc/starcite/starcite.env", "name an empty archive") => site.change_archive(node),
+        ("apt install --allow-downgrades ./starcite_0.2.0*.deb", _) => site.downgrade(node),
+        (command, _) => {
+            let output = shell(site, node, command).output().expect("there is a shell");
+            transcript.text += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
+            transcript.failed.extend((!output.status.success()).then(|| command.to_owned()));
+        }
+    }
+}
+
+/// A shell with the node's settings, in which the page's paths lead to the test's directories.
+fn shell(site: &Site, node: usize, command: &str) -> Command {
+    let server = site.node(node);
+    let installed = server.directory().join("bin");
+    fs::create_dir_all(&installed).expect("a directory can be created");
+    let _ = fs::remove_file(installed.join("starcite"));
+    std::os::unix::fs::symlink(&server.binary, installed.join("starcite")).expect("a link");
+    let place = |word: &str| {
+        let places = [
+            ("/var/lib/starcite", server.data()),
+            ("/usr/bin", &installed),
+            ("/mnt", site.mounts()),
+        ];
+        let known = places.iter().find_map(|(shown, real)| {
+            Some(format!("'{}'{}", real.display(), word.strip_prefix(shown)?))
+        });
+        assert!(known.is_some() || !word.starts_with('/'), "the test has no place for {word}");
+        known.unwrap_or_else(|| word.to_owned())
+    };
+    let words: Vec<String> = command.split(' ').map(place).collect();
+    let settings = server.command();
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut shell = Command::new("bash");
+    shell.args(["-o", "pipefail", "-c", &words.join(" ")]).current_dir(server.directory());
+    shell.env_clear().envs(settings.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    shell.env("PATH", format!("{}:{path}", installed.display()));
+    shell.env("STARCITE_URL", format!("http://{}", server.address()));
+    shell
+}
