@@ -11,6 +11,7 @@ mod erasure;
 mod evicting;
 mod footprint;
 mod io_paths;
+mod layouts;
 mod memory;
 mod release;
 mod restoring;

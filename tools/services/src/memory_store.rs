@@ -85,8 +85,8 @@ struct Inner {
     refusals: usize,
     client_ports: HashSet<u16>,
     hold: Hold,
-    /// The bodies of the requests that wait for their release.
-    held: Vec<Vec<u8>>,
+    /// Requests that wait for their release.
+    held: usize,
 }
 
 /// Which requests wait before they take effect.
@@ -94,8 +94,8 @@ struct Inner {
 enum Hold {
     #[default]
     None,
-    /// The writes with this key id.
-    Writes(String),
+    /// The writes with this key id whose bodies match.
+    Writes(String, fn(&[u8]) -> bool),
     All,
 }
 
@@ -103,9 +103,11 @@ impl Hold {
     fn applies_to(&self, request: &Request) -> bool {
         match self {
             Hold::None => false,
-            Hold::Writes(key_id) => {
+            Hold::Writes(key_id, matches) => {
                 let signature = request.header("authorization").unwrap_or_default();
-                request.method == "PUT" && signature.contains(&format!("Credential={key_id}/"))
+                request.method == "PUT"
+                    && matches(&request.body)
+                    && signature.contains(&format!("Credential={key_id}/"))
             }
             Hold::All => true,
         }
@@ -190,9 +192,9 @@ impl MemoryStore {
         self.inner().objects.values().map(|(body, _)| body.clone()).collect()
     }
 
-    /// Delays the writes of a client until [`MemoryStore::release`], even if it disconnects.
-    pub fn hold_writes(&self, key_id: &str) {
-        self.inner().hold = Hold::Writes(key_id.to_owned());
+    /// Delays some writes of a client until [`MemoryStore::release`], even if it disconnects.
+    pub fn hold_writes(&self, key_id: &str, matches: fn(&[u8]) -> bool) {
+        self.inner().hold = Hold::Writes(key_id.to_owned(), matches);
     }
 
     /// Delays all requests in the same way.
@@ -200,9 +202,9 @@ impl MemoryStore {
         self.inner().hold = Hold::All;
     }
 
-    /// The bodies of the delayed requests.
-    pub fn held_writes(&self) -> Vec<Vec<u8>> {
-        self.inner().held.clone()
+    /// How many requests are delayed.
+    pub fn held(&self) -> usize {
+        self.inner().held
     }
 
     /// Returns when the delayed requests have taken effect.
@@ -210,7 +212,7 @@ impl MemoryStore {
         let mut inner = self.inner();
         inner.hold = Hold::None;
         self.changed.notify_all();
-        drop(self.changed.wait_while(inner, |inner| !inner.held.is_empty()));
+        drop(self.changed.wait_while(inner, |inner| 0 < inner.held));
     }
 
     pub fn copy(&self, from: &str, to: &str) {
@@ -267,10 +269,10 @@ impl MemoryStore {
         };
         let mut inner = self.inner();
         if inner.hold.applies_to(request) {
-            inner.held.push(request.body.clone());
+            inner.held += 1;
             let released = self.changed.wait_while(inner, |inner| inner.hold.applies_to(request));
             inner = released.expect("no test has failed");
-            inner.held.pop();
+            inner.held -= 1;
             self.changed.notify_all();
         }
         if let Some(Err(status)) = self.issuer.as_ref().map(|issuer| issuer.check(request)) {

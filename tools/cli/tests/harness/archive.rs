@@ -25,7 +25,7 @@ pub(crate) fn local(directory: &Directory) -> [(&'static str, String); 2] {
     [("STARCITE_ARCHIVE_ADAPTER", "local".to_owned()), ("STARCITE_ARCHIVE_DIR", path)]
 }
 
-pub(crate) fn s3(bucket: &services::Bucket) -> [(&str, &str); 5] {
+pub(crate) fn s3(bucket: &services::Bucket) -> [(&'static str, &str); 5] {
     [
         ("STARCITE_ARCHIVE_ADAPTER", "s3"),
         ("STARCITE_S3_BUCKET", &bucket.name),

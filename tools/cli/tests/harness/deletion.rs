@@ -37,11 +37,16 @@ impl Api {
 
 /// Whether a text is in any file below a directory, packed or not.
 pub(crate) fn has_text(directory: &Path, text: &str) -> bool {
-    fs::read_dir(directory).unwrap().map(Result::unwrap).any(|entry| {
+    assert!(directory.is_dir(), "{} is no directory", directory.display());
+    has_text_below(directory, text)
+}
+
+fn has_text_below(directory: &Path, text: &str) -> bool {
+    // A folder may be removed meanwhile, and a file replaced.
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
         if entry.path().is_dir() {
-            return has_text(&entry.path(), text);
+            return has_text_below(&entry.path(), text);
         }
-        // A file may be replaced meanwhile.
         let bytes = fs::read(entry.path()).unwrap_or_default();
         histories::stored_text::find(&bytes, text).is_some()
     })

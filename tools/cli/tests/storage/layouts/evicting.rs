@@ -1,0 +1,143 @@
+//! Which events leave the disks, and what their readers get.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use services::{Lists, MemoryStore, Rules};
+
+use super::{Archive, COLD, append, await_evicted, create, evicted, in_both_layouts, read};
+use crate::harness::archive::CRAMPED;
+use crate::harness::operator::{metric, run};
+use crate::harness::wait::until;
+
+in_both_layouts! {
+    a_changed_bit_is_found_and_never_served
+    short_chats_do_not_hold_long_ones_on_the_disk
+    an_active_chat_opens_without_the_archive
+}
+
+/// The read cache forgets at once.
+const NO_CACHE: [(&str, &str); 2] = [
+    ("STARCITE_ARCHIVE_READ_CACHE_TTL_MS", "1"),
+    ("STARCITE_ARCHIVE_READ_CACHE_CLEANUP_INTERVAL_MS", "10"),
+];
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+fn a_changed_bit_is_found_and_never_served(layout: &str) {
+    let archive = Archive::local(layout);
+    let (server, events) = evicted(&archive, &NO_CACHE);
+    let api = server.api();
+    archive.says(&["verify"]);
+    for path in files(&archive.path()) {
+        let Ok(mut bytes) = fs::read(&path) else { continue };
+        if histories::stored_text::find(&bytes, COLD).is_some() {
+            // In plain text a letter changes its case, so the line is still JSON.
+            let plain = bytes.windows(COLD.len()).position(|text| text == COLD.as_bytes());
+            let place = plain.unwrap_or(bytes.len() / 2);
+            bytes[place] ^= 0x20;
+            fs::write(path, bytes).unwrap();
+        }
+    }
+    let first = "/v1/sessions/cold/events?cursor=0&limit=1";
+    until("the read is refused", || {
+        let response = api.get(first);
+        response.status == 503 || {
+            assert_eq!(response.expect(200)["events"][0], events[0]);
+            false
+        }
+    });
+    api.get(first).refused(503, "archive_read_unavailable");
+    let verified = archive.command(&["verify"]);
+    let said = String::from_utf8([verified.stdout, verified.stderr].concat()).unwrap();
+    // The name of the object has the id in Base64.
+    assert!(!verified.status.success() && said.contains("/Y29sZA/"), "{said}");
+}
+
+fn short_chats_do_not_hold_long_ones_on_the_disk(layout: &str) {
+    let archive = Archive::local(layout);
+    let server = archive.start(&CRAMPED);
+    let api = server.api();
+    for chat in 0..30 {
+        let id = format!("chat-{chat}");
+        create(&api, &id);
+        append(&api, &id, if chat % 10 == 0 { 500 } else { 200 }, " word");
+    }
+    await_evicted(&api, "chat-0");
+    if layout == "packed" {
+        await_evicted(&api, "chat-1");
+    }
+    assert_eq!((read(&api, "chat-0").len(), read(&api, "chat-1").len()), (500, 200));
+}
+
+fn an_active_chat_opens_without_the_archive(layout: &str) {
+    let archive = Archive::local(layout);
+    let (server, events) = evicted(&archive, &NO_CACHE);
+    let api = server.api();
+    for entry in fs::read_dir(archive.path()).unwrap().map(Result::unwrap) {
+        if entry.path().is_dir() {
+            fs::rename(entry.path(), entry.path().with_extension("moved")).unwrap();
+        }
+    }
+    let page = |query: &str| api.get(&format!("/v1/sessions/cold/events?{query}"));
+    until("the first events are unavailable", || page("cursor=0&limit=1").status == 503);
+    assert!(page("last=100").expect(200)["events"].as_array().unwrap()[..] == events[416..]);
+}
+
+#[test]
+fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
+    let store = MemoryStore::start(Rules { lists: Lists::Full, ..Rules::PLAIN });
+    let archive = Archive::bucket(&store, "packed");
+    let server = archive.start(&CRAMPED);
+    let api = server.api();
+    let (at, ids) = ("2026-01-01T00:00:00Z", ["opened", "appended"]);
+    let mut lines = vec![json!({"export": {"format": 1}})];
+    for id in ids {
+        lines.push(json!({"session": {
+            "id": id, "kind": "session", "metadata": {}, "version": 1, "archived": false,
+            "creator": {"tenant_id": "service", "id": "service", "type": "service"},
+            "created_at": at, "updated_at": at, "last_event_at": at, "last_seq": 30,
+            "complete": true, "producers": [], "idempotency_keys": [], "producer_batches": [],
+        }}));
+        let event =
+            |seq| json!({"seq": seq, "type": "t", "payload": {"id": id}, "inserted_at": at});
+        lines.extend((1..=30).map(event));
+    }
+    lines.push(json!({"end": {"sessions": 2, "events": 60}}));
+    let file = server.directory().join("idle.ndjson");
+    fs::write(&file, lines.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
+    let (status, said) = run(&server, &["import", file.to_str().unwrap()]);
+    assert_eq!(status, 0, "{said}");
+    await_evicted(&api, "appended");
+
+    // The names of a session's objects have its id in Base64.
+    let reads = |name: &str| {
+        let requests = store.take_all_requests().into_iter();
+        requests.filter(|it| it.starts_with("GET") && it.contains(name)).collect::<Vec<_>>()
+    };
+    let evicted_bytes = || metric(&api, "starcite_archive_evicted_bytes_total");
+    // The comparison before an eviction reads the archive too.
+    until("both chats have left", || 60.0 * 70.0 < evicted_bytes());
+    let lookups = || metric(&api, "starcite_archive_read_cache_lookups_total");
+    until("the chat is opened from the archive", || {
+        let before = lookups();
+        store.take_all_requests();
+        let response = api.get("/v1/sessions/opened/events?last=20");
+        if response.status == 503 {
+            return false;
+        }
+        assert_eq!(response.expect(200)["events"][19]["seq"], 30);
+        let reads = reads("b3BlbmVk");
+        assert!(reads.len() <= 2, "{reads:?}");
+        before < lookups()
+    });
+    store.hold_all();
+    let appended = api.append("appended", &json!({"type": "t", "payload": {}})).expect(201);
+    assert_eq!(appended["seq"], 31);
+    store.release();
+    assert_eq!(read(&api, "appended").len(), 31);
+}
