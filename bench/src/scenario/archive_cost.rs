@@ -206,6 +206,17 @@ fn sleep_until(time: Instant) {
     thread::sleep(time.saturating_duration_since(Instant::now()));
 }
 
+/// A new server owns an archive after a fixed wait, which is no part of a restore's speed.
+fn await_ownership(server: &Server, target: &Target) -> Result<(), String> {
+    let mut client = Client::connect(target.address)?;
+    client.send(&target.request("POST /v1/sessions", r#"{"id":"probe"}"#))?;
+    let event = r#"{"type":"probe","payload":{}}"#;
+    // The layout `v1` may wait for a complete object.
+    let batch = format!(r#"{{"events":[{}]}}"#, [event; 256].join(","));
+    client.send(&target.request("POST /v1/sessions/probe/append", &batch))?;
+    until("the server owns the archive", || Ok(0.0 < server.metric(Metric::ArchiveInserted)?))
+}
+
 /// Restores all chats to a new server, and counts the tokens that the archive lacked.
 fn restore(
     program: &Path,
@@ -216,6 +227,8 @@ fn restore(
 ) -> Result<Vec<Figure>, String> {
     let scratch = Scratch::new(&common.dir)?;
     let server = archive.start_server(program, &scratch)?;
+    let chats = Target { address: server.address().into(), ..chats };
+    await_ownership(&server, &chats)?;
     let mut command = Command::new(program);
     command.args(["archive", "restore", "--all", "--data-dir"]).arg(scratch.path().join("data"));
     command.envs(archive.environment.iter().map(|(name, value)| (name, value)));
@@ -227,7 +240,6 @@ fn restore(
         let errors = String::from_utf8_lossy(&output.stderr);
         return Err(format!("the restore ended with {}: {errors}", output.status));
     }
-    let chats = Target { address: server.address().into(), ..chats };
     let (mut client, mut lost) = (Client::connect(chats.address)?, 0);
     for chat in 0..options.chats.get() {
         let line = format!("GET /v1/sessions/{}", chats.session(chat as usize));
