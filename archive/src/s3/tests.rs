@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::api::SessionRow;
+use model::archived::Forget;
 use model::command::Principal;
 use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
@@ -55,7 +56,8 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
         Bytes::from(json)
     };
     let events = (1..=last).map(event).collect();
-    match perform(archiver, Job::Write { row: Box::new(row), number: 0, first: Seq(1), events }) {
+    let life = NumberedLife::of(&row, 0);
+    match perform(archiver, Job::Write { row: Box::new(row), life, first: Seq(1), events }) {
         JobOutcome::Written { last, .. } => Ok(last.0),
         JobOutcome::Unavailable(why) => Err(why),
         other => panic!("{other:?}"),
@@ -137,12 +139,14 @@ fn a_throttled_object_delays_no_other() {
 }
 
 fn put_session(archiver: &Archiver, row: SessionRow) -> JobOutcome {
-    perform(archiver, Job::Session { row: Box::new(row), number: 0, context: None })
+    let life = NumberedLife::of(&row, 0);
+    perform(archiver, Job::Session { row: Box::new(row), life, context: None })
 }
 
 fn erase(archiver: &Archiver, row: &SessionRow) {
-    let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id);
-    assert_eq!(perform(archiver, Job::Forget { life, archive }), JobOutcome::Forgotten);
+    let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
+    let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
+    assert_eq!(perform(archiver, Job::Forget { life, what }), JobOutcome::Forgotten);
 }
 
 #[test]

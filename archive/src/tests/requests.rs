@@ -8,10 +8,12 @@ use bytes::Bytes;
 use model::api::SessionRow;
 use model::command::Principal;
 use model::context::Kind;
+use model::ending::NumberedLife;
 use model::history::{ContextState, ImportedContext};
 use model::ids::{Micros, Seq, SessionId};
-use objects::Objects;
+use objects::record::RecordDocument;
 use objects::store::{Store, Trouble};
+use objects::{Objects, forgetting};
 use services::Directory as Temporary;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Place, Put};
@@ -97,6 +99,10 @@ fn row(id: &str) -> SessionRow {
     SessionRow::new(SessionId::new(id).unwrap(), creator, Micros(5))
 }
 
+fn life(row: &SessionRow) -> NumberedLife {
+    NumberedLife::of(row, 0)
+}
+
 fn lines(first: u64, last: u64) -> Vec<Line> {
     let line = |seq| {
         let json = format!(r#"{{"seq":{seq},"type":"t","payload":{{}},"inserted_at":"2026"}}"#);
@@ -106,7 +112,7 @@ fn lines(first: u64, last: u64) -> Vec<Line> {
 }
 
 #[test]
-fn a_flush_costs_one_request() {
+fn a_flush_costs_one_request_before_protocol_5() {
     let mut row = row("ses");
     let (directory, requests) = (Temporary::new(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
@@ -123,30 +129,30 @@ fn a_flush_costs_one_request() {
         assert_eq!(cost(), [4, 12, 2], "a new archive: its id is written and read again");
         archive.identify(Some(identity)).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "a look at the id");
-        assert_eq!(archive.write(&row, 0, &lines(1, 10)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&life(&row), &row, &lines(1, 10)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [1, 2, 0], "a session's first events, and a look at the id");
-        assert_eq!(archive.write(&row, 0, &lines(1, 20)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&life(&row), &row, &lines(1, 20)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [0, 1, 0], "more events, from the object's start");
-        assert_eq!(archive.write(&row, 0, &lines(21, 30)).await.unwrap().inserted, 10);
+        assert_eq!(archive.write(&life(&row), &row, &lines(21, 30)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [2, 1, 0], "more events alone");
-        assert_eq!(archive.write(&row, 0, &lines(1, 260)).await.unwrap().inserted, 230);
+        assert_eq!(archive.write(&life(&row), &row, &lines(1, 260)).await.unwrap().inserted, 230);
         assert_eq!(cost(), [1, 2, 0], "two objects, and a look at the id");
-        assert_eq!(archive.write(&row, 0, &lines(1, 260)).await.unwrap().inserted, 0);
+        assert_eq!(archive.write(&life(&row), &row, &lines(1, 260)).await.unwrap().inserted, 0);
         cost();
         let quick = self::row("quick");
-        archive.write_session(&quick, 0).await.unwrap();
-        archive.write(&quick, 0, &lines(1, 10)).await.unwrap();
+        archive.write_session(&life(&quick), &quick).await.unwrap();
+        archive.write(&life(&quick), &quick, &lines(1, 10)).await.unwrap();
         assert_eq!(cost(), [1, 2, 0], "a new session whose first events follow");
         let other = open();
         other.identify(None).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "the start of a node");
-        assert_eq!(other.write(&row, 0, &lines(257, 270)).await.unwrap().inserted, 10);
+        assert_eq!(other.write(&life(&row), &row, &lines(257, 270)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [3, 3, 0], "a session that another node wrote before");
         (row.version, row.updated_at) = (2, Micros(6));
-        other.write_session(&row, 0).await.unwrap();
+        other.write_session(&life(&row), &row).await.unwrap();
         assert_eq!(cost(), [2, 2, 0], "the first change of a session");
-        other.read(&row.life(), Seq(1), Seq(256)).await.unwrap();
-        assert_eq!(cost(), [2, 0, 0], "a read, and a look at the session");
+        other.read(&life(&row), None, Seq(1), Seq(256)).await.unwrap();
+        assert_eq!(cost(), [4, 0, 0], "a read, two looks for a checksum, and one at the session");
         let mut talk = ContextState {
             kind: Kind::Conversation,
             context: ImportedContext {
@@ -159,13 +165,36 @@ fn a_flush_costs_one_request() {
         };
         row.id = SessionId::new("talk").unwrap();
         (row.version, row.updated_at) = (1, row.created_at);
-        other.write_context(&row, 0, &talk).await.unwrap();
+        other.write_context(&life(&row), &row, &talk).await.unwrap();
         assert_eq!(cost(), [1, 2, 0], "a new conversation");
-        other.write_context(&row, 0, &talk).await.unwrap();
+        other.write_context(&life(&row), &row, &talk).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "the start of a node that leads it");
         (talk.context.tombstoned, row.updated_at) = (true, Micros(9));
-        other.write_context(&row, 0, &talk).await.unwrap();
+        other.write_context(&life(&row), &row, &talk).await.unwrap();
         assert_eq!(cost(), [3, 3, 0], "its first change");
+    });
+}
+
+#[test]
+fn a_flush_also_writes_the_record_and_checksums() {
+    let (directory, requests) = (Temporary::new(), RefCell::new([0; 3]));
+    let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
+    let place = Place { endpoint, bucket, prefix };
+    let archive = Objects::new(Counting(Directory::new(directory.path()), &requests, place), 4);
+    archive.upgrade();
+    let flush = async |last| {
+        let row = SessionRow { last_seq: Seq(last), ..row("ses") };
+        let record = RecordDocument::new(life(&row), &row, last.to_le_bytes().into());
+        archive.write(&life(&row), &row, &lines(1, last)).await.unwrap();
+        forgetting::end_turn(&archive, &life(&row), Some(&record)).await.unwrap();
+        requests.replace([0; 3])
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        archive.identify(None).await.unwrap();
+        flush(10).await;
+        assert_eq!(flush(20).await, [2, 2, 0], "events, the record, and a look for a mark");
+        assert_eq!(flush(260).await, [3, 4, 0], "also a checksum, and the next object");
     });
 }
 
@@ -174,7 +203,7 @@ fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
     let directory = Temporary::new();
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let written = runtime.block_on(archive.write(&row("ses"), 0, &lines(1, 10)));
+    let written = runtime.block_on(archive.write(&life(&row("ses")), &row("ses"), &lines(1, 10)));
     let Err(Trouble::Passing(text)) = written else { panic!("{written:?}") };
     assert!(text.starts_with("4 writes of events/"), "{text}");
 }
