@@ -89,7 +89,8 @@ fn damaged_files_of_one_node_lose_and_change_nothing() {
             };
             let node = &stage.fleet.nodes[NODE];
             let log = node.log();
-            let cause = log.lines().last().unwrap_or_default();
+            let cause = log.lines().rfind(|line| line.contains(r#""status":70"#));
+            let cause = cause.unwrap_or_default();
             println!("{name}: {cause}");
             assert_eq!(status.code(), Some(Fatal::Corruption.status().into()));
             assert!(cause.contains(&file), "the message names {file}");
