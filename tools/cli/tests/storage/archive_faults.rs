@@ -252,7 +252,9 @@ fn an_emptied_archive_gets_all_that_is_on_the_nodes() {
     let id = api.session("emptied");
     api.append_numbered(&id, "p", 1, 600);
     until("all is archived", || archived(&environment, &id).len() == 600);
-    std::fs::remove_dir_all(directory.path().join("archive")).expect("it was there");
+    // A rename is atomic. A removal would race with the server's next write.
+    let archive = directory.path().join("archive");
+    std::fs::rename(&archive, archive.with_extension("lost")).expect("it was there");
     // Without appends the server must notice too that the archive was replaced.
     until("all is there again", || archived(&environment, &id).len() == 600);
     assert!(archived(&environment, &id) == api.events(&id));
