@@ -3,6 +3,7 @@
 
 mod encoding;
 mod packed;
+mod removal;
 mod table;
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,6 +13,7 @@ use crate::json::may_be_object;
 use crate::limits::BATCH_EVENTS_MAX;
 
 pub use encoding::{Decoder, Encoder, decode, owned, unpack};
+pub use removal::{ArchivedPatchRemoving, PatchRemoving};
 pub use table::{ArchivedCommand, Command};
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.

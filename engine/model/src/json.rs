@@ -4,7 +4,7 @@
 pub mod surrogates;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use memchr::{memchr, memchr2};
 
@@ -134,16 +134,19 @@ pub fn lossy_text(json: &str) -> Option<Cow<'_, str>> {
     })
 }
 
-/// `old` with the top-level fields of `patch`, which replace those of the same name. All replicas
-/// get the same bytes: fields are sorted by name, and each name occurs once.
+/// `old` with the top-level fields of `patch`, which replace those of the same name, and without
+/// the `removed` ones. All replicas get the same bytes: fields are sorted by name, and each name
+/// occurs once.
 ///
 /// # Panics
 /// If one of the two is not a JSON object: the HTTP layer refuses such metadata.
-pub fn merge(old: &str, patch: &str) -> String {
+pub fn merge(old: &str, patch: &str, removed: &[Box<str>]) -> String {
+    let removed: BTreeSet<&str> = removed.iter().map(|name| &**name).collect();
     let named =
         |(name, value)| (text_of(name).expect("requests with such a name are refused"), value);
     let mut merged: Vec<(Cow<'_, str>, &str)> =
         members(old).chain(members(patch)).map(named).collect();
+    merged.retain(|(name, _)| !removed.contains(&**name));
     // Fields with the same name keep their order: the last one counts.
     merged.sort_by(|(a, _), (b, _)| a.cmp(b));
     let mut out = String::with_capacity(old.len() + patch.len());
@@ -167,6 +170,15 @@ pub fn merge(old: &str, patch: &str) -> String {
     }
     out.push('}');
     out
+}
+
+/// The metadata after a patch; `None` if the patch neither sets nor removes a field.
+///
+/// # Panics
+/// As [`merge`].
+pub fn patched(old: &str, patch: Option<&str>, removed: &[Box<str>]) -> Option<String> {
+    let changes = patch.is_some() || !removed.is_empty();
+    changes.then(|| merge(old, patch.unwrap_or("{}"), removed))
 }
 
 /// A text as a JSON string.

@@ -394,6 +394,8 @@ pub const PEER_BACKOFF_MS_MAX: u64 = 2_000;
 
 /// Events that one request appends.
 pub const BATCH_EVENTS_MAX: usize = 1000;
+/// Keys of metadata that one request removes.
+pub const REMOVED_KEYS_MAX: usize = 1000;
 /// Messages that one request appends to a stream, or makes it with.
 pub const STREAM_MESSAGES_MAX: usize = 10_000;
 /// The largest number of a producer's turn, and of its epoch: the largest integer that JavaScript

@@ -36,6 +36,8 @@ pub struct Entry {
     /// Tells sessions with the same id apart.
     pub created_at: Option<String>,
     pub fork_of: Option<String>,
+    /// The principal for whom a session is created.
+    pub owner: Option<String>,
     /// The session whose deletion includes this one.
     pub deleted_with: Option<String>,
     pub item: Option<String>,
@@ -119,18 +121,25 @@ pub struct Change<'a> {
     pub entry: Entry,
     actor: Actor<'a>,
     outcome: Option<Outcome>,
+    is_cancelled: bool,
 }
 
 impl Change<'_> {
     pub fn end(mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }
+
+    /// Logs nothing, for a request that had nothing to change.
+    pub fn cancel(mut self) {
+        self.is_cancelled = true;
+    }
 }
 
 impl Drop for Change<'_> {
     fn drop(&mut self) {
         // A denial ends the request, and `answered` logs it.
-        if !self.outcome.is_some_and(|outcome| outcome.is_err_and(is_denial)) {
+        let is_denied = self.outcome.is_some_and(|outcome| outcome.is_err_and(is_denial));
+        if !is_denied && !self.is_cancelled {
             self.entry.write(self.actor, self.outcome);
         }
     }
@@ -154,7 +163,7 @@ impl Entry {
 
     /// Begins a change. It is logged when it ends or is dropped.
     pub fn begin(self, actor: Actor<'_>) -> Change<'_> {
-        Change { entry: self, actor, outcome: None }
+        Change { entry: self, actor, outcome: None, is_cancelled: false }
     }
 
     #[cold]
@@ -179,8 +188,8 @@ impl Entry {
         // The target of a line is a constant of the place that logs it.
         macro_rules! log {
             ($class:ident) => {
-                log!($class: session created_at fork_of deleted_with item subscription issued_to
-                    scopes sessions owners expires_at node group from to)
+                log!($class: session created_at fork_of owner deleted_with item subscription
+                    issued_to scopes sessions owners expires_at node group from to)
             };
             ($class:ident: $($field:ident)*) => {
                 tracing::info!(

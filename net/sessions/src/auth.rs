@@ -217,9 +217,7 @@ impl Caller {
             {
                 Refusal::because(Code::Forbidden, "this agent's token creates no session").into()
             }
-            What::Do(Command::PatchExpiry(ref change))
-                if change.expiry.is_some() && !self.may_expire_any() =>
-            {
+            What::Do(ref change) if change.patched_expiry().is_some() && !self.may_expire_any() => {
                 // Boxed, so that an append keeps no room for it.
                 Box::pin(expiry::change(self, gateway, fence, change)).await
             }

@@ -256,6 +256,9 @@ pub fn inserted_at(event: &[u8]) -> Option<u64> {
 
 /// The session that a request asks for, if its client may create it.
 pub fn new_session(client: &Client<'_>, members: &JsonFields<'_>) -> Result<Create, Problem> {
+    if given(members.owner).is_some() {
+        client.caller.may_name_owner()?;
+    }
     let random: [u8; ID_BYTES] = system::random()?;
     let mut create = session::create(members, &client.caller.identity, random)?;
     if given(members.id).is_none()

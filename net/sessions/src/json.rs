@@ -79,6 +79,8 @@ members! {
     session "session",
     seq "seq",
     encoding "encoding",
+    owner "owner",
+    remove_metadata "remove_metadata",
 }
 
 /// The most levels of a text that this program has written: a client's text may lie in it.

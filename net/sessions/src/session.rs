@@ -2,8 +2,11 @@
 //! events.
 
 mod filters;
+mod owner;
+mod removal;
 
 pub use filters::list_params;
+pub use removal::removed_keys;
 
 use http::{Params, Problem};
 use model::api::{List, ListOrder, RecentPlace, SessionRow, Visibility};
@@ -38,7 +41,7 @@ pub const ID_BYTES: usize = 12;
 ///
 /// # Errors
 /// `InvalidEvent` for id or title, `InvalidSessionId` for one that no client may use,
-/// `InvalidMetadata`, or `InvalidJson`.
+/// `InvalidMetadata`, `InvalidParameter` or `ForbiddenTenant` for the owner, or `InvalidJson`.
 pub(crate) fn create(
     members: &JsonFields<'_>,
     identity: &Identity,
@@ -48,6 +51,10 @@ pub(crate) fn create(
         identity.principal.clone()
     } else {
         creator(given(members.creator_principal), identity)?
+    };
+    let creator = match given(members.owner) {
+        Some(json) => owner::owner(json, creator, identity)?,
+        None => creator,
     };
     let session = match given(members.id) {
         Some(id) => {
@@ -136,14 +143,14 @@ pub fn generated_id(random: [u8; ID_BYTES]) -> SessionId {
     SessionId::new(id).expect("it begins with a prefix")
 }
 
-/// Builds a patch.
+/// Builds a patch. `changes_more` says that the request changes the expiry or removes keys.
 ///
 /// # Errors
 /// `InvalidSession`, `InvalidMetadata`, or `InvalidJson`.
 pub fn patch(
     session: SessionId,
     members: &JsonFields<'_>,
-    changes_expiry: bool,
+    changes_more: bool,
 ) -> Result<Patch, Problem> {
     let title = match members.title {
         None => TitleChange::Keep,
@@ -151,8 +158,9 @@ pub fn patch(
         Some(json) => TitleChange::Set(self::title(Code::InvalidSession, json)?),
     };
     let metadata = members.metadata.map(metadata).transpose()?;
-    if title == TitleChange::Keep && metadata.is_none_or(is_empty) && !changes_expiry {
-        let cause = "it changes nothing; give `title`, `metadata`, `ttl_seconds` or `expires_at`";
+    if title == TitleChange::Keep && metadata.is_none_or(is_empty) && !changes_more {
+        let cause = "it changes nothing; give `title`, `metadata`, `remove_metadata`, \
+                     `ttl_seconds` or `expires_at`";
         return Err(Problem::because(Code::InvalidSession, cause));
     }
     let expected_version = given(members.expected_version)

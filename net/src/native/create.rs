@@ -12,10 +12,10 @@ use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 use sessions::audit::{Action, Actor, Entry};
 use sessions::creation::new_session;
-use sessions::json::{JsonFields, given, string};
+use sessions::json::{JsonFields, given, object, string};
 use sessions::meters::Operation;
 use sessions::session::ID_BYTES;
-use sessions::{Client, audit, creation, render, session, system};
+use sessions::{Client, Identity, audit, creation, render, session, system};
 
 use crate::native::Read;
 use crate::native::fork::{self, Beginning};
@@ -45,15 +45,47 @@ fn audit_entry(input: &Read) -> Entry {
     let members = input.as_ref().ok().and_then(|input| input.members().ok()).unwrap_or_default();
     let id = given(members.id).and_then(|id| string(id).ok().flatten());
     let fork_of = Beginning::read(&members).ok().flatten().map(|from| from.session.to_string());
-    let action = if fork_of.is_some() { Action::SessionFork } else { Action::SessionCreate };
-    Entry { fork_of, ..Entry::new(action, id.as_deref()) }
+    let action = match (given(members.owner), &fork_of) {
+        (Some(_), _) => Action::SessionCreateFor,
+        (None, Some(_)) => Action::SessionFork,
+        (None, None) => Action::SessionCreate,
+    };
+    let owner = members.owner.and_then(|json| {
+        let named = object(json).ok()??;
+        Some(format!("{}:{}", string(named.kind?).ok()??, string(named.id?).ok()??))
+    });
+    Entry { fork_of, owner, ..Entry::new(action, id.as_deref()) }
 }
 
-async fn try_create(client: &Client<'_>, input: &Read) -> Handled {
-    let input = input.as_ref().map_err(Problem::clone)?;
+async fn try_create(client: &Client<'_>, read: &Read) -> Handled {
+    let input = read.as_ref().map_err(Problem::clone)?;
     let members = input.members()?;
     let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
-    let mut outcome = creation.send(client, &members).await;
+    // The session does not record the service that has created it for its owner.
+    let change = given(members.owner).map(|_| {
+        let session = Some(creation.create.session.to_string());
+        Entry { session, ..audit_entry(read) }.begin(Actor::of(client))
+    });
+    let outcome = carry_out(client, &creation, &members).await;
+    if let Some(mut change) = change {
+        change.entry.created_at = outcome.as_ref().ok().map(|(_, row)| row.created_at.to_string());
+        match audit::outcome(&outcome) {
+            // A backend may open a chat in this way with each message.
+            Err(Code::SessionExists) => change.cancel(),
+            outcome => change.end(outcome),
+        }
+    }
+    let (status, row) = outcome?;
+    Ok(reply::json(status, render::session(&row)))
+}
+
+/// Creates the session, or finds the one that an earlier request with the key has created.
+async fn carry_out(
+    client: &Client<'_>,
+    creation: &Creation,
+    members: &JsonFields<'_>,
+) -> Result<(StatusCode, Box<SessionRow>), Problem> {
+    let mut outcome = creation.send(client, members).await;
     // The source of a fork may have been deleted since the first request.
     let may_exist = |problem: &Problem| match problem.code() {
         Code::SessionExists => true,
@@ -65,13 +97,13 @@ async fn try_create(client: &Client<'_>, input: &Read) -> Handled {
     {
         if row.is_unfinished_copy() {
             creation::replace(client, &row, &creation.create.creator).await?;
-            outcome = creation.send(client, &members).await;
+            outcome = creation.send(client, members).await;
         } else if creation.has_key && row.creator == creation.create.creator {
             creation.compare(&row)?;
-            return Ok(reply::json(StatusCode::OK, render::session(&row)));
+            return Ok((StatusCode::OK, row));
         }
     }
-    Ok(reply::json(StatusCode::CREATED, render::session(&*outcome?)))
+    Ok((StatusCode::CREATED, outcome?))
 }
 
 impl Creation {
@@ -85,7 +117,8 @@ impl Creation {
         let key = given(members.idempotency_key).filter(|_| id.is_none()).map(key).transpose()?;
         if id.is_none() && client.caller.lock().is_none() {
             if let Some(key) = &key {
-                create.session = session::generated_id(id_bytes(&create.creator, key));
+                let bytes = id_bytes(&create.creator, key, &client.caller.identity);
+                create.session = session::generated_id(bytes);
             }
             if let Some(from) = &from {
                 let placement = client.shared.gateway.placement();
@@ -135,10 +168,13 @@ fn key(json: &str) -> Result<String, Problem> {
 }
 
 /// What stands for the random bytes of an id. Repeated requests of later versions must get the
-/// same.
-fn id_bytes(creator: &Principal, key: &str) -> [u8; ID_BYTES] {
+/// same. A service that names an owner has its own keys: with the owner's, the owner could prepare
+/// the session that the service takes for its own.
+fn id_bytes(creator: &Principal, key: &str, caller: &Identity) -> [u8; ID_BYTES] {
     let mut hasher = blake3::Hasher::new_derive_key("starcite id of an idempotency key");
-    for part in [&*creator.tenant_id, &creator.kind, &creator.id, key] {
+    let is_other = caller.is_proven && caller.principal != *creator;
+    let service = is_other.then_some(&*caller.principal.id);
+    for part in [&*creator.tenant_id, &creator.kind, &creator.id, key].into_iter().chain(service) {
         hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
     }
     let mut bytes = [0; ID_BYTES];

@@ -194,6 +194,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                 Code::InvalidSessionId,
                 Code::InvalidMetadata,
                 Code::InvalidParameter,
+                Code::Forbidden,
                 Code::ForbiddenSession,
                 Code::ForbiddenTenant,
                 Code::SessionNotFound,

@@ -6,7 +6,7 @@ use http::{Handled, Request, reply};
 use hyper::StatusCode;
 use model::api;
 use model::ask::{Ask, Query};
-use model::command::{Command, SetHidden};
+use model::command::{Command, PatchRemoving, SetHidden};
 use model::ending::Close;
 use model::expiry::{Expiry, PatchExpiry};
 use model::ids::SessionId;
@@ -27,13 +27,17 @@ pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) 
         let members = input.members()?;
         let expiry = session::expiry(&members, now());
         let expiry = expiry.map_err(|problem| input.explain(problem))?;
-        let patch = session::patch(session, &members, expiry.is_some());
+        let keys = session::removed_keys(&members).map_err(|problem| input.explain(problem))?;
+        let patch = session::patch(session, &members, expiry.is_some() || !keys.is_empty());
         let patch = patch.map_err(|problem| input.explain(problem))?;
         // An expiry deletes the session later, and no request is there to be logged then.
         let change = expiry
             .flatten()
             .map(|expiry| expiry_entry(&patch.session, expiry).begin(Actor::of(client)));
         let command = match expiry {
+            _ if !keys.is_empty() => {
+                Command::PatchRemoving(Box::new(PatchRemoving { patch, keys, expiry }))
+            }
             Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
             None => Command::Patch(patch),
         };

@@ -7,7 +7,9 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{Append, AppendBatch, Create, MarkArchived, MoveTenant, Patch, SetHidden};
+use super::{
+    Append, AppendBatch, Create, MarkArchived, MoveTenant, Patch, PatchRemoving, SetHidden,
+};
 use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
 use crate::archived::{LivesInArchive, MarkPacked};
@@ -298,6 +300,12 @@ commands! { c, id;
         format: 4, session: c.lives[0].0, needs_session: false,
         bytes: list_bytes(&c.lives, |life| &life.0), sound: false,
         shown: ("mark {} sessions erased in archive {}", c.lives.len(), c.archive),
+    }
+    /// Removes keys of metadata, beside what the other patches change.
+    PatchRemoving(Box<PatchRemoving>) {
+        format: 4, session: c.patch.session, at: c.patch.at, bytes: c.chosen_bytes(),
+        grows: c.patch.text_bytes(), watched: Some(Updated), sound: c.is_sound(),
+        shown: ("patch {id} and remove {} keys", c.keys.len()),
     }
 }
 

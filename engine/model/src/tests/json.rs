@@ -82,7 +82,16 @@ proptest! {
     fn patched_metadata_is_what_a_parser_makes_of_it(old in object(), patch in object()) {
         let mut expected = parsed(&old);
         expected.extend(parsed(&patch));
-        prop_assert_eq!(merge(&old, &patch), serde_json::to_string(&expected).unwrap());
+        prop_assert_eq!(merge(&old, &patch, &[]), serde_json::to_string(&expected).unwrap());
+    }
+
+    #[test]
+    fn a_removed_name_leaves_in_every_spelling(old in object(), step in 1..4_usize) {
+        let mut expected = parsed(&old);
+        let names = expected.keys().step_by(step);
+        let removed: Vec<Box<str>> = names.map(|it| (**it).into()).collect();
+        expected.retain(|name, _| !removed.iter().any(|it| **it == **name));
+        prop_assert_eq!(merge(&old, "{}", &removed), serde_json::to_string(&expected).unwrap());
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use model::api::Appended;
 use model::command::{
-    ArchivedAppend, ArchivedCommand, ArchivedDedupe, ArchivedPatch, ArchivedTitleChange, Create,
-    owned,
+    ArchivedAppend, ArchivedCommand, ArchivedDedupe, ArchivedPatch, ArchivedPatchRemoving,
+    ArchivedTitleChange, Create, owned,
 };
 use model::context::{ContextReply, Kind, NumberedChange};
 use model::creation::CreateSession;
@@ -203,7 +203,7 @@ impl Machine {
             C::Fork(old) => self.create(group, owned::<Fork>(&**old).into()),
             C::ImportWith(old) => self.create(group, owned::<ImportWith>(&**old).into()),
             C::Append(append) => self.append(append, ProducerScope::default()),
-            C::Patch(patch) => self.patch(patch),
+            C::Patch(patch) => self.patch(patch, &[]),
             C::Context(change) => self.apply_change(group, &owned(&**change)),
             C::NumberedContext(numbered) => {
                 let NumberedChange { number, change } = owned(&**numbered);
@@ -239,7 +239,8 @@ impl Machine {
             C::AddArchive(lives) => self.add_archive(group, &owned(&**lives)),
             C::MarkEmptied(lives) => self.mark_emptied(group, owned(&**lives)),
             C::ChangeRun(change) => self.change_run(&owned(&**change)),
-            C::PatchExpiry(change) => self.patch_expiry(&change.patch, change.expiry.as_ref()),
+            C::PatchExpiry(change) => self.patch_expiry(&change.patch, &[], change.expiry.as_ref()),
+            C::PatchRemoving(change) => self.patch_removing(change),
             C::Restore(restore) => self.restore(group, owned(&**restore)),
             C::KeepShared(step) => self.keep_shared((group, at.index), step),
             C::Divide(divide) => {
@@ -375,7 +376,16 @@ impl Machine {
         }
     }
 
-    pub(crate) fn patch(&mut self, patch: &ArchivedPatch) -> Applied {
+    fn patch_removing(&mut self, change: &ArchivedPatchRemoving) -> Applied {
+        let removed: Vec<Box<str>> = owned(&change.keys);
+        match change.expiry.as_ref() {
+            Some(expiry) => self.patch_expiry(&change.patch, &removed, expiry.as_ref()),
+            None => self.patch(&change.patch, &removed),
+        }
+    }
+
+    /// Changes title and metadata. `removed` are keys that the metadata loses.
+    pub(crate) fn patch(&mut self, patch: &ArchivedPatch, removed: &[Box<str>]) -> Applied {
         let id = patch.session.as_str();
         let Some(slot) = self.find(id, None) else {
             return Code::SessionNotFound.into();
@@ -387,10 +397,8 @@ impl Machine {
             let refusal = Refusal::expected_version(expected.to_native(), version);
             return Applied::Refused(Box::new(refusal));
         }
-        let merged = patch
-            .metadata
-            .as_ref()
-            .map(|metadata| json::merge(self.sessions.get(slot).metadata(), metadata));
+        let metadata = patch.metadata.as_ref().map(|metadata| &**metadata);
+        let merged = json::patched(self.sessions.get(slot).metadata(), metadata, removed);
         // Without a bound, merging could let metadata grow with every patch.
         if merged.as_ref().is_some_and(|merged| BODY_BYTES_MAX < merged.len()) {
             return Code::InvalidMetadata.into();

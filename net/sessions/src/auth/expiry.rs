@@ -7,8 +7,9 @@
 
 use model::api::{Reply, SessionRow};
 use model::ask::Query;
+use model::command::Command;
 use model::error::{Code, Refusal};
-use model::expiry::{Expiry, PatchExpiry};
+use model::expiry::Expiry;
 use model::fence::Fence;
 use model::ids::Micros;
 use node::Gateway;
@@ -19,23 +20,23 @@ use crate::system;
 /// How often an extension is tried while other requests change the session.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Sends a change that names an expiry, if the caller may make it.
+/// Sends a patch that names an expiry, if the caller may make it.
 pub(super) async fn change(
     caller: &Caller,
     gateway: &Gateway,
     fence: &Fence,
-    change: &PatchExpiry,
+    change: &Command,
 ) -> Reply {
-    let expected = change.patch.expected_version;
+    let expected = change.patch().expect("it is a patch").expected_version;
     for _ in 0..ATTEMPTS_MAX {
-        let query = Query::Session(change.patch.session.clone());
+        let query = Query::Session(change.session().clone());
         let row = match caller.reach(gateway, fence, query.into()).await {
             Reply::Session(row) => row,
             reply => return reply,
         };
         let mut checked = change.clone();
         if row.creator != caller.identity.principal {
-            if shortens(&row, change.expiry, system::now()) {
+            if shortens(&row, change.patched_expiry(), system::now()) {
                 let cause = "setting or shortening the expiry of a session that another principal \
                              created needs session:delete";
                 return Refusal::because(Code::ForbiddenScope, cause).into();
@@ -43,7 +44,7 @@ pub(super) async fn change(
             if let Some(expected) = expected.filter(|expected| *expected != row.version) {
                 return Refusal::expected_version(expected, row.version).into();
             }
-            checked.patch.expected_version = Some(row.version);
+            checked.patch_mut().expect("it is a patch").expected_version = Some(row.version);
         }
         let narrowed = created_by(&row.creator);
         match caller.reach(gateway, &narrowed, row.life().ask(checked)).await {

@@ -6,6 +6,7 @@
 //! | on one session | the scope, and a token that reaches the session |
 //! | list, follow changes | the scope; no confined agent |
 //! | create | `session:create`; no confined agent |
+//! | create for an `owner` | `session:create`; a service |
 //! | set or shorten an expiry | `session:create`; see `expiry` for users and agents |
 //! | subscriptions, the topic `lifecycle` | the scope; a service that reaches its whole tenant |
 //! | issue tokens | a service that reaches its whole tenant |
@@ -58,6 +59,17 @@ impl Caller {
     pub fn may_create(&self, session: &SessionId) -> Result<(), Problem> {
         self.may(Scope::Create, None)?;
         self.may(Scope::Create, Some(session))
+    }
+
+    /// Checks that the caller may create sessions for other principals of its tenant.
+    ///
+    /// # Errors
+    /// `Forbidden`.
+    pub(crate) fn may_name_owner(&self) -> Result<(), Problem> {
+        if self.role == Role::Service {
+            return Ok(());
+        }
+        Err(Problem::because(Code::Forbidden, "only a service may name an `owner`"))
     }
 
     /// Checks that the caller may use subscriptions, which see all streams of a tenant. Returns

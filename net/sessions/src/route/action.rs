@@ -24,6 +24,7 @@ macro_rules! actions {
 actions! {
     SessionCreate "session.create";
     SessionFork "session.fork";
+    SessionCreateFor "session.create_for";
     SessionList "session.list";
     SessionRead "session.read";
     SessionAppend "session.append";

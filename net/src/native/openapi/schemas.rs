@@ -9,7 +9,7 @@
 //!   a name of its own gets another class.
 //! * Clients for Java read a response that has one of two types as the first, whichever it is.
 
-use model::limits::{BATCH_EVENTS_MAX, RUN_TTL_SECONDS_MAX};
+use model::limits::{BATCH_EVENTS_MAX, REMOVED_KEYS_MAX, RUN_TTL_SECONDS_MAX};
 use serde_json::json;
 use sessions::openapi::{
     Named, any_object, boolean, described, from_to, integer, list, one_of, or_null, reference,
@@ -27,6 +27,7 @@ pub(crate) fn all() -> Named {
     let run = json!({"type": ["integer", "null"], "format": "int64"});
     let run = described(run, "The run that this belongs to");
     let events = with(list(&reference("EventInput")), "minItems", 1);
+    let removed = or_null(with(list(&string()), "maxItems", REMOVED_KEYS_MAX));
     let mut schemas = sessions::schemas! {
         ErrorResponse {
             "error": text(),
@@ -39,6 +40,11 @@ pub(crate) fn all() -> Named {
             "tenant_id": text(),
             "id": text(),
             "type": one_of(&["user", "agent", "service"]),
+        }
+        Owner {
+            "type": one_of(&["user", "agent", "service"]),
+            "id": text(),
+            "tenant_id?": described(or_null(text()), "The caller's tenant if absent"),
         }
         TokenRequest {
             "principal": principal,
@@ -60,6 +66,7 @@ pub(crate) fn all() -> Named {
             "id?": or_null(text()),
             "title?": or_null(string()),
             "metadata?": or_null(any_object()),
+            "owner?": or_null(reference("Owner")),
             "creator_principal?": or_null(reference("Principal")),
             "ttl_seconds?": ttl,
             "expires_at?": expires_at,
@@ -77,6 +84,7 @@ pub(crate) fn all() -> Named {
         SessionChange {
             "title?": or_null(string()),
             "metadata?": any_object(),
+            "remove_metadata?": described(removed, "Top-level keys that the metadata loses"),
             "expected_version?": or_null(integer(1)),
             "ttl_seconds?": ttl,
             "expires_at?": expires_at,
@@ -197,6 +205,8 @@ pub(crate) fn all() -> Named {
         RunEndInput { "status": one_of(&["done", "failed", "stopped"]), "reason?": or_null(text()) }
         RunEnded { "run": integer(1), "status": text() }
     };
+    schemas["Owner"]["description"] =
+        "The principal for whom a service creates a session. It becomes the creator".into();
     schemas["ForkInput"]["description"] =
         "A session whose events up to `seq` the new one begins with".into();
     schemas["Appended"]["description"] =

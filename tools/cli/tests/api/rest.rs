@@ -6,5 +6,6 @@ mod events;
 mod list;
 mod numbers;
 mod patch;
+mod removal;
 mod sessions;
 mod together;

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod headers;
+mod owners;
 mod reach;
 mod texts;
 
@@ -83,6 +84,8 @@ fn operations(id: &str) -> Vec<(&'static str, Attempt)> {
         ("expire", send("PATCH", &session, json!({"expires_at": "2100-01-01T00:00:00Z"}))),
         ("expire", send("PATCH", &format!("{session}?ttl_seconds=600"), json!({}))),
         ("expire", Attempt::Http(Request::post(&session).form("_method=PATCH&ttl_seconds=600"))),
+        ("use", send("PATCH", &session, json!({"remove_metadata": ["a"]}))),
+        ("expire", send("PATCH", &session, json!({"remove_metadata": ["a"], "ttl_seconds": 600}))),
         ("erase", http("DELETE", &session)),
         ("create", send("POST", "/v1/sessions", json!({"id": id}))),
         ("new", send("POST", "/v1/sessions", json!({"ttl_seconds": 600}))),

@@ -4,6 +4,7 @@ mod attaching;
 mod both;
 mod checking;
 mod deleted;
+mod metadata;
 mod records;
 mod runs;
 mod values;

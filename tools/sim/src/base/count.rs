@@ -83,6 +83,7 @@ names! {
         DedupedRetry "retry answered from memory",
         ConflictAnswered "conflict answered",
         VersionConflict "conflict of versions answered",
+        MetadataRemoved "key of metadata removed",
         Listed "sessions listed",
         RefusedBusy "refused for lack of room",
         ElsewhereHint "sent elsewhere by a hint",

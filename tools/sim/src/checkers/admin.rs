@@ -9,6 +9,9 @@ use model::api::SessionRow;
 
 use crate::base::queue::Time;
 
+/// Each patch either sets this key of the metadata or removes it.
+const REMOVED_KEY: &str = "of";
+
 /// The outcome of a request to change a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
@@ -61,9 +64,17 @@ pub(crate) fn title(patch: u64) -> String {
     format!("t{patch}")
 }
 
-/// The metadata that a patch writes.
+/// The metadata that a patch writes, and the whole metadata afterwards.
 pub(crate) fn metadata(patch: u64) -> String {
-    format!(r#"{{"by":"{patch}"}}"#)
+    match removed_key(patch) {
+        Some(_) => format!(r#"{{"by":"{patch}"}}"#),
+        None => format!(r#"{{"by":"{patch}","{REMOVED_KEY}":null}}"#),
+    }
+}
+
+/// The key that a patch removes from the metadata, if any.
+pub(crate) fn removed_key(patch: u64) -> Option<&'static str> {
+    (patch % 3 == 2).then_some(REMOVED_KEY)
 }
 
 impl Admin {

@@ -2,13 +2,13 @@
 
 use model::api::{List, Reply, SessionRow, Visibility};
 use model::ask::{Ask, Query};
-use model::command::{Command, Patch, SetHidden, TitleChange};
+use model::command::{Command, Patch, PatchRemoving, SetHidden, TitleChange};
 use model::error::{CarriedOut, Code};
 
 use crate::base::count::Reached;
 use crate::base::marks;
 use crate::base::queue::Time;
-use crate::checkers::admin::{Change, Patched, metadata, title};
+use crate::checkers::admin::{Change, Patched, metadata, removed_key, title};
 use crate::clients::client::{Client, What};
 use crate::clients::ground::Ground;
 use crate::clients::worker;
@@ -48,14 +48,16 @@ impl Client {
             What::Patch { place } => {
                 let patch = &mut ground.admins[self.session].patches[place];
                 (patch.start, patch.end) = (now, now);
-                Command::Patch(Patch {
+                let patch = Patch {
                     session,
                     title: TitleChange::Set(title(place as u64).into()),
                     metadata: Some(metadata(place as u64).into()),
                     expected_version: patch.expected,
                     at: 0,
-                })
-                .into()
+                };
+                let Some(key) = removed_key(place as u64) else { return patch.into() };
+                let removing = PatchRemoving { patch, keys: vec![key.into()], expiry: None };
+                Command::PatchRemoving(Box::new(removing)).into()
             }
             What::Archive { archived } => {
                 Command::SetHidden(SetHidden { session, hidden: archived, at: 0 }).into()
@@ -101,6 +103,8 @@ impl Client {
             What::Patch { place } => {
                 let shows = admin.shown.last().and_then(|shown| shown.by);
                 let own = done.filter(|_| shows == Some(place as u64));
+                let has_removed = own.is_some() && removed_key(place as u64).is_some();
+                ground.counters.reach_times(Reached::MetadataRemoved, u64::from(has_removed));
                 let change = match own {
                     Some(row) => Change::Done { version: row.version },
                     None if undone => Change::Refused,

@@ -23,9 +23,9 @@ impl Shard {
         let room = room.saturating_sub(self.machine.session_bytes + self.proposals.growth);
         let mut growth = self.growth_at_most(command);
         if room < growth
-            && let Command::Patch(patch) = command
+            && let Some(patch) = command.patch()
         {
-            growth = self.growth_by_patch(patch);
+            growth = self.growth_by_patch(patch, command.removed_keys());
         }
         (growth == 0 || growth <= room).then_some(growth)
     }
@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Bytes by which a patch makes title and metadata longer.
-    fn growth_by_patch(&self, patch: &Patch) -> u64 {
+    fn growth_by_patch(&self, patch: &Patch, removed: &[Box<str>]) -> u64 {
         let Some(slot) = self.machine.find(patch.session.as_str(), None) else { return 0 };
         let session = self.machine.sessions.get(slot);
         let title_before = session.title.as_ref().map_or(0, |title| title.len());
@@ -57,8 +57,8 @@ impl Shard {
             TitleChange::Clear => 0,
         };
         let before = session.metadata();
-        let merged = patch.metadata.as_ref().map(|patch| json::merge(before, patch).len());
-        let after = title + merged.unwrap_or(before.len());
+        let merged = json::patched(before, patch.metadata.as_deref(), removed);
+        let after = title + merged.map_or(before.len(), |merged| merged.len());
         after.saturating_sub(title_before + before.len()) as u64
     }
 

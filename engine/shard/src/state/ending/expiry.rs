@@ -71,9 +71,10 @@ impl Machine {
     pub(crate) fn patch_expiry(
         &mut self,
         patch: &ArchivedPatch,
+        removed: &[Box<str>],
         expiry: Option<&ArchivedExpiry>,
     ) -> Applied {
-        let outcome = self.patch(patch);
+        let outcome = self.patch(patch, removed);
         if let Applied::Session(slot) = &outcome {
             let rule = expiry.map(owned::<Expiry>);
             self.set_expiry(patch.session.as_str(), *slot, rule, patch.at.to_native());

@@ -260,3 +260,34 @@ fn a_flood_of_refusals_is_counted_and_displaces_nothing() {
         format!("starcite_audit_lines_dropped_total{{class=\"unauthenticated\"}} {dropped}\n");
     assert!(metrics.contains(&series), "{metrics}");
 }
+
+#[test]
+fn a_session_for_an_owner_is_logged_with_the_service_that_created_it() {
+    let issuer = Issuer::start();
+    let mut server = start(&issuer, &[]);
+    let (api, token) = (server.api(), service(&issuer, "acme"));
+    let owner = json!({"type": "user", "id": "ann"});
+    let chat = create(&json!({"id": "chat", "owner": owner, "title": PRIVATE}));
+    let row = api.call(&with(&token, chat.clone())).expect(201);
+    api.call(&with(&token, chat.clone())).refused(409, "session_exists");
+    api.call(&with(&token, create(&json!({})))).expect(201);
+    let fork = create(&json!({"fork": {"session": "chat"}, "owner": owner}));
+    let fork = api.call(&with(&token, fork)).expect(201);
+    let user = issuer.token("acme", &json!({"sub": "user:bob"}));
+    api.call(&with(&user, chat)).refused(403, "forbidden");
+
+    let action = "session.create_for";
+    check(
+        &mut server,
+        &[
+            json!({
+                "action": action, "outcome": "ok", "principal": "service:api", "owner": "user:ann",
+                "session": "chat", "created_at": row["created_at"], "target": "audit::change",
+            }),
+            json!({"action": action, "outcome": "ok", "session": fork["id"], "fork_of": "chat"}),
+            json!({
+                "action": action, "outcome": "denied", "principal": "user:bob", "owner": "user:ann",
+            }),
+        ],
+    );
+}
