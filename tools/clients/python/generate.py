@@ -37,6 +37,7 @@ WORDS = [
 #: The schemas that the package needs, and fields that its functions set by themselves.
 SCHEMAS: dict[str, set[str]] = {
     "Principal": set(),
+    "Owner": set(),
     "ActiveRun": set(),
     "ForkOrigin": set(),
     "Event": set(),

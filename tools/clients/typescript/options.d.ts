@@ -19,9 +19,10 @@ export interface ClientOptions {
   fetch?: typeof fetch
 }
 
-/** What describes a session. `null` takes a value away. */
+/** What describes a session. `null` removes the title or the expiry. */
 export interface About extends Cancel {
   title?: string | null
+  /** `null` at a key is a value like any other. */
   metadata?: Members
   /** It is deleted so long after its last event. */
   ttlSeconds?: number | null
@@ -29,7 +30,12 @@ export interface About extends Cancel {
   expiresAt?: string | null
 }
 
-export interface CreateOptions extends About {
+export interface OpenOptions extends About {
+  /** Whom a new session belongs to. Only a service may name an owner, in its own tenant. */
+  owner?: Pick<Principal, "type" | "id"> & Partial<Principal>
+}
+
+export interface CreateOptions extends OpenOptions {
   /** The server's URL names it: not `.` or `..`. A random one if absent. */
   id?: string
   /** The session begins with the events of this one, up to `seq` or all. */
@@ -42,6 +48,8 @@ export interface ForkOptions extends CreateOptions {
 }
 
 export interface UpdateOptions extends About {
+  /** Top-level keys that the metadata loses. */
+  removeMetadata?: readonly string[]
   /** The `version` that the session must have. */
   expectedVersion?: number
 }

@@ -71,8 +71,8 @@ export declare class Starcite {
     session(id: string): Session;
     /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
     create(options?: options.CreateOptions): Promise<Session>;
-    /** Makes a session unless it is there. @param {string} id @param {options.About} [options] */
-    open(id: string, options?: options.About): Promise<Session>;
+    /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
+    open(id: string, options?: options.OpenOptions): Promise<Session>;
     /**
      * All sessions. A filter that cannot be used, such as `undefined`, is an error.
      * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}

@@ -82,7 +82,7 @@ export class Starcite {
     return create(this.#connection, options)
   }
 
-  /** Makes a session unless it is there. @param {string} id @param {options.About} [options] */
+  /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
   async open(id, options) {
     return this.create({ ...options, id }).catch(error => {
       if (error.code !== "session_exists") throw error

@@ -371,7 +371,8 @@ class AsyncSession:
         query["created_at"] = named or (await self._get_life(query.get("created_at")))["created_at"]
 
     async def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:
-        """Changes title, metadata (by key) or the time when it expires. `None` takes a value away."""
+        """Changes title, metadata (by key) or expiry. `None` removes the title or the expiry. In metadata it is a
+        value, and `remove_metadata` removes keys."""
         is_repeatable = changes.get("expected_version") is None
         return cast(t.Session, await self._ask("PATCH", body=changes, is_repeatable=is_repeatable))
 

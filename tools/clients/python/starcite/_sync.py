@@ -363,7 +363,8 @@ class Session:
         query["created_at"] = named or (self._get_life(query.get("created_at")))["created_at"]
 
     def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:
-        """Changes title, metadata (by key) or the time when it expires. `None` takes a value away."""
+        """Changes title, metadata (by key) or expiry. `None` removes the title or the expiry. In metadata it is a
+        value, and `remove_metadata` removes keys."""
         is_repeatable = changes.get("expected_version") is None
         return cast(t.Session, self._ask("PATCH", body=changes, is_repeatable=is_repeatable))
 

@@ -10,6 +10,15 @@ class Principal(TypedDict):
     type: Literal["user", "agent", "service"]
 
 
+class _Owner(TypedDict):
+    id: str
+    type: Literal["user", "agent", "service"]
+
+
+class Owner(_Owner, total=False):
+    tenant_id: Optional[str]
+
+
 class _ActiveRun(TypedDict):
     expires_at: str
     run: int
@@ -116,6 +125,7 @@ class SessionInput(TypedDict, total=False):
     creator_principal: Optional[Principal]
     expires_at: Optional[str]
     metadata: Optional[dict[str, Any]]
+    owner: Optional[Owner]
     title: Optional[str]
     ttl_seconds: Optional[int]
 
@@ -124,6 +134,7 @@ class SessionChange(TypedDict, total=False):
     expected_version: Optional[int]
     expires_at: Optional[str]
     metadata: dict[str, Any]
+    remove_metadata: Optional[list[str]]
     title: Optional[str]
     ttl_seconds: Optional[int]
 

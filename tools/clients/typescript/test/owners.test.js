@@ -1,0 +1,28 @@
+// What a backend does to its users' chats: creating them for an owner, and removing metadata.
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { Starcite } from "../starcite.js"
+import { serveWithTokens } from "./issuer.js"
+import { take } from "./server.js"
+
+const { server, sign } = await serveWithTokens({ after })
+const backend = new Starcite(server.url, { token: sign(3600) })
+
+test("a backend creates chats and forks that belong to a user", async () => {
+  const owner = { type: "user", id: "ann" }
+  const scopes = ["session:create", "session:read", "session:append"]
+  const { token } = await backend.issueToken({ principal: { ...owner, tenant_id: "acme" }, scopes })
+  const user = new Starcite(server.url, { token })
+  const template = await backend.create()
+  const chats = [await backend.create({ owner }), await backend.open("ann", { owner }), await template.fork({ owner })]
+  for (const { id } of chats) assert.equal((await user.session(id).append("message")).seq, 1)
+  const ids = sessions => sessions.map(({ id }) => id).sort()
+  assert.deepEqual(ids(await take(user.list())), ids(chats))
+  await assert.rejects(user.create({ owner }), { code: "forbidden", status: 403 })
+})
+
+test("`removeMetadata` removes keys, and `null` is a value", async () => {
+  const chat = await backend.create({ metadata: { folderId: "work", pinned: true } })
+  const { metadata } = await chat.update({ removeMetadata: ["folderId"], metadata: { pinned: null } })
+  assert.deepEqual(metadata, { pinned: null })
+})
