@@ -56,6 +56,7 @@ pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;
 pub use sessions::auth::Auth;
 pub use sessions::meters::AppendMeters;
+pub use sessions::session::PlainChat;
 pub use subscriptions::Webhooks;
 pub use tls::{Announce, ClientStream, ClientTls, ClientTlsStream, ServerTls, certificates_end};
 

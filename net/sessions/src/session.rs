@@ -1,10 +1,12 @@
 //! From a request to what a shard is asked about sessions: create, patch, list, and pages of
 //! events.
 
+mod chat;
 mod filters;
 mod owner;
 mod removal;
 
+pub use chat::PlainChat;
 pub use filters::list_params;
 pub use removal::removed_keys;
 

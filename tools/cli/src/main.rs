@@ -80,8 +80,8 @@ enum Command {
     Backup(backup::Backup),
     /// Print all data of a stopped node or a backup: a JSON line for each session and each event.
     Export(export::Export),
-    /// Import the output of `export` into a running server or cluster; existing sessions are
-    /// compared and continued.
+    /// Import the output of `export`, or one chat a line, into a running server or cluster;
+    /// existing sessions are compared and continued.
     Import(import::Import),
     /// Read an archive without a server: list sessions, print events, find damage.
     Archive(archive::Archive),

@@ -1,6 +1,8 @@
-//! `import`: sends the sessions of an export to a running server or cluster. Events that a session
-//! already has are compared, so an interrupted import can be repeated.
+//! `import`: sends the sessions of an export, or chats in the plain form, to a running server or
+//! cluster. Events that a session already has are compared, so an interrupted import can be
+//! repeated.
 
+mod chats;
 mod cut_runs;
 mod marks;
 mod parts;
@@ -28,6 +30,7 @@ use crate::base::text::utf_8;
 use crate::data::archive::ArchiveFlags;
 use crate::data::export_format::configured_archive;
 use crate::operate::ops::LocalServer;
+use chats::Form;
 pub(crate) use cut_runs::CutRuns;
 pub(crate) use marks::Marks;
 use parts::Parts;
@@ -43,7 +46,7 @@ const WAITING_PARTS: usize = 2;
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// The output of `export`; standard input if no file is named.
+    /// The output of `export`, or one chat a line; standard input if no file is named.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Import deleted sessions too. By default, sessions that were deleted in the last 30 days stay
@@ -62,6 +65,7 @@ impl Import {
         let target = &Target::new(self.server.console()?, self.deleted);
         let archive = configured_archive(self.archive);
         let (marks, progress) = (&Marks::of_import(archive.as_ref()), &Progress::new("import"));
+        let mut sum = Sum::default();
         let (read, senders) = thread::scope(|scope| {
             let (queues, senders): (Vec<SyncSender<Part>>, Vec<_>) = (0..REQUESTS_MAX)
                 .map(|_| {
@@ -70,11 +74,11 @@ impl Import {
                     (queue, scope.spawn(move || send_all(sender, &parts)))
                 })
                 .unzip();
-            let read = read_all(&self.files, &queues);
+            let read = read_all(&self.files, &queues, &mut sum.invalid);
             drop(queues);
             (read, senders.into_iter().map(join).collect::<Result<Vec<_>, Failure>>())
         });
-        let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
+        let mut cut_runs = CutRuns::default();
         // The failure of a sender is the cause if reading stopped early.
         for sender in senders? {
             sum.add(sender.sum);
@@ -98,8 +102,12 @@ fn send_all<'a>(mut sender: Sender<'a>, parts: &Receiver<Part>) -> Result<Sender
     Ok(sender)
 }
 
-/// Distributes the parts of all files to the senders.
-fn read_all(files: &[PathBuf], queues: &[SyncSender<Part>]) -> Result<(), Failure> {
+/// Distributes the parts of all files to the senders, and counts the invalid lines of chats.
+fn read_all(
+    files: &[PathBuf],
+    queues: &[SyncSender<Part>],
+    invalid: &mut u64,
+) -> Result<(), Failure> {
     let mut give = |part: Part| {
         let mut hasher = DefaultHasher::new();
         part.restored.part.session.as_str().hash(&mut hasher);
@@ -110,15 +118,29 @@ fn read_all(files: &[PathBuf], queues: &[SyncSender<Part>]) -> Result<(), Failur
         queue.send(part).map_err(|_| Failure::failed("the import has ended early"))
     };
     if files.is_empty() {
-        return read("standard input", io::stdin().lock(), &mut give);
+        return read_any("standard input", io::stdin().lock(), invalid, &mut give);
     }
     for path in files {
         let name = path.display().to_string();
         let file = File::open(path);
         let file = file.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
-        read(&name, BufReader::new(file), &mut give)?;
+        read_any(&name, BufReader::new(file), invalid, &mut give)?;
     }
     Ok(())
+}
+
+/// Reads an input of either form to its end.
+fn read_any(
+    name: &str,
+    input: impl BufRead,
+    invalid: &mut u64,
+    give: &mut impl FnMut(Part) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let detected = utf_8(input).and_then(chats::detect);
+    match detected.map_err(|error| Failure::failed(format!("{name}: {error}")))? {
+        (Form::Export, input) => read(name, input, give),
+        (Form::Chats, input) => chats::read(name, input, invalid, give),
+    }
 }
 
 /// Reads one export to its end.

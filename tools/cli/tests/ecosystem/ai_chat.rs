@@ -1,6 +1,8 @@
 //! Runs `docs/examples/ai-sdk-chat`, where answers are resumed, followed in two tabs and stopped,
 //! and `docs/examples/ag-ui.mjs`.
 
+mod imported;
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -2,6 +2,7 @@
 
 mod attaching;
 mod both;
+mod chats;
 mod checking;
 mod deleted;
 mod metadata;

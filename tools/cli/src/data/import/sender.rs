@@ -51,6 +51,8 @@ pub(crate) struct Sum {
     differing: u64,
     /// Deleted sessions, and those that have expired.
     over: u64,
+    /// Lines of chats that cannot be read.
+    pub(super) invalid: u64,
 }
 
 impl<'a> Sender<'a> {
@@ -202,25 +204,27 @@ impl Sum {
         self.known += other.known;
         self.differing += other.differing;
         self.over += other.over;
+        self.invalid += other.invalid;
     }
 
     /// # Errors
     /// If some sessions were not imported.
     pub(crate) fn complete(self) -> Result<(), Failure> {
-        if self.differing == 0 {
-            return Ok(());
-        }
-        let text =
-            format!("{} sessions were not imported: other sessions have their ids", self.differing);
-        Err(Failure::failed(text))
+        let causes = [
+            (self.differing, "sessions were not imported: other sessions have their ids"),
+            (self.invalid, "lines were not imported: they are invalid"),
+        ];
+        let causes = causes.into_iter().filter(|(count, _)| 0 < *count);
+        let causes: Vec<String> = causes.map(|(count, text)| format!("{count} {text}")).collect();
+        if causes.is_empty() { Ok(()) } else { Err(Failure::failed(causes.join("; "))) }
     }
 }
 
 impl fmt::Display for Sum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Sum { imported, attached, known, differing, over } = self;
+        let Sum { imported, attached, known, differing, over, invalid } = self;
         write!(f, "imported={imported} already_there={known} differing={differing}")?;
-        let rare = [("deleted_or_expired", over), ("attached", attached)];
+        let rare = [("deleted_or_expired", over), ("attached", attached), ("invalid", invalid)];
         let mut rare = rare.into_iter().filter(|(_, count)| 0 < **count);
         rare.try_for_each(|(name, count)| write!(f, " {name}={count}"))
     }
