@@ -4,11 +4,13 @@
 //! `routes` calls the `handlers`; `settings` and `refusal` are what clients send and read. `state`
 //! is the subscription itself, a plain state machine. `store` keeps it in a session. `driver`
 //! notifies workers, on the node that leads that session's group. `webhook` calls them, `address`
-//! says where that is allowed, and `signing` has the key.
+//! says where that is allowed, and `signing` has the key. `feed` is the kind of subscription that
+//! delivers the changes themselves.
 
 mod address;
 mod driver;
 mod duty;
+mod feed;
 mod handlers;
 pub(crate) mod openapi;
 mod pattern;

@@ -30,6 +30,10 @@ pub fn is_reserved(session: &str) -> bool {
 /// replicated and archived like all others.
 pub const SUBSCRIPTION_STATE: &str = "__ds/";
 
+/// The same for those among them that hold the positions of feeds. There can be thousands, so only
+/// a list that filters by metadata returns them.
+pub const FEED_STATE: &str = "__ds/feeds/";
+
 /// Whether no client can name a session, and no client sees it: the server keeps something of its
 /// own there.
 pub fn is_private(session: &str) -> bool {

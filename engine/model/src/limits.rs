@@ -430,6 +430,23 @@ pub const SUBSCRIPTION_LEASE_MS_DEFAULT: u64 = 30_000;
 pub const SUBSCRIPTION_LEASE_MS_MIN: u64 = 1_000;
 /// The most of them.
 pub const SUBSCRIPTION_LEASE_MS_MAX: u64 = 600_000;
+/// The default for a feed without a webhook, whose workers renew their leases.
+pub const FEED_LEASE_MS_DEFAULT: u64 = 10_000;
+/// Milliseconds for which a claim may wait for a batch.
+pub const FEED_WAIT_MS_MAX: u64 = 10_000;
+/// Types that a feed may name.
+pub const FEED_TYPES_MAX: usize = 32;
+/// Sessions in a batch of a feed.
+pub const FEED_BATCH_SESSIONS_MAX: usize = 128;
+/// Events in a batch.
+pub const FEED_BATCH_EVENTS_MAX: u32 = 1_000;
+/// Bytes of events and rows from which on a batch takes no further session.
+pub const FEED_BATCH_BYTES: usize = 1024 * 1024;
+/// Bytes of positions that are read and written together, unless one id has more.
+pub const FEED_LEAF_BYTES_MAX: usize = 8 * 1024;
+/// Bytes of memory for the ids of a feed's changed sessions. Beyond that, the feed finds them by
+/// comparing all sessions with their positions.
+pub const FEED_HINT_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Webhooks that a node calls at a time, each on a thread of its own. Further ones wait.
 pub const WEBHOOKS_IN_FLIGHT_MAX: usize = 32;
 /// Seconds in which a webhook must answer, unless its lease is shorter.

@@ -314,9 +314,15 @@ metrics! {
     Subscriptions "starcite_subscriptions" Gauge, Count, [],
         "Subscriptions to streams that this node drives.";
     SubscriptionWakes "starcite_subscription_wakes_total" Counter, Count, ["delivery"],
-        "Wakes that this node has begun: webhook or pull-wake.";
+        "Wakes that this node has begun: webhook, pull-wake, or feed for a batch of a feed.";
     Webhooks "starcite_webhooks_total" Counter, Count, ["outcome"],
         "Webhooks that this node has called: ok or failed.";
+    FeedsComparing "starcite_feeds_comparing" Gauge, Count, [],
+        "Feeds that this node drives and has yet to compare with all their sessions.";
+    FeedSessionsRead "starcite_feed_sessions_read_total" Counter, Count, ["cause"],
+        "Sessions that this node has examined for feeds: after news, or in a comparison.";
+    FeedPositionBytes "starcite_feed_position_bytes_total" Counter, Bytes, ["direction"],
+        "Bytes of the positions of feeds that this node has read or written.";
     // Health.
     Problem "starcite_problem" Gauge, Count, ["cause"],
         "1 while this node sees a problem that `starcite status` reports, else 0.";

@@ -64,6 +64,8 @@ pub struct Link {
     is_used: Cell<bool>,
     /// Whether the response is a tail.
     is_tail: Cell<bool>,
+    /// Whether the handler waits, and must know if the client leaves.
+    is_long_poll: Cell<bool>,
     /// Whether the handler takes its request's body as it arrives.
     is_upload: Cell<bool>,
     /// Whether the client has closed its sending half.
@@ -209,6 +211,16 @@ impl Link {
         self.is_upload.get()
     }
 
+    /// The handler has read its request and waits. Until its response, [`Link::has_finished`] is
+    /// kept up to date.
+    pub fn long_poll_begins(&self) {
+        self.is_long_poll.set(true);
+    }
+
+    pub(crate) fn is_long_poll(&self) -> bool {
+        self.is_long_poll.get()
+    }
+
     /// Whether the socket has refused bytes that still wait for it.
     pub(crate) fn waits_for_room(&self) -> bool {
         self.blocked.get().is_some()
@@ -217,6 +229,7 @@ impl Link {
     /// The handler has its response ready.
     pub fn request_ends(&self) {
         self.is_tail.set(false);
+        self.is_long_poll.set(false);
         if self.is_upload.take() {
             rt::set_priority(Priority::Normal);
         }
@@ -302,6 +315,7 @@ impl Links {
             write_seconds: Cell::new(WRITE_SECONDS),
             is_used: Cell::new(false),
             is_tail: Cell::new(false),
+            is_long_poll: Cell::new(false),
             is_upload: Cell::new(false),
             has_finished: Cell::new(false),
             client: Cell::new(None),

@@ -174,7 +174,7 @@ impl Socket {
 
     /// Writes the buffered bytes. Ready once none are left.
     pub(crate) fn poll_flush_gathered(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.0.link.is_tail() {
+        if self.0.link.is_tail() || self.0.link.is_long_poll() {
             self.look_ahead(cx)?;
         }
         let mut gathered = self.0.gathered.borrow_mut();

@@ -229,7 +229,8 @@ async fn abandon(client: &Client<'_>, row: &SessionRow) -> Result<(), Problem> {
     client.ask(row.life().ask(with)).await.map(drop)
 }
 
-fn empty_part(session: &SessionId, after: Seq) -> Import {
+/// A part of an import without events.
+pub fn empty_part(session: &SessionId, after: Seq) -> Import {
     Import {
         session: session.clone(),
         kind: None,

@@ -22,7 +22,6 @@ use metrics::gauge;
 use model::api::SessionChange;
 use model::doubling::HashRange;
 use model::intent::is_private;
-use model::limits::SUBSCRIPTION_PATH_BYTES_MAX;
 use model::metric::Metric;
 use runtime::rt;
 use sessions::Shared;
@@ -30,6 +29,7 @@ use sessions::changes::Listener;
 
 use super::Subscriptions;
 use super::duty::Driven;
+use super::feed::cleanup::remove_orphans;
 use super::store::{self, Store};
 use super::webhook::WebhookClient;
 
@@ -53,6 +53,8 @@ pub(crate) async fn drive(state: Rc<Subscriptions>) {
         driven: RefCell::default(),
         suspended: RefCell::default(),
         has_others: Cell::new(true),
+        may_have_orphans: Cell::new(false),
+        is_cleaning: Cell::new(false),
         calls: Cell::new(0),
         scans: Cell::new(0),
         bell: Bell::default(),
@@ -70,6 +72,9 @@ pub(super) struct Driver {
     suspended: RefCell<Vec<Box<str>>>,
     /// Whether there may be subscriptions that are not in `driven`, or not any more.
     pub(super) has_others: Cell<bool>,
+    /// Whether deleted feeds may have left positions, and whether a task removes them.
+    may_have_orphans: Cell<bool>,
+    is_cleaning: Cell<bool>,
     /// Webhooks that are being called.
     pub(super) calls: Cell<usize>,
     /// Subscriptions that look through all streams. One at a time does, so that clients' lists are
@@ -117,7 +122,12 @@ impl Driver {
         loop {
             if READ_AGAIN <= read_at.elapsed() {
                 self.has_others.set(true);
+                self.may_have_orphans.set(true);
                 read_at = Instant::now();
+            }
+            if !self.is_cleaning.get() && self.may_have_orphans.take() {
+                self.is_cleaning.set(true);
+                rt::spawn_local(Rc::clone(self).clean());
             }
             if self.has_others.get() || PAUSE <= listed_at.elapsed() {
                 // What cannot be listed now is listed a second later.
@@ -158,6 +168,17 @@ impl Driver {
         }
     }
 
+    async fn clean(self: Rc<Driver>) {
+        // What cannot be removed now is removed a minute later.
+        let _ = remove_orphans(&self.store).await;
+        self.is_cleaning.set(false);
+    }
+
+    pub(super) fn drives(&self, driven: &Driven) -> bool {
+        let all = self.driven.borrow();
+        all.get(&driven.record.borrow().id).is_some_and(|known| std::ptr::eq(&**known, driven))
+    }
+
     fn listen(self: &Rc<Driver>) -> Listener {
         let driver = Rc::downgrade(self);
         self.shared.activity.tap(&self.shared.gateway, move |change| {
@@ -190,10 +211,10 @@ impl Driver {
             let known = before.remove(&id);
             let driven = match known {
                 Some(known) => {
-                    known.take(record);
+                    known.take(&self.store, record);
                     known
                 }
-                None => Rc::new(Driven::new(record)),
+                None => Rc::new(Driven::new(&self.store, record)),
             };
             self.driven.borrow_mut().insert(id, driven);
         }
@@ -204,6 +225,9 @@ impl Driver {
     fn report(&self) {
         let driven = self.driven.borrow();
         gauge!(Metric::Subscriptions.name()).set(u32::try_from(driven.len()).unwrap_or(u32::MAX));
+        let trackers = driven.values().filter_map(|driven| driven.tracker());
+        let comparing = trackers.filter(|tracker| tracker.is_comparing()).count();
+        gauge!(Metric::FeedsComparing.name()).set(u32::try_from(comparing).unwrap_or(u32::MAX));
         let failing: Vec<String> = driven.values().filter_map(|driven| driven.trouble()).collect();
         let notice = failing.first().map(|first| match failing.len() {
             1 => format!("cannot tell the worker of a subscription: {first}"),
@@ -228,26 +252,22 @@ impl Driver {
                 SessionChange::Updated(row) => {
                     let Some(known) = driven.get(id) else { return };
                     if let Some(record) = self.store.record(row) {
-                        known.take(record);
+                        known.take(&self.store, record);
                     }
                 }
-                SessionChange::Created(_) | SessionChange::Deleted(_) => self.has_others.set(true),
+                SessionChange::Created(_) => self.has_others.set(true),
+                SessionChange::Deleted(_) => {
+                    self.has_others.set(true);
+                    self.may_have_orphans.set(true);
+                }
                 _ => return,
             }
             return self.bell.ring();
         }
-        let path = session.as_str();
-        let active_at = match change {
-            SessionChange::Created(row) if 0 < row.last_seq.0 => row.active_at(),
-            SessionChange::Active(activity) => activity.last_event_at,
-            _ => return,
-        };
-        if is_private(path) || SUBSCRIPTION_PATH_BYTES_MAX < path.len() {
+        if is_private(session.as_str()) {
             return;
         }
-        let tenant = &change.creator().tenant_id;
-        let mut hear = driven.values().map(|driven| driven.hear(path, tenant, active_at.0));
-        if hear.by_ref().fold(false, |any, heard| any | heard) {
+        if driven.values().fold(false, |any, driven| driven.hear(change) | any) {
             self.bell.ring();
         }
     }

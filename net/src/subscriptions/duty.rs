@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::Problem;
 use metrics::counter;
-use model::api::{List, Reply};
+use model::api::{List, Reply, SessionChange};
 use model::ask::Ask;
 use model::command::Command;
 use model::error::Code;
@@ -29,8 +29,10 @@ use sessions::system::now;
 use sessions::{Identity, unexpected};
 
 use super::driver::Driver;
+use super::feed::changes::with_changes;
+use super::feed::tracker::Tracker;
 use super::state::{Delivery, Duty, Effect, Event, SETTLED_MICROS, WakeName};
-use super::store::{Failure, Record, session};
+use super::store::{Failure, Record, Store, session};
 use super::webhook::Call;
 use super::{callback_url, pattern, woken};
 use crate::streams::message::{Kind, common, events};
@@ -51,7 +53,9 @@ const FAILURES_TOLD: u32 = 3;
 
 /// A subscription that this node drives.
 pub(super) struct Driven {
-    record: RefCell<Record>,
+    pub(super) record: RefCell<Record>,
+    /// Set if it is a feed, which uses none of the next three fields.
+    tracker: RefCell<Option<Rc<Tracker>>>,
     /// Streams without a link that may have new messages, each with a time before the first of
     /// these.
     fresh: RefCell<BTreeMap<Box<str>, u64>>,
@@ -62,11 +66,11 @@ pub(super) struct Driven {
     /// Whether a task works for it.
     is_busy: Cell<bool>,
     /// Whether something has happened since the last look.
-    has_news: Cell<bool>,
+    pub(super) has_news: Cell<bool>,
     /// When something is to be done whatever happens, in microseconds since 1970.
-    due: Cell<Option<u64>>,
+    pub(super) due: Cell<Option<u64>>,
     /// The last generation of which this process has told a worker.
-    told: Cell<u64>,
+    pub(super) told: Cell<u64>,
     /// The end of the pause after a failure, the next pause, and what has failed.
     rests_until: Cell<Option<Instant>>,
     pause: Cell<Duration>,
@@ -74,8 +78,9 @@ pub(super) struct Driven {
 }
 
 impl Driven {
-    pub(super) fn new(record: Record) -> Driven {
+    pub(super) fn new(store: &Store, record: Record) -> Driven {
         Driven {
+            tracker: RefCell::new(Tracker::of(store, &record).map(Rc::new)),
             record: RefCell::new(record),
             fresh: RefCell::default(),
             is_complete: Cell::new(false),
@@ -91,7 +96,7 @@ impl Driven {
     }
 
     /// Takes what is stored, unless that is known.
-    pub(super) fn take(&self, record: Record) {
+    pub(super) fn take(&self, store: &Store, record: Record) {
         let mut known = self.record.borrow_mut();
         if !record.is_later(&known) {
             return;
@@ -102,12 +107,35 @@ impl Driven {
             self.fresh.borrow_mut().clear();
             self.is_complete.set(false);
         }
+        if record.created_at != known.created_at || record.creator != known.creator {
+            *self.tracker.borrow_mut() = Tracker::of(store, &record).map(Rc::new);
+        }
         *known = record;
         self.has_news.set(true);
     }
 
+    pub(super) fn tracker(&self) -> Option<Rc<Tracker>> {
+        self.tracker.borrow().clone()
+    }
+
+    /// Takes a change of a session that clients see. Returns whether that matters.
+    pub(super) fn hear(&self, change: &SessionChange) -> bool {
+        if let Some(tracker) = &*self.tracker.borrow() {
+            let matters = tracker.hear(&self.record.borrow().subscription, change);
+            self.has_news.set(self.has_news.get() || matters);
+            return matters;
+        }
+        let active_at = match change {
+            SessionChange::Created(row) if 0 < row.last_seq.0 => row.active_at(),
+            SessionChange::Active(activity) => activity.last_event_at,
+            _ => return false,
+        };
+        let (path, tenant) = (change.session().as_str(), &change.creator().tenant_id);
+        path.len() <= SUBSCRIPTION_PATH_BYTES_MAX && self.hear_messages(path, tenant, active_at.0)
+    }
+
     /// Takes the news that a stream has new messages. Returns whether that matters.
-    pub(super) fn hear(&self, path: &str, tenant: &str, active_at: u64) -> bool {
+    fn hear_messages(&self, path: &str, tenant: &str, active_at: u64) -> bool {
         let subscription = &self.record.borrow().subscription;
         let is_own = subscription.tenant.as_ref().is_none_or(|own| **own == *tenant);
         if !is_own || !subscription.watches(path) {
@@ -146,6 +174,7 @@ impl Driven {
     pub(super) fn look_for_all(&self) {
         self.is_complete.set(false);
         *self.scanned.borrow_mut() = None;
+        self.tracker().iter().for_each(|tracker| tracker.compare_all());
         self.has_news.set(true);
     }
 
@@ -175,14 +204,14 @@ impl Driven {
         let record = self.record.borrow();
         let webhook = Some(&record.subscription).filter(|it| FAILURES_TOLD <= it.failures);
         let webhook = webhook.and_then(|subscription| subscription.failure.as_deref());
-        let own = self.failure.borrow();
+        let own = self.failure.borrow().clone().or_else(|| self.tracker()?.trouble());
         let why = webhook.or(own.as_deref())?;
         Some(format!("{}: {why}", record.id))
     }
 }
 
 /// One of several things that are under way, counted until this is dropped.
-struct Counted<'a>(&'a Cell<usize>);
+pub(super) struct Counted<'a>(&'a Cell<usize>);
 
 impl Counted<'_> {
     fn begin(count: &Cell<usize>) -> Counted<'_> {
@@ -223,8 +252,15 @@ impl Driver {
     async fn try_work(&self, driven: &Driven) -> Result<(), Problem> {
         let is_due = || driven.due.get().is_some_and(|due| due <= now().0);
         while driven.has_news.take() || is_due() {
-            let duty = driven.record.borrow().subscription.duty(now().0, driven.told.get());
             driven.due.set(None);
+            if let Some(tracker) = driven.tracker() {
+                // A feed can have steps for hours, while another node has taken it over.
+                if self.drives(driven) {
+                    self.advance_feed(driven, &tracker).await?;
+                }
+                continue;
+            }
+            let duty = driven.record.borrow().subscription.duty(now().0, driven.told.get());
             match duty {
                 Duty::Look => self.look(driven).await?,
                 Duty::Tell => self.tell(driven).await?,
@@ -235,7 +271,11 @@ impl Driver {
     }
 
     /// Changes a subscription. `None` if that is refused, since it is no longer as it was.
-    async fn apply(&self, driven: &Driven, event: &Event) -> Result<Option<Effect>, Problem> {
+    pub(super) async fn apply(
+        &self,
+        driven: &Driven,
+        event: &Event,
+    ) -> Result<Option<Effect>, Problem> {
         let id = driven.record.borrow().id.clone();
         let outcome = match self.store.apply(&id, event).await {
             Ok((record, effect)) => Ok((record, Some(effect))),
@@ -244,7 +284,7 @@ impl Driver {
         };
         match outcome {
             Ok((record, effect)) => {
-                driven.take(record);
+                driven.take(&self.store, record);
                 Ok(effect)
             }
             Err(problem) if problem.code() == Code::SessionNotFound => {
@@ -282,7 +322,7 @@ impl Driver {
         if let Ok(Some(Effect::Woken)) = &looked {
             let kind = match &subscription.settings.delivery {
                 Delivery::Webhook(_) => "webhook",
-                Delivery::Pull(_) => "pull-wake",
+                Delivery::Pull(_) | Delivery::Poll => "pull-wake",
             };
             counter!(Metric::SubscriptionWakes.name(), "delivery" => kind).increment(1);
         }
@@ -319,10 +359,7 @@ impl Driver {
     async fn scan(&self, driven: &Driven, record: &Record) -> Result<(), Problem> {
         let subscription = &record.subscription;
         let Some(text) = &subscription.settings.pattern else { return Ok(()) };
-        while 0 < self.scans.get() {
-            rt::sleep(TURN).await;
-        }
-        let _turn = Counted::begin(&self.scans);
+        let _turn = self.turn_to_scan().await;
         let beginning = pattern::beginning(text);
         if !beginning.is_empty() && subscription.matches(beginning) {
             driven.add(beginning, subscription.since);
@@ -360,8 +397,15 @@ impl Driver {
         }
     }
 
+    pub(super) async fn turn_to_scan(&self) -> Counted<'_> {
+        while 0 < self.scans.get() {
+            rt::sleep(TURN).await;
+        }
+        Counted::begin(&self.scans)
+    }
+
     /// Tells a worker of the wake.
-    async fn tell(&self, driven: &Driven) -> Result<(), Problem> {
+    pub(super) async fn tell(&self, driven: &Driven) -> Result<(), Problem> {
         driven.has_news.set(true);
         let (is_webhook, has_failed) = {
             let subscription = &driven.record.borrow().subscription;
@@ -378,6 +422,7 @@ impl Driver {
         let record = driven.record.borrow().clone();
         let Some(wake) = record.subscription.wake_name() else { return Ok(()) };
         match &record.subscription.settings.delivery {
+            Delivery::Poll => {}
             Delivery::Pull(stream) => {
                 self.announce(&record, stream, &wake).await?;
                 driven.told.set(wake.generation);
@@ -418,7 +463,10 @@ impl Driver {
             "callback_url": callback_url(&record.subscription, &record.id),
             "callback_token": signer.token(&record.id, wake),
         });
-        let body = body.to_string();
+        let body = match record.subscription.feed {
+            Some(_) => with_changes(&self.store, &record.subscription, &body).await?,
+            None => body.to_string(),
+        };
         let lease = Duration::from_millis(record.subscription.settings.lease_ms);
         let timeout = lease.min(Duration::from_secs(WEBHOOK_SECONDS));
         let call = Call { url: url.into(), signature: signer.sign(&body), body, timeout };

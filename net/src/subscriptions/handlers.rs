@@ -23,6 +23,7 @@ use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::system::now;
 use sessions::{Client, Scope, audit};
 
+use super::feed::{Cursor, Feed};
 use super::refusal::{Refusal, invalid_offset};
 use super::settings::{self, invalid, object};
 use super::signing::{self, Signer};
@@ -36,9 +37,9 @@ use crate::streams::{ROOTS, origin};
 
 /// A request about subscriptions.
 pub(super) struct Control<'a> {
-    connection: &'a Connection,
-    state: &'a Subscriptions,
-    store: Store,
+    pub(super) connection: &'a Connection,
+    pub(super) state: &'a Subscriptions,
+    pub(super) store: Store,
     /// The URL below which the client reaches streams.
     root: Box<str>,
 }
@@ -142,9 +143,13 @@ impl<'a> Control<'a> {
                 guard.check(url).map_err(rejected)?;
             }
             Delivery::Pull(_) => client.caller.may(Scope::Append, None)?,
+            Delivery::Poll => {}
         }
         if let Some(confirmed) = self.confirm(client, id, &settings).await? {
             return Ok(confirmed);
+        }
+        if settings.feed.is_some() {
+            self.check_upgraded().await?;
         }
         if SUBSCRIPTIONS_MAX <= self.store.count().await? {
             let message =
@@ -162,7 +167,7 @@ impl<'a> Control<'a> {
             }
             Err(problem) => return Err(problem.into()),
         }
-        let record = self.store.read(id).await?;
+        let record = self.await_begun(self.store.read(id).await?).await?;
         Ok(reply::json(StatusCode::CREATED, self.shown(&record).await?))
     }
 
@@ -181,7 +186,7 @@ impl<'a> Control<'a> {
             Ok(ShardReply::Session(row)) => {
                 let record = self.store.record(&row);
                 let record = record.filter(|record| record.subscription.settings == *settings);
-                let record = record.ok_or_else(exists)?;
+                let record = self.await_begun(record.ok_or_else(exists)?).await?;
                 Ok(Some(reply::json(StatusCode::OK, self.shown(&record).await?)))
             }
             Err(problem) if problem.code() == Code::SessionNotFound => Ok(None),
@@ -236,8 +241,12 @@ impl<'a> Control<'a> {
             wake: None,
             failures: 0,
             failure: None,
+            feed: settings.feed.as_ref().map(|_| Feed::default()),
             settings,
         };
+        if subscription.feed.is_some() {
+            return Ok(subscription);
+        }
         if subscription.settings.pattern.is_some() {
             let list = List { order: ListOrder::Recent(None), ..List::default() };
             let (rows, more) = self.store.page(&subscription, list).await?;
@@ -286,11 +295,14 @@ impl<'a> Control<'a> {
         client.caller.may(Scope::Read, None)?;
         // Who has the work says what is done.
         client.caller.may(Scope::Append, None)?;
-        self.seen(client, id).await?;
+        let seen = self.seen(client, id).await?;
         let body = self.body(request).await?;
         let worker = body.get("worker").and_then(Value::as_str);
         let worker = worker.filter(|name| (1..=SUBSCRIPTION_TEXT_BYTES_MAX).contains(&name.len()));
         let worker = worker.ok_or_else(|| invalid("`worker` must be a name"))?.into();
+        if seen.subscription.feed.is_some() {
+            return self.claim_batch(&seen, worker, &body).await;
+        }
         let (record, effect) = self.store.apply(id, &Event::Claim { worker }).await?;
         let wake = record.subscription.wake_name().filter(|_| effect == Effect::Claimed);
         let none = || Refusal::new(409, "NO_PENDING_WORK", "All messages are acknowledged");
@@ -306,7 +318,7 @@ impl<'a> Control<'a> {
         Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
     }
 
-    async fn signer(&self) -> Result<Rc<Signer>, Refusal> {
+    pub(super) async fn signer(&self) -> Result<Rc<Signer>, Refusal> {
         let signer = self.state.signer(&self.store).await?;
         signer.ok_or_else(Refusal::not_found)
     }
@@ -345,7 +357,11 @@ impl<'a> Control<'a> {
             return Ok(reply::nothing());
         }
         let (acks, done) = (acks(&body)?, body.get("done") == Some(&Value::Bool(true)));
-        let (_, effect) = self.store.apply(id, &Event::Acknowledge { wake, acks, done }).await?;
+        let event = match through(&body)? {
+            Some(through) => Event::Progress { wake, through, done },
+            None => Event::Acknowledge { wake, acks, done },
+        };
+        let (_, effect) = self.store.apply(id, &event).await?;
         let next_wake = effect == Effect::Acknowledged { has_more: true };
         let response = json!({"ok": true, "next_wake": next_wake});
         Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
@@ -368,8 +384,9 @@ impl<'a> Control<'a> {
                 ("webhook", json!({"url": url, "signing": signing}), Value::Null)
             }
             Delivery::Pull(stream) => ("pull-wake", Value::Null, json!(stream)),
+            Delivery::Poll => ("feed", Value::Null, Value::Null),
         };
-        let shown = json!({
+        let mut shown = json!({
             "id": record.id,
             "subscription_id": record.id,
             "type": kind,
@@ -383,6 +400,13 @@ impl<'a> Control<'a> {
             "failure": failure,
             "description": settings.description,
         });
+        if let Some(feed) = &settings.feed {
+            shown["type"] = "feed".into();
+            shown["start"] = json!(feed.start);
+            shown["types"] = json!(Some(&feed.types).filter(|types| !types.is_empty()));
+            shown["inherited"] = feed.inherited.into();
+            shown["has_pending"] = record.subscription.has_batch().into();
+        }
         Ok(Bytes::from(shown.to_string()))
     }
 }
@@ -390,6 +414,13 @@ impl<'a> Control<'a> {
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// The last change of a feed's batch that a worker acknowledges, if it names one.
+fn through(body: &Map<String, Value>) -> Result<Option<Cursor>, Refusal> {
+    let Some(value) = body.get("through").filter(|value| !value.is_null()) else { return Ok(None) };
+    let cursor = value.as_str().and_then(|text| text.parse().ok());
+    cursor.map(Some).ok_or_else(|| invalid("`through` must be the `cursor` of a change"))
 }
 
 /// The messages that a worker acknowledges: streams, each with the last one.

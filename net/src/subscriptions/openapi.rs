@@ -1,17 +1,18 @@
 //! The OpenAPI document of subscriptions.
 
-use model::limits::{SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN};
+use model::limits::{FEED_WAIT_MS_MAX, SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN};
 use serde_json::Value;
 use sessions::openapi::{
-    self, any_object, boolean, foreign_paths, integer, list, one_of, or_null, reference, string,
-    text, time, with,
+    self, any_object, boolean, foreign_paths, from_to, integer, list, one_of, or_null, reference,
+    string, text, time, with,
 };
 
 use super::routes::{ROUTES, details};
 use crate::streams::ROOTS;
 
 pub(crate) fn document() -> Value {
-    let (kind, links) = (one_of(&["webhook", "pull-wake"]), list(&reference("Link")));
+    let (kind, links) = (one_of(&["webhook", "pull-wake", "feed"]), list(&reference("Link")));
+    let start = one_of(&["beginning", "now"]);
     let lease = with(integer(0), "minimum", SUBSCRIPTION_LEASE_MS_MIN);
     let lease = with(lease, "maximum", SUBSCRIPTION_LEASE_MS_MAX);
     let schemas = sessions::schemas! {
@@ -23,6 +24,9 @@ pub(crate) fn document() -> Value {
             "wake_stream?": text(),
             "lease_ttl_ms?": lease,
             "description?": text(),
+            "start?": start,
+            "types?": list(&text()),
+            "inherited?": boolean(),
         }
         Subscription {
             "id": text(),
@@ -37,6 +41,10 @@ pub(crate) fn document() -> Value {
             "status": one_of(&["active", "failed"]),
             "failure": or_null(string()),
             "description": or_null(text()),
+            "start?": start,
+            "types?": or_null(list(&text())),
+            "inherited?": boolean(),
+            "has_pending?": boolean(),
         }
         Webhook { "url": text(), "signing?": any_object() }
         Link {
@@ -47,18 +55,29 @@ pub(crate) fn document() -> Value {
             "has_pending?": boolean(),
         }
         StreamsInput { "streams": list(&text()) }
-        Claim { "worker": text() }
+        Claim { "worker": text(), "wait_ms?": from_to(0, FEED_WAIT_MS_MAX) }
         Lease {
             "wake_id": text(),
             "generation": integer(1),
             "token": text(),
-            "streams": links,
+            "streams?": links,
             "lease_ttl_ms": lease,
+            "changes?": list(&reference("Change")),
+            "sessions?": list(&any_object()),
+        }
+        Change {
+            "kind": one_of(&["session", "event", "deleted"]),
+            "key": text(),
+            "session_id": text(),
+            "created_at": time(),
+            "cursor": text(),
+            "event?": any_object(),
         }
         Report {
             "wake_id": text(),
             "generation": integer(1),
             "acks?": list(&reference("Ack")),
+            "through?": text(),
             "done?": boolean(),
         }
         Ack { "stream": text(), "offset": text() }

@@ -106,6 +106,12 @@ impl From<Refused> for Refusal {
                 invalid_offset(format!("{stream:?} cannot be acknowledged: {why}"))
             }
             Refused::TooMany => super::too_many_streams(),
+            Refused::IsFeed => {
+                invalid("A feed selects sessions by `pattern`, and takes no `streams`")
+            }
+            Refused::Cursor(cursor) => {
+                invalid_offset(format!("`through` is \"{cursor}\", which the batch does not have"))
+            }
         }
     }
 }

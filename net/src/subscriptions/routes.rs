@@ -121,7 +121,7 @@ pub(super) fn details(operation: Operation) -> Details {
         O::ReadSubscription => Details::json("Subscription"),
         O::DeleteSubscription | O::RemoveStream => Details::empty(204),
         O::AddStreams => Details::empty(204).body("StreamsInput"),
-        O::ClaimWork => Details::json("Lease").body("Claim"),
+        O::ClaimWork => Details::json("Lease").also(204, "A feed has no changes").body("Claim"),
         O::AcknowledgeWork | O::AcknowledgeCall => Details::json("Acknowledged").body("Report"),
         O::ReleaseWork => Details::empty(204).body("Report"),
     }

@@ -3,11 +3,13 @@
 use model::ids::SessionId;
 use model::intent::is_private;
 use model::limits::{
-    SUBSCRIPTION_LEASE_MS_DEFAULT, SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN,
-    SUBSCRIPTION_PATH_BYTES_MAX, SUBSCRIPTION_STREAMS_MAX, SUBSCRIPTION_TEXT_BYTES_MAX,
+    FEED_LEASE_MS_DEFAULT, FEED_TYPES_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT,
+    SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN, SUBSCRIPTION_PATH_BYTES_MAX,
+    SUBSCRIPTION_STREAMS_MAX, SUBSCRIPTION_TEXT_BYTES_MAX,
 };
 use serde_json::{Map, Value};
 
+use super::feed::{FeedSettings, Start};
 use super::refusal::Refusal;
 use super::state::{Delivery, Settings};
 
@@ -94,11 +96,14 @@ impl Settings {
             return Err(invalid(format!("`pattern` may have {PATTERN_SEGMENTS_MAX} segments")));
         }
         let streams = streams(body)?.unwrap_or_default();
+        let feed = FeedSettings::read(body)?;
+        let pattern = pattern.or_else(|| feed.as_ref().map(|_| "**".into()));
         if pattern.is_none() && streams.is_empty() {
             return Err(invalid("it needs `pattern` or `streams`"));
         }
         let delivery = match body.get("type").and_then(Value::as_str) {
-            Some("webhook") => {
+            Some("feed") if given(body, "webhook").is_none() => Delivery::Poll,
+            Some("webhook" | "feed") => {
                 let webhook = body.get("webhook").and_then(Value::as_object);
                 let url = webhook.map(|webhook| text(webhook, "url")).transpose()?.flatten();
                 Delivery::Webhook(url.ok_or_else(|| invalid("a webhook needs `webhook.url`"))?)
@@ -108,9 +113,10 @@ impl Settings {
                 let stream = stream.ok_or_else(|| invalid("`pull-wake` needs `wake_stream`"))?;
                 Delivery::Pull(path(&stream)?)
             }
-            _ => return Err(invalid("`type` must be `webhook` or `pull-wake`")),
+            _ => return Err(invalid("`type` must be `webhook`, `pull-wake` or `feed`")),
         };
         let lease_ms = match body.get("lease_ttl_ms") {
+            None | Some(Value::Null) if delivery == Delivery::Poll => FEED_LEASE_MS_DEFAULT,
             None | Some(Value::Null) => SUBSCRIPTION_LEASE_MS_DEFAULT,
             Some(number) => {
                 let range = SUBSCRIPTION_LEASE_MS_MIN..=SUBSCRIPTION_LEASE_MS_MAX;
@@ -123,8 +129,58 @@ impl Settings {
             }
         };
         let description = text(body, "description")?;
-        Ok(Settings { delivery, pattern, streams, lease_ms, description })
+        Ok(Settings { delivery, pattern, streams, lease_ms, description, feed })
     }
+}
+
+impl FeedSettings {
+    /// `None` for another type of subscription.
+    fn read(body: &Map<String, Value>) -> Result<Option<FeedSettings>, Refusal> {
+        const OWN: [&str; 3] = ["start", "types", "inherited"];
+        const COMMON: [&str; 5] = ["type", "pattern", "webhook", "lease_ttl_ms", "description"];
+        let mut names = body.keys().map(String::as_str).filter(|name| given(body, name).is_some());
+        if body.get("type").and_then(Value::as_str) != Some("feed") {
+            return match names.find(|name| OWN.contains(name)) {
+                Some(name) => Err(invalid(format!("`{name}` needs the `type` `feed`"))),
+                None => Ok(None),
+            };
+        }
+        // A misspelled filter would deliver everything.
+        if let Some(name) = names.find(|name| !OWN.contains(name) && !COMMON.contains(name)) {
+            return Err(invalid(format!("`{name:.100}` is no setting of a feed")));
+        }
+        let start = match given(body, "start").map(Value::as_str) {
+            None | Some(Some("beginning")) => Start::Beginning,
+            Some(Some("now")) => Start::Now,
+            Some(_) => return Err(invalid("`start` must be `beginning` or `now`")),
+        };
+        let inherited = given(body, "inherited").map_or(Some(false), Value::as_bool);
+        let inherited = inherited.ok_or_else(|| invalid("`inherited` must be true or false"))?;
+        let types = given(body, "types").map(types).transpose()?.unwrap_or_default();
+        Ok(Some(FeedSettings { start, types, inherited }))
+    }
+}
+
+fn given<'a>(body: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    body.get(name).filter(|value| !value.is_null())
+}
+
+/// The list `types`: sorted, each once.
+fn types(list: &Value) -> Result<Vec<Box<str>>, Refusal> {
+    let list = list.as_array().filter(|list| (1..=FEED_TYPES_MAX).contains(&list.len()));
+    let list = list
+        .ok_or_else(|| invalid(format!("`types` must be a list of 1 to {FEED_TYPES_MAX} types")))?;
+    let most = SUBSCRIPTION_TEXT_BYTES_MAX;
+    let read = |(place, name): (usize, &Value)| {
+        let name = name.as_str().filter(|it| (1..=most).contains(&it.len()) && !it.contains(','));
+        let why =
+            || format!("`types[{place}]` must be a text of 1 to {most} bytes without a comma");
+        name.map(Box::from).ok_or_else(|| invalid(why()))
+    };
+    let mut types = list.iter().enumerate().map(read).collect::<Result<Vec<_>, Refusal>>()?;
+    types.sort_unstable();
+    types.dedup();
+    Ok(types)
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@
 //! A stream that matches the pattern needs a link only while it has messages that are not
 //! acknowledged, or has had some lately. All messages up to the time `since` count as acknowledged
 //! in streams without a link. So the number of streams that match is not bounded.
+//!
+//! A [feed](super::feed) has no links. Its wakes are about its batch.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +19,7 @@ use model::ids::{Micros, Seq};
 use model::limits::{SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_STREAMS_MAX};
 use serde::{Deserialize, Serialize};
 
+use super::feed::{Batch, Cursor, Feed, FeedSettings};
 use super::pattern::matches;
 use crate::streams::offset::Position;
 
@@ -36,6 +39,8 @@ pub(super) enum Delivery {
     Webhook(Box<str>),
     /// A message is appended to this stream.
     Pull(Box<str>),
+    /// The worker of a feed waits in its claim.
+    Poll,
 }
 
 /// What a client has asked for.
@@ -47,6 +52,8 @@ pub(super) struct Settings {
     pub(super) streams: Vec<Box<str>>,
     pub(super) lease_ms: u64,
     pub(super) description: Option<Box<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) feed: Option<FeedSettings>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +73,8 @@ pub(super) struct Subscription {
     pub(super) failures: u32,
     /// Why it failed last.
     pub(super) failure: Option<Box<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) feed: Option<Feed>,
 }
 
 /// How far a stream is acknowledged.
@@ -153,6 +162,26 @@ pub(super) enum Event {
     },
     /// A client no longer names a stream.
     Unlink { path: Box<str> },
+    /// The driver of the feed that was created at `life` has begun.
+    Begin { life: Micros },
+    /// That driver has computed the next batch.
+    Offer { life: Micros, batch: Batch },
+    /// A worker asks for the batch of that feed.
+    ClaimBatch { life: Micros, worker: Box<str> },
+    /// A worker acknowledges a part of the batch, and may be done with all of it.
+    Progress { wake: WakeName, through: Cursor, done: bool },
+}
+
+impl Event {
+    /// When the subscription was created that it is meant for, if that matters.
+    pub(super) fn life(&self) -> Option<Micros> {
+        match self {
+            Event::Begin { life } | Event::Offer { life, .. } | Event::ClaimBatch { life, .. } => {
+                Some(*life)
+            }
+            _ => None,
+        }
+    }
 }
 
 /// What follows from an event.
@@ -185,6 +214,10 @@ pub(super) enum Refused {
     Offset { stream: Box<str>, why: &'static str },
     /// It would have too many streams.
     TooMany,
+    /// A feed has no named streams.
+    IsFeed,
+    /// The batch has no change with this cursor.
+    Cursor(Cursor),
 }
 
 /// What is to be done for a subscription.
@@ -199,6 +232,17 @@ pub(super) enum Duty {
 }
 
 impl Subscription {
+    /// # Panics
+    /// If it is no feed.
+    pub(super) fn as_feed(&self) -> (&FeedSettings, &Feed) {
+        self.settings.feed.as_ref().zip(self.feed.as_ref()).expect("the caller knows a feed")
+    }
+
+    /// Whether it is a feed whose batch waits for a worker.
+    pub(super) fn has_batch(&self) -> bool {
+        self.feed.as_ref().is_some_and(Feed::has_work)
+    }
+
     /// Whether it may have to do with a stream.
     pub(super) fn watches(&self, path: &str) -> bool {
         self.links.contains_key(path) || self.matches(path)
@@ -218,6 +262,9 @@ impl Subscription {
 
     /// What is to be done. `told` is the last generation of which a worker was told.
     pub(super) fn duty(&self, now: u64, told: u64) -> Duty {
+        if self.settings.delivery == Delivery::Poll {
+            return Duty::Wait(None);
+        }
         let Some(wake) = self.wake(now) else { return Duty::Look };
         let is_told = self.generation <= told || wake.holder.is_some();
         match wake.retry_at {
@@ -241,6 +288,8 @@ impl Subscription {
             Event::Link { paths, .. } => paths.clone(),
             Event::Release { .. } | Event::Answered { .. } => Vec::new(),
             Event::Failed { .. } | Event::Unlink { .. } => Vec::new(),
+            Event::Begin { .. } | Event::Offer { .. } => Vec::new(),
+            Event::ClaimBatch { .. } | Event::Progress { .. } => Vec::new(),
         }
     }
 
@@ -273,6 +322,7 @@ impl Subscription {
                     for link in self.links.values_mut() {
                         link.acked = link.acked.max(link.woken);
                     }
+                    self.feed.iter_mut().for_each(Feed::finish);
                     self.end_wake();
                 }
                 Ok(Effect::Changed)
@@ -289,6 +339,27 @@ impl Subscription {
                 }
                 Ok(Effect::Changed)
             }
+            Event::Begin { .. } => {
+                self.feed.iter_mut().for_each(|feed| feed.has_begun = true);
+                Ok(Effect::Changed)
+            }
+            Event::Offer { batch, .. } => {
+                let is_taken = self.feed.as_mut().is_some_and(|feed| feed.offer(batch));
+                if is_taken { Ok(Effect::Changed) } else { Err(Refused::Fenced) }
+            }
+            Event::ClaimBatch { worker, .. } => {
+                // The response to this worker's earlier claim may have been lost.
+                self.wake.take_if(|wake| wake.holder.as_ref() == Some(worker));
+                self.claim(worker, tails, moment)
+            }
+            Event::Progress { wake, through, done } => {
+                self.has(wake, moment.now)?;
+                if !self.feed.as_mut().is_some_and(|feed| feed.acknowledge(*through)) {
+                    return Err(Refused::Cursor(*through));
+                }
+                self.acknowledge(wake, (&[], *done), tails, moment)
+            }
+            Event::Link { .. } if self.feed.is_some() => Err(Refused::IsFeed),
             Event::Link { paths, found } => self.link(paths, found, tails),
             Event::Unlink { path } => {
                 let is_found = self.matches(path);
@@ -424,6 +495,7 @@ impl Subscription {
             self.prolong(moment.now);
             return Ok(Effect::Acknowledged { has_more: false });
         }
+        self.feed.iter_mut().for_each(Feed::finish);
         self.end_wake();
         Ok(Effect::Acknowledged { has_more: self.has_work(tails) })
     }
@@ -450,9 +522,9 @@ impl Subscription {
 
     /// Whether a stream has messages that are not acknowledged.
     fn has_work(&self, tails: &Tails) -> bool {
-        self.links
-            .iter()
-            .any(|(path, link)| tails.get(path).is_some_and(|tail| !link.has_all(tail)))
+        let mut links = self.links.iter();
+        self.has_batch()
+            || links.any(|(path, link)| tails.get(path).is_some_and(|tail| !link.has_all(tail)))
     }
 
     fn begin_wake(&mut self, tails: &Tails, moment: &Moment) {
@@ -481,7 +553,10 @@ impl Subscription {
     /// Checks that a worker has the wake that it names.
     fn has(&self, name: &WakeName, now: u64) -> Result<(), Refused> {
         self.is_present(name)?;
-        let is_held = self.wake(now).is_some_and(|wake| wake.until.is_some());
+        // A slow worker keeps a batch until another one claims it. Otherwise it would repeat the
+        // batch for ever.
+        let is_held = self.settings.delivery == Delivery::Poll
+            || self.wake(now).is_some_and(|wake| wake.until.is_some());
         if is_held { Ok(()) } else { Err(Refused::Fenced) }
     }
 

@@ -13,6 +13,7 @@ use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
 use model::ask::{Ask, Query};
 use model::command::{Patch, Principal, TitleChange};
 use model::doubling::HashRange;
+use model::ending::Delete;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::{SUBSCRIPTION_STATE, is_private};
@@ -22,7 +23,7 @@ use runtime::rt;
 use serde::{Deserialize, Serialize};
 use sessions::creation::inserted_at;
 use sessions::system::now;
-use sessions::{Shared, system, unexpected};
+use sessions::{AsksShards, Shared, system, unexpected};
 
 use super::state::{Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
@@ -114,7 +115,7 @@ impl Record {
 /// Reads and changes subscriptions on behalf of the server.
 #[derive(Debug, Clone)]
 pub(super) struct Store {
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
     /// Whether clients have tokens, so that each tenant sees only its own streams.
     has_tenants: bool,
 }
@@ -172,6 +173,14 @@ impl Store {
         }
     }
 
+    /// Deletes a session of the server, if it exists.
+    pub(super) async fn delete(&self, session: SessionId) -> Result<(), Problem> {
+        match self.ask(Delete { session, created_at: None, life: 0, at: 0 }).await {
+            Err(problem) if problem.code() != Code::SessionNotFound => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
     /// # Errors
     /// `SessionNotFound`, or why it cannot be read now.
     pub(super) async fn read(&self, id: &str) -> Result<Record, Problem> {
@@ -186,6 +195,9 @@ impl Store {
     pub(super) async fn apply(&self, id: &str, event: &Event) -> Result<(Record, Effect), Failure> {
         for _ in 0..ATTEMPTS {
             let record = self.read(id).await?;
+            if event.life().is_some_and(|life| life != record.created_at) {
+                return Err(Problem::from(Code::SessionNotFound).into());
+            }
             let moment = moment()?;
             let needed = record.subscription.needs(event, moment.now);
             let tails = self.tails(&record.subscription, &needed).await?;
@@ -213,7 +225,11 @@ impl Store {
             at: 0,
         };
         let stored = Record { subscription: next, version: read.version + 1, ..read.clone() };
-        match self.ask(patch).await {
+        let ask = match stored.subscription.feed {
+            Some(_) => Ask::from(patch).of_life(read.created_at),
+            None => patch.into(),
+        };
+        match self.ask(ask).await {
             // A later life of the session may have reached the same version.
             Ok(Reply::Session(row)) if row.created_at == read.created_at => Ok(Some(stored)),
             Ok(Reply::Session(_)) => Ok(None),
@@ -293,7 +309,7 @@ impl Store {
     }
 
     /// The last event of a session that was appended until a time.
-    async fn last_before(&self, session: &SessionId, time: u64) -> Result<Seq, Problem> {
+    pub(super) async fn last_before(&self, session: &SessionId, time: u64) -> Result<Seq, Problem> {
         let mut before = None;
         loop {
             let page = EventsBefore { session: session.clone(), before, limit: PAGE_LIMIT_MAX };
@@ -353,6 +369,12 @@ impl Store {
             Reply::Sessions { rows, more, .. } => Ok((rows, more)),
             _ => Err(unexpected()),
         }
+    }
+}
+
+impl AsksShards for Store {
+    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
+        Store::ask(self, query).await
     }
 }
 

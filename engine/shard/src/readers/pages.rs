@@ -8,7 +8,7 @@ use model::api::{Event, EventsPage, List, ListOrder, Reply, SessionRow, Visibili
 use model::doubling::HashRange;
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, Seq, SessionId};
-use model::intent::INTENT_SESSION;
+use model::intent::{FEED_STATE, INTENT_SESSION};
 use model::json::has_members;
 use model::limits::{
     LIST_KEYED_PER_TURN, LIST_NAMES_PER_TURN, LIST_PARTS_BESIDE_WRITES, LIST_SCAN_BYTES_PER_TURN,
@@ -237,7 +237,9 @@ impl Lists {
             if may_be {
                 let session = sessions.get(slot);
                 let size = id.as_str().len() + session.text_bytes();
-                if id.as_str() == INTENT_SESSION || !scan.wants(session) {
+                let is_skipped = id.as_str() == INTENT_SESSION
+                    || (scan.list.metadata.is_empty() && id.as_str().starts_with(FEED_STATE));
+                if is_skipped || !scan.wants(session) {
                     // Not on the list.
                 } else if let ListOrder::Recent(place) = &scan.list.order {
                     let is_behind = place

@@ -23,6 +23,7 @@ impl World {
             streams: Vec::new(),
             lease_ms: 5_000,
             description: None,
+            feed: None,
         };
         let subscription = Subscription {
             settings,
@@ -37,6 +38,7 @@ impl World {
             wake: None,
             failures: 0,
             failure: None,
+            feed: None,
         };
         let tails = Tails::from([("a/1".into(), tail(10, now))]);
         World { subscription, tails, now, wakes: 0 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::harness::http::Request;
 use crate::harness::server::Server;
+use crate::harness::wait::until;
 
 /// Sends requests as a document describes them, and checks each response against the document.
 struct Described<'a> {
@@ -180,4 +181,23 @@ fn subscriptions_respond_as_described() {
     assert_eq!(api.untried, BTreeSet::new());
     let without_id = Request::new("DELETE", "/v1/stream/__ds/subscriptions//streams");
     assert_eq!(server.api().call(&without_id).status, 400);
+}
+
+#[test]
+fn feeds_respond_as_described() {
+    let server = Server::start_with(&[]);
+    let mut api = Described::new(&server, "subscriptions");
+    api.parameters.push(("{id}", "billing".to_owned()));
+    server.api().append_numbered(&server.api().session("chat"), "p", 1, 1);
+    let settings = json!({"type": "feed", "types": ["*"], "start": "beginning", "inherited": true});
+    api.call("CreateSubscription", Some(settings), 201);
+    until("a batch waits", || api.call("ReadSubscription", None, 200)["has_pending"] == true);
+    let batch = api.call("ClaimWork", Some(json!({"worker": "one", "wait_ms": 1})), 200);
+    let report = json!({
+        "wake_id": batch["wake_id"], "generation": batch["generation"],
+        "through": batch["changes"][1]["cursor"], "done": true,
+    });
+    let token = format!("Bearer {}", text(&batch["token"]));
+    api.call_with("AcknowledgeWork", Some(report), 200, |it| it.header("authorization", &token));
+    api.call("ClaimWork", Some(json!({"worker": "one"})), 204);
 }

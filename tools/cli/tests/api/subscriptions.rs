@@ -1,6 +1,9 @@
 //! Subscriptions of the Durable Streams protocol: workers that claim, webhooks that fail, and nodes
 //! that die.
 
+mod feed;
+mod worker;
+
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};

@@ -378,6 +378,8 @@ impl Shard {
             }
             (Applied::Session(slot), ArchivedCommand::MoveTenant(_)) => {
                 self.tails.close_session(*slot, TailEnd::Lost, &mut self.machine);
+                // The feeds of its new tenant learn of it as activity.
+                self.tails.wake(*slot);
             }
             (Applied::Deleted(Some(slot), _) | Applied::Expired(slot), _) => {
                 self.tails.close_session(*slot, TailEnd::SessionDeleted, &mut self.machine);

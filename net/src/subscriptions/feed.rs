@@ -1,0 +1,186 @@
+//! Feeds: subscriptions that hand a worker the changes themselves, one batch at a time.
+//!
+//! A feed delivers the difference between each session and its stored [`Position`]. No clock and no
+//! notification decides what is new, so a lost notification can only delay a change.
+//!
+//! ```text
+//!  watches, `comparison` -> `hints` -> `look` -> batch -> `changes` -> worker
+//!                                        ^                               |
+//!                                        `---- `positions` <---- acknowledgement
+//! ```
+//!
+//! This file has the part of the state that is stored with the subscription. `tracker` takes the
+//! driver's steps, `claim` serves workers, and `cleanup` removes the positions of deleted feeds.
+//!
+//! # Invariants
+//! - `position-acknowledged`: a position passes a change only after a worker has acknowledged it.
+//! - `one-batch`: the next batch is computed after the positions of the previous one are stored.
+//!   Each session's changes therefore stay in order.
+//! - `known-until-reported`: a life keeps its position until its deletion is acknowledged.
+
+pub(super) mod changes;
+mod claim;
+pub(super) mod cleanup;
+mod comparison;
+mod hints;
+mod look;
+mod positions;
+pub(super) mod tracker;
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sessions::View;
+
+/// The settings that only feeds have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FeedSettings {
+    pub(super) start: Start,
+    /// Sorted; empty for all types.
+    pub(super) types: Vec<Box<str>>,
+    /// Whether a fork also delivers the events that it has from its source.
+    pub(super) inherited: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Start {
+    Beginning,
+    Now,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Feed {
+    /// Whether a driver watches the sessions, and has stored the positions to start from.
+    pub(super) has_begun: bool,
+    /// The number of the newest batch.
+    pub(super) batch: u64,
+    /// The changes of that batch; empty once a worker is done with them.
+    pub(super) parts: Vec<Part>,
+    pub(super) acked: Cursor,
+    /// What to store once a worker is done.
+    pub(super) updates: Vec<Update>,
+}
+
+/// Changes of one session. A batch names events and never holds their content, which a deletion
+/// could not erase there.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) session: Box<str>,
+    pub(super) created_at: u64,
+    pub(super) kind: PartKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum PartKind {
+    Deleted,
+    /// The session is new, or its title or metadata has changed.
+    Session,
+    /// The `count` events of the wanted types in `(after, last]`.
+    Events {
+        after: u64,
+        last: u64,
+        count: u32,
+    },
+}
+
+/// How far a life of a session is delivered. The default says that nothing is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    #[serde(rename = "s")]
+    pub(super) seq: u64,
+    #[serde(rename = "v")]
+    pub(super) version: u64,
+}
+
+/// A change of a position. It applies only if the position is still `from`, so that a repetition or
+/// a deposed driver moves nothing back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Update {
+    pub(super) session: Box<str>,
+    pub(super) created_at: u64,
+    pub(super) from: Position,
+    /// `None` removes the position.
+    pub(super) to: Option<Position>,
+}
+
+/// A place in a batch: after all parts before `part`, and after the event `seq` of that part.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Cursor {
+    pub(super) part: usize,
+    pub(super) seq: u64,
+}
+
+/// The next batch, as a driver has computed it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Batch {
+    /// The number of the batch whose positions it starts from.
+    pub(super) after: u64,
+    pub(super) parts: Vec<Part>,
+    pub(super) updates: Vec<Update>,
+}
+
+impl FeedSettings {
+    /// Selects the events that the feed reads.
+    fn view(&self) -> View {
+        let types = (!self.types.is_empty()).then(|| Value::from(self.types.join(",")));
+        let view = View::read(|name| types.as_ref().filter(|_| name == "types"));
+        view.expect("the types were checked when the feed was created")
+    }
+}
+
+impl Feed {
+    pub(super) fn has_work(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// Takes the next batch. Returns `false` if another driver was quicker.
+    pub(super) fn offer(&mut self, batch: &Batch) -> bool {
+        if self.batch != batch.after {
+            return false;
+        }
+        assert!(!self.has_work(), "a batch follows one that is done");
+        self.batch += 1;
+        (self.parts, self.updates) = (batch.parts.clone(), batch.updates.clone());
+        true
+    }
+
+    /// Acknowledges the changes up to a cursor. Returns `false` if the batch has no such place.
+    pub(super) fn acknowledge(&mut self, through: Cursor) -> bool {
+        let is_in_batch = match self.parts.get(through.part).map(|part| part.kind) {
+            Some(PartKind::Events { last, .. }) => through.seq <= last,
+            Some(PartKind::Deleted | PartKind::Session) => through.seq == 0,
+            None => through == Cursor { part: self.parts.len(), seq: 0 },
+        };
+        if is_in_batch {
+            // A worker's acknowledgements may overtake each other.
+            self.acked = self.acked.max(through);
+        }
+        is_in_batch
+    }
+
+    /// Acknowledges the whole batch.
+    pub(super) fn finish(&mut self) {
+        (self.parts, self.acked) = (Vec::new(), Cursor::default());
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.part, self.seq)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Cursor, ()> {
+        let (part, seq) = text.split_once('.').ok_or(())?;
+        Ok(Cursor { part: part.parse().map_err(drop)?, seq: seq.parse().map_err(drop)? })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,232 @@
+//! Computes the next batch: looks at the sessions that hints name, and finds what has changed since
+//! their positions.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use http::Problem;
+use metrics::counter;
+use model::api::SessionRow;
+use model::ids::{Seq, SessionId};
+use model::limits::{FEED_BATCH_BYTES, FEED_BATCH_EVENTS_MAX, FEED_BATCH_SESSIONS_MAX};
+use model::metric::Metric;
+use sessions::events_page::{PageRequest, Place};
+use sessions::system::now;
+
+use super::changes::READS_AT_ONCE;
+use super::positions::Lives;
+use super::tracker::{Tracker, covers};
+use super::{Batch, FeedSettings, Part, PartKind, Position, Update};
+use crate::subscriptions::driver::Driver;
+use crate::subscriptions::duty::Driven;
+use crate::subscriptions::state::Event;
+use crate::subscriptions::store::Record;
+
+/// Bytes of the ids in a batch. The subscription's state has each id several times.
+const ID_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of one session's events in a batch, unless its first event has more.
+const SESSION_BYTES_MAX: usize = FEED_BATCH_BYTES / 4;
+/// Deletions of one id in a batch.
+const DELETIONS_MAX: usize = 4;
+/// Microseconds after its last event for which a session counts as busy. The position of a busy
+/// session does not follow each token that the feed skips, since that would cost a write a second.
+const BUSY_MICROS: u64 = 2_000_000;
+/// Skipped events from which on the position of a busy session follows all the same.
+const SKIPPED_MAX: u64 = 1_000;
+
+/// What a look at one session has found.
+#[derive(Debug, Default)]
+struct Finding {
+    parts: Vec<Part>,
+    updates: Vec<Update>,
+    events: u32,
+    bytes: usize,
+    next_look: NextLook,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum NextLook {
+    #[default]
+    AfterNews,
+    AtOnce,
+    Later,
+}
+
+impl Driver {
+    /// Offers a batch if the oldest hints lead to changes.
+    pub(super) async fn look_at_hints(
+        &self,
+        driven: &Driven,
+        record: &Record,
+        tracker: &Tracker,
+    ) -> Result<(), Problem> {
+        let sessions = tracker.hints.borrow_mut().take(FEED_BATCH_SESSIONS_MAX, ID_BYTES_MAX);
+        let offer = async {
+            let batch = self.next_batch(record, tracker, &sessions).await?;
+            if batch.parts.is_empty() {
+                return Ok(true);
+            }
+            let event = Event::Offer { life: record.created_at, batch };
+            let is_taken = self.apply(driven, &event).await?.is_some();
+            counter!(Metric::SubscriptionWakes.name(), "delivery" => "feed")
+                .increment(is_taken.into());
+            Ok(is_taken)
+        };
+        let outcome = offer.await;
+        if !matches!(outcome, Ok(true)) {
+            sessions.iter().for_each(|session| tracker.hints.borrow_mut().insist(session));
+        }
+        outcome.map(drop)
+    }
+
+    /// Positions that only pass skipped events need no worker, and are stored at once.
+    async fn next_batch(
+        &self,
+        record: &Record,
+        tracker: &Tracker,
+        sessions: &[Box<str>],
+    ) -> Result<Batch, Problem> {
+        let known = tracker.positions.get(sessions).await?;
+        let mut batch = Batch { after: record.subscription.as_feed().1.batch, ..Batch::default() };
+        let (mut skips, mut events_left, mut bytes) = (Vec::new(), FEED_BATCH_EVENTS_MAX, 0);
+        for sessions in sessions.chunks(READS_AT_ONCE) {
+            if events_left < FEED_BATCH_EVENTS_MAX / 4 || FEED_BATCH_BYTES <= bytes {
+                sessions.iter().for_each(|session| tracker.hints.borrow_mut().insist(session));
+                continue;
+            }
+            let limit = events_left / u32::try_from(sessions.len()).expect("they are few");
+            let looks =
+                sessions.iter().map(|id| self.look_at_session(record, id, known.get(id), limit));
+            let findings = join_all(looks).await;
+            let mut hints = tracker.hints.borrow_mut();
+            for (session, finding) in sessions.iter().zip(findings) {
+                let mut unreadable = tracker.unreadable.borrow_mut();
+                unreadable.take_if(|(id, _)| id == session);
+                let finding = match finding {
+                    Ok(finding) if bytes < FEED_BATCH_BYTES => finding,
+                    Ok(_) => Finding { next_look: NextLook::AtOnce, ..Finding::default() },
+                    // One session must not hold up the others.
+                    Err(problem) => {
+                        *unreadable = Some((session.clone(), problem.refusal().message.into()));
+                        Finding { next_look: NextLook::Later, ..Finding::default() }
+                    }
+                };
+                match finding.next_look {
+                    NextLook::AfterNews => {}
+                    NextLook::AtOnce => hints.insist(session),
+                    NextLook::Later => hints.postpone(session, Instant::now()),
+                }
+                if finding.parts.is_empty() {
+                    skips.extend(finding.updates);
+                } else {
+                    (events_left, bytes) = (events_left - finding.events, bytes + finding.bytes);
+                    batch.parts.extend(finding.parts);
+                    batch.updates.extend(finding.updates);
+                }
+            }
+        }
+        tracker.positions.update(&skips).await?;
+        Ok(batch)
+    }
+
+    async fn look_at_session(
+        &self,
+        record: &Record,
+        session: &str,
+        lives: Option<&Lives>,
+        limit: u32,
+    ) -> Result<Finding, Problem> {
+        counter!(Metric::FeedSessionsRead.name(), "cause" => "news").increment(1);
+        let subscription = &record.subscription;
+        let row = self.store.row(&SessionId::new(session).expect("it is an id")).await?;
+        let row = row.filter(|row| covers(subscription, session, &row.creator.tenant_id));
+        let living = row.as_ref().map(|row| row.created_at.0);
+        let mut finding = Finding::default();
+        for (&created_at, &from) in lives.into_iter().flatten() {
+            if Some(created_at) == living {
+                continue;
+            }
+            if finding.parts.len() == DELETIONS_MAX {
+                return Ok(Finding { next_look: NextLook::AtOnce, ..finding });
+            }
+            let session = || Box::from(session);
+            finding.parts.push(Part { session: session(), created_at, kind: PartKind::Deleted });
+            finding.updates.push(Update { session: session(), created_at, from, to: None });
+        }
+        match row {
+            None => {}
+            // No watch is sure to report the end of an import.
+            Some(row) if row.importing => finding.next_look = NextLook::Later,
+            Some(row) => {
+                let from = lives.and_then(|lives| lives.get(&row.created_at.0));
+                let (settings, from) =
+                    (subscription.as_feed().0, from.copied().unwrap_or_default());
+                self.look_at_life(settings, (&row, from), limit, &mut finding).await?;
+            }
+        }
+        Ok(finding)
+    }
+
+    async fn look_at_life(
+        &self,
+        settings: &FeedSettings,
+        (row, from): (&SessionRow, Position),
+        limit: u32,
+        finding: &mut Finding,
+    ) -> Result<(), Problem> {
+        let (session, created_at) = (row.id.as_str(), row.created_at.0);
+        let part = |kind| Part { session: session.into(), created_at, kind };
+        if from.version != row.version {
+            finding.parts.push(part(PartKind::Session));
+        }
+        // A restore from an archive can leave a session shorter than its position.
+        let delivered = if from.seq <= row.last_seq.0 { from.seq } else { 0 };
+        let after = if settings.inherited { delivered } else { delivered.max(inherited(row)) };
+        let mut to = Position { seq: after, version: row.version };
+        if after < row.last_seq.0 {
+            let (place, view) = (Place::After(Seq(after)), settings.view());
+            let page = PageRequest { life: row.life(), place, limit, view };
+            let page = page.read(&self.store).await?;
+            to.seq = page.next_cursor.unwrap_or(page.last_seq).0;
+            for (count, event) in (0..).zip(&page.events) {
+                if 0 < count && SESSION_BYTES_MAX < finding.bytes + event.json.len() {
+                    to.seq = event.seq.0 - 1;
+                    break;
+                }
+                (finding.events, finding.bytes) = (count + 1, finding.bytes + event.json.len());
+            }
+            if let Some(first) = page.events.first() {
+                let (count, last) = (finding.events, &page.events[finding.events as usize - 1]);
+                let kind = PartKind::Events { after: first.seq.0 - 1, last: last.seq.0, count };
+                finding.parts.push(part(kind));
+            }
+            if to.seq < page.last_seq.0 {
+                finding.next_look = NextLook::AtOnce;
+            }
+        }
+        finding.bytes += row.bytes();
+        if to == from {
+            return Ok(());
+        }
+        let is_busy = now().0.abs_diff(row.active_at().0) < BUSY_MICROS;
+        let has_all = finding.next_look == NextLook::AfterNews;
+        if finding.parts.is_empty() && is_busy && has_all && to.seq - after < SKIPPED_MAX {
+            finding.next_look = NextLook::Later;
+        } else {
+            finding.updates.push(Update {
+                session: session.into(),
+                created_at,
+                from,
+                to: Some(to),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// The last event that a fork has from its source; 0 for any other session.
+fn inherited(row: &SessionRow) -> u64 {
+    let of_stream = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
+    let seq = row.forked_from.as_ref().map(|origin| origin.seq).or(of_stream.map(|fork| fork.seq));
+    seq.map_or(0, |seq| seq.0)
+}

@@ -1,0 +1,109 @@
+use std::time::{Duration, Instant};
+
+use model::limits::FEED_HINT_BYTES_MAX;
+
+use super::hints::Hints;
+use super::positions::{Table, apply, split};
+use super::*;
+
+fn at(seq: u64) -> Position {
+    Position { seq, version: 1 }
+}
+
+fn update(created_at: u64, from: Position, to: Option<Position>) -> Update {
+    Update { session: "a".into(), created_at, from, to }
+}
+
+fn batch(after: u64) -> Batch {
+    let part = |kind| Part { session: "a".into(), created_at: 1, kind };
+    let events = PartKind::Events { after: 0, last: 5, count: 5 };
+    Batch { after, parts: vec![part(PartKind::Session), part(events)], updates: Vec::new() }
+}
+
+#[test]
+fn only_one_of_two_drivers_offers_the_next_batch() {
+    let mut feed = Feed::default();
+    assert!(feed.offer(&batch(0)));
+    assert!(!feed.offer(&batch(0)));
+    feed.finish();
+    assert!(!feed.offer(&batch(0)), "it starts from positions that have moved");
+    assert!(feed.offer(&batch(1)));
+}
+
+#[test]
+fn acknowledgements_stay_within_the_batch_and_never_go_back() {
+    let mut feed = Feed::default();
+    feed.offer(&batch(0));
+    for (cursor, is_taken, acked) in [
+        ("0.1", false, "0.0"),
+        ("1.3", true, "1.3"),
+        ("1.0", true, "1.3"),
+        ("1.6", false, "1.3"),
+        ("2.1", false, "1.3"),
+        ("3.0", false, "1.3"),
+        ("2.0", true, "2.0"),
+    ] {
+        assert_eq!(feed.acknowledge(cursor.parse().expect("a cursor")), is_taken, "{cursor}");
+        assert_eq!(feed.acked.to_string(), acked, "{cursor}");
+    }
+}
+
+#[test]
+fn a_late_update_moves_no_position_back() {
+    let (mut table, none) = (Table::new(), Position::default());
+    let (created, first) = (update(7, none, Some(none)), update(7, none, Some(at(3))));
+    for next in [&created, &first, &update(7, at(3), Some(at(9)))] {
+        assert!(apply(&mut table, next));
+    }
+    for late in [&created, &first, &update(6, none, Some(none)), &update(6, at(1), None)] {
+        assert!(!apply(&mut table, late), "{late:?}");
+    }
+    assert_eq!(table["a"], [(7, at(9))].into());
+    assert!(apply(&mut table, &update(7, at(9), None)) && table.is_empty());
+}
+
+#[test]
+fn a_split_keeps_every_position_in_order() {
+    for (count, id_bytes) in [(0, 8), (1, 60_000), (3, 60_000), (100, 8), (5_000, 30)] {
+        let id = |n: u64| format!("{n:0id_bytes$}").into();
+        let table: Table = (0..count).map(|n| (id(n), [(n, at(n))].into())).collect();
+        let pieces = split(table.clone());
+        assert!(pieces.iter().all(|piece| piece.len() <= 200 && piece.is_empty() == (count == 0)));
+        assert!(pieces.into_iter().flatten().eq(table));
+    }
+}
+
+#[test]
+fn hints_without_room_lead_to_a_comparison() {
+    let (mut hints, now) = (Hints::default(), Instant::now());
+    (0..FEED_HINT_BYTES_MAX / 16).for_each(|n| hints.add(&format!("{n:016}")));
+    let kept = hints.take(usize::MAX, usize::MAX);
+    assert!(kept.len() < FEED_HINT_BYTES_MAX / 64 && &*kept[0] == "0000000000000000");
+    assert_eq!(hints.rest(now), Some(Duration::ZERO));
+    hints.tick(now);
+    let page = hints.comparison().expect("one has started");
+    hints.compared(&page, &["a".into()], Some("b".into()));
+    hints.add("news");
+    assert_eq!(hints.comparison(), None, "the next page waits for the hints of this one");
+    assert_eq!(hints.take(1, usize::MAX), ["a".into()]);
+    let page = hints.comparison().expect("news cannot starve it");
+    assert_eq!(page.cursor.as_deref(), Some("b"));
+    hints.compared(&page, &[], None);
+    assert!(!hints.is_comparing());
+}
+
+#[test]
+fn a_comparison_starts_anew_when_watches_open() {
+    let (mut hints, now) = (Hints::default(), Instant::now());
+    hints.compare_all(now);
+    let in_flight = hints.comparison().expect("one has started");
+    hints.compare_all(now);
+    hints.compared(&in_flight, &[], None);
+    let page = hints.comparison().expect("the earlier one cannot end it");
+    hints.compared(&page, &[], None);
+    // Its lists may have come from a deposed leader.
+    hints.tick(now + hints.rest(now).expect("it is repeated"));
+    let page = hints.comparison().expect("it is repeated");
+    hints.compared(&page, &[], None);
+    assert_eq!(hints.rest(now), None);
+}
