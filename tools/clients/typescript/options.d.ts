@@ -59,6 +59,22 @@ export interface DeleteOptions extends Cancel {
   forks?: boolean
 }
 
+/** All but `worker` and `signal` are settings of the feed, which cannot change once it exists. */
+export interface FeedOptions extends Cancel {
+  /** Only events of these types; `*` at the end stands for any rest. Other kinds of changes always come. */
+  types?: readonly string[]
+  /** `now` skips what has happened before the feed is created; `beginning` if absent. */
+  start?: "beginning" | "now"
+  /** Whether a fork also yields the events that it has from its source. */
+  inherited?: boolean
+  /** Only sessions whose ids match, such as `chats/*`. */
+  pattern?: string
+  /** Another worker takes over after so long without a sign of this one; 10 if absent. */
+  leaseSeconds?: number
+  /** A name that no other running worker has. A worker that restarts under its name need not wait for its lease. */
+  worker?: string
+}
+
 export interface ListOptions extends Cancel {
   /** `recent` begins with the newest activity; `id` if absent. */
   order?: "id" | "recent"

@@ -18,6 +18,16 @@
  * @template [Payload=JsonObject]
  * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
  */
+/**
+ * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
+ * others that have had the id.
+ * @template [Payload=JsonObject]
+ * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
+ *   | { kind: "session", session: SessionRecord }
+ *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
+ *   | { kind: "deleted" }
+ * )} FeedChange
+ */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type * as options from "./options.js";
 import type { IssuedToken, JsonObject, Receipt } from "./api.js";
@@ -35,6 +45,21 @@ export type Page<Payload = JsonObject> = Omit<import("./api.js").EventPage, "eve
     events: Event<Payload>[];
     created_at: string;
 };
+export type FeedChange<Payload = JsonObject> = {
+    key: string;
+    session_id: string;
+    created_at: string;
+    cursor: string;
+} & ({
+    kind: "session";
+    session: SessionRecord;
+} | {
+    kind: "event";
+    session: SessionRecord;
+    event: Event<Payload>;
+} | {
+    kind: "deleted";
+});
 /** Why something failed. Programs branch on `code`; `message` is for people. */
 export declare class StarciteError extends Error {
     /**
@@ -80,6 +105,15 @@ export declare class Starcite {
     list({ order, archived, include, limit, signal, ...filters }?: options.ListOptions): AsyncGenerator<SessionRecord, void, void>;
     /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
     changes({ signal }?: options.Cancel): AsyncGenerator<Change, void, unknown>;
+    /**
+     * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
+     * acknowledged once the loop asks for the next one.
+     * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
+     * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
+     */
+    feed<Payload = JsonObject>(name: string, { leaseSeconds, worker, signal, ...others }?: options.FeedOptions): AsyncGenerator<FeedChange<Payload>, void, void>;
+    /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
+    deleteFeed(name: string, { signal }?: options.Cancel): Promise<void>;
     /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
     issueToken({ signal, ...wanted }: options.TokenOptions): Promise<IssuedToken>;
 }
@@ -187,6 +221,14 @@ export type Asked = {
     accept?: string;
     signal?: AbortSignal;
     silenceMs?: number;
+    /**
+     * how long the server may hold the request before it responds
+     */
+    waitMs?: number;
+    /**
+     * in place of the client's
+     */
+    token?: string;
     /**
      * gets the life that a response names
      */

@@ -19,6 +19,16 @@
  * @template [Payload=JsonObject]
  * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
  */
+/**
+ * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
+ * others that have had the id.
+ * @template [Payload=JsonObject]
+ * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
+ *   | { kind: "session", session: SessionRecord }
+ *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
+ *   | { kind: "deleted" }
+ * )} FeedChange
+ */
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
 const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
@@ -26,6 +36,12 @@ const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
 const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
 const STREAM_CHECK_MS = 1000
+/** The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams. */
+const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
+/** How long the server holds a claim while a feed has no changes. */
+const FEED_WAIT_MS = 10_000
+/** The longest pause between two acknowledgements within a batch, and how long a worker tries to hand a batch back. */
+const [FEED_ACK_MS, FEED_RELEASE_MS] = [1000, 2000]
 
 /** Why something failed. Programs branch on `code`; `message` is for people. */
 export class StarciteError extends Error {
@@ -108,6 +124,31 @@ export class Starcite {
       if (retry) yield /** @type {Change} */ ({ kind: "open" })
       if (data) yield /** @type {Change} */ (JSON.parse(data))
     }
+  }
+
+  /**
+   * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
+   * acknowledged once the loop asks for the next one.
+   * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
+   * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
+   */
+  async *feed(name, { leaseSeconds, worker = randomId(), signal, ...others } = {}) {
+    const [connection, path] = [this.#connection, SUBSCRIPTIONS + encodeURIComponent(name)]
+    const settings = { ...others, type: "feed", lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000) }
+    await connection.request("PUT", path, { body: settings, signal })
+    const claim = { body: { worker, wait_ms: FEED_WAIT_MS }, waitMs: FEED_WAIT_MS, signal }
+    for (;;) {
+      const batch = await connection.request("POST", `${path}/claim`, claim).catch(error => {
+        if (error?.code !== "already_claimed" && !isUnavailable(error)) throw error
+        return pause(100, signal)
+      })
+      if (batch) yield* new Lease(connection, path, batch, signal).changes()
+    }
+  }
+
+  /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
+  async deleteFeed(name, { signal } = {}) {
+    await this.#connection.request("DELETE", SUBSCRIPTIONS + encodeURIComponent(name), { signal })
   }
 
   /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
@@ -657,6 +698,82 @@ export class Run extends Writer {
   }
 }
 
+/** A worker's right to one batch of a feed. It is renewed in the background, with the worker's progress. @internal */
+class Lease {
+  #connection
+  #path
+  #batch
+  #signal
+  #heldUntil
+  #hasEnded = false
+  /** The cursor of the last change that the worker has handled. @type {string | undefined} */
+  #through
+
+  /** @param {Connection} connection @param {string} path the feed's @param {any} batch @param {AbortSignal} [signal] */
+  constructor(connection, path, batch, signal) {
+    this.#connection = connection
+    this.#path = path
+    this.#batch = batch
+    this.#signal = signal
+    this.#heldUntil = performance.now() + batch.lease_ttl_ms
+  }
+
+  /** Yields the changes until the batch is done, or another worker may have it. */
+  async *changes() {
+    const [signal, over] = [this.#signal, new AbortController()]
+    const sessions = new Map(this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]))
+    this.#keepRenewing(over.signal).catch(() => {})
+    try {
+      for (const change of this.#batch.changes) {
+        signal?.throwIfAborted()
+        if (!this.#hasEnded && this.#heldUntil <= performance.now()) await this.#acknowledge(false, signal)
+        if (this.#hasEnded || this.#heldUntil <= performance.now()) return
+        yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
+        this.#through = change.cursor
+      }
+      await this.#acknowledge(true, signal)
+      this.#hasEnded = true
+    } finally {
+      over.abort()
+      // If this fails, the lease expires.
+      if (!this.#hasEnded) await this.#release().catch(() => {})
+    }
+  }
+
+  /** Ends with any lasting error, which the loop's next request reports. @param {AbortSignal} signal */
+  async #keepRenewing(signal) {
+    while (!this.#hasEnded) {
+      await pause(Math.min(FEED_ACK_MS, this.#batch.lease_ttl_ms / 3), signal)
+      await this.#acknowledge(false, signal)
+    }
+  }
+
+  /** @param {boolean} done @param {AbortSignal} [signal] */
+  async #acknowledge(done, signal) {
+    const sentAt = performance.now()
+    try {
+      await this.#report("ack", done, signal)
+      this.#heldUntil = sentAt + this.#batch.lease_ttl_ms
+    } catch (/** @type {any} */ error) {
+      if (error?.code === "fenced") this.#hasEnded = true
+      else if (!isUnavailable(error)) throw error
+    }
+  }
+
+  /** Hands the rest of the batch to the next worker. */
+  async #release() {
+    const signal = AbortSignal.timeout(FEED_RELEASE_MS)
+    for (const action of ["ack", "release"]) await this.#report(action, false, signal)
+  }
+
+  /** @param {string} action @param {boolean} done @param {AbortSignal} [signal] */
+  #report(action, done, signal) {
+    const { wake_id, generation, token } = this.#batch
+    const body = { wake_id, generation, through: this.#through, done }
+    return this.#connection.request("POST", `${this.#path}/${action}`, { body, token, signal })
+  }
+}
+
 /** The reasons for which a tail ends for good. */
 const ENDS = /** @type {Record<string, string>} */ ({
   session_deleted: "The session was deleted",
@@ -686,6 +803,8 @@ class Connection {
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
    * @property {number} [silenceMs]
+   * @property {number} [waitMs] how long the server may hold the request before it responds
+   * @property {string} [token] in place of the client's
    * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
    */
   /**
@@ -766,8 +885,9 @@ class Connection {
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
-  async *#send(method, path, { query = {}, body, accept, signal, onLife, silenceMs = this.#options.silenceMs }) {
-    const { url, fetch = globalThis.fetch, token: given } = this.#options
+  async *#send(method, path, { query = {}, body, accept, signal, onLife, waitMs = 0, ...own }) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
     const asked = typeof given === "function" ? this.#ask(given) : given
     const token = await unless(signal, Promise.resolve(asked))
     const text = typeof body === "object" ? JSON.stringify(body) : body
@@ -790,7 +910,7 @@ class Connection {
       const sent = fetch(`${url}${path}?${search}`, { method, headers, body: text, signal: cut.signal })
       const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
       // A slow line may take a second for 50 KB.
-      response = await within(opened, silenceMs + (text?.length ?? 0) / 50)
+      response = await within(opened, silenceMs + waitMs + (text?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
@@ -842,7 +962,9 @@ const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailab
 
 /** The error for a response that is no success. @param {string} request @param {number} status @param {string} text */
 function refused(request, status, text) {
-  const { error, message, ...details } = parsed(text) ?? {}
+  const body = parsed(text) ?? {}
+  const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
+  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
   // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
   const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
   if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
@@ -949,6 +1071,9 @@ const pause = (ms, signal) => {
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+
+/** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
+const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 function kindOf(value) {

@@ -3,6 +3,7 @@
 from ._async import AsyncRun, AsyncSession, AsyncStarcite
 from ._core import VERSION as __version__
 from ._core import EventsGone, RunStopped, StarciteError, is_run_event
+from ._feed import FeedChange
 from ._sync import Run, Session, Starcite
 
 __all__ = [
@@ -10,6 +11,7 @@ __all__ = [
     "AsyncSession",
     "AsyncStarcite",
     "EventsGone",
+    "FeedChange",
     "Run",
     "RunStopped",
     "Session",

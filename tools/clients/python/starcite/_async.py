@@ -10,8 +10,9 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from inspect import isawaitable
+from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 import httpx
 
@@ -19,6 +20,7 @@ from . import _core as core
 from . import types as t
 from ._background import AsyncRepeated, Block, async_close, async_start
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
+from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
 from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request
 from ._text import Parts
@@ -150,6 +152,49 @@ class AsyncStarcite:
         list the sessions then, since earlier changes are not repeated."""
         return self._stream("/v1/changes", {}, opening={"kind": "open"})
 
+    async def feed(
+        self,
+        name: str,
+        *,
+        types: core.Types = None,
+        start: Literal["beginning", "now"] | None = None,
+        inherited: bool | None = None,
+        pattern: str | None = None,
+        lease_seconds: float | None = None,
+        worker: str | None = None,
+    ) -> AsyncGenerator[FeedChange, None]:
+        """The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists.
+        A change is acknowledged once the loop asks for the next one."""
+        path = feed_path(name)
+        settings = feed_settings(types, lease_seconds, start=start, inherited=inherited, pattern=pattern)
+        await self._request("PUT", path, settings)
+        claim = {"worker": worker or secrets.token_hex(12), "wait_ms": WAIT_SECONDS * 1000}
+        while True:
+            try:
+                batch = await self._request("POST", f"{path}/claim", claim, seconds=WAIT_SECONDS + core.ANSWER_SECONDS)
+            except StarciteError as error:
+                if error.code != "already_claimed" and error.status not in core.PASSING:
+                    raise
+                await asyncio.sleep(0.1)
+                continue
+            if batch is None:
+                continue
+            lease = _AsyncLease(self, path, batch)
+            try:
+                for change in changes_of(batch):
+                    if not await lease.is_held():
+                        break
+                    yield change
+                    lease.through = change["cursor"]
+                else:
+                    await lease.finish()
+            finally:
+                await lease.close()
+
+    async def delete_feed(self, name: str) -> None:
+        """Deletes a feed, if it exists. The next `feed` with this name starts anew."""
+        await self._request("DELETE", feed_path(name))
+
     async def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Has the server make a token for a user or an agent."""
         return cast(t.IssuedToken, await self._request("POST", "/v1/auth/issue", wanted))
@@ -190,12 +235,13 @@ class AsyncStarcite:
         is_repeatable: bool = True,
         seconds: float | None = None,
         is_for_run: bool = False,
+        lease_token: str | None = None,
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         tries = core.Tries(self._retry_seconds, is_repeatable)
         while True:
-            token = await self._ask_token()
+            token = lease_token or await self._ask_token()
             headers, timeout = core.headers(token), seconds or core.ANSWER_SECONDS
             try:
                 async with self._pool(is_for_run) as http:
@@ -268,6 +314,58 @@ class AsyncStarcite:
             except StarciteError as refused:
                 error = refused
             await self._recover(error, tries, token)
+
+
+class _AsyncLease:
+    """A worker's right to one batch of a feed. It is renewed in the background, with the worker's progress."""
+
+    def __init__(self, client: AsyncStarcite, path: str, batch: Mapping[str, Any]) -> None:
+        self._client, self._path, self._token = client, path, batch["token"]
+        self._wake = {"wake_id": batch["wake_id"], "generation": batch["generation"]}
+        self._seconds = batch["lease_ttl_ms"] / 1000
+        self._held_until, self._has_ended = monotonic() + self._seconds, False
+        #: The cursor of the last change that the worker has handled.
+        self.through: str | None = None
+        self._renewals = AsyncRepeated(self._renew, min(ACK_SECONDS, self._seconds / 3))
+
+    async def _acknowledge(self, done: bool) -> None:
+        body, sent_at = {**self._wake, "through": self.through, "done": done}, monotonic()
+        try:
+            await self._client._request("POST", f"{self._path}/ack", body, lease_token=self._token)
+        except StarciteError as error:
+            if error.code == "fenced":
+                self._has_ended = True
+            elif error.status not in core.PASSING:
+                raise
+        else:
+            self._held_until = sent_at + self._seconds
+
+    async def _renew(self) -> None:
+        # httpx raises RuntimeError once the client is closed. The next request of the loop reports any lasting error.
+        with suppress(StarciteError, RuntimeError):
+            await self._acknowledge(False)
+
+    async def is_held(self) -> bool:
+        """Whether no other worker can have the batch."""
+        if not self._has_ended and self._held_until <= monotonic():
+            await self._acknowledge(False)
+        return not self._has_ended and monotonic() < self._held_until
+
+    async def finish(self) -> None:
+        await self._acknowledge(True)
+        self._has_ended = True
+
+    async def close(self) -> None:
+        """Hands the rest of the batch to the next worker. If that fails, the lease expires."""
+        self._renewals.close()
+        if self._has_ended:
+            return
+        body, headers = {**self._wake, "through": self.through}, core.headers(self._token)
+        # The garbage collector may call this while a request holds the lock of the client's connections.
+        async with self._client._connect() as http:
+            for action in ("ack", "release"):
+                with suppress(httpx.TransportError):
+                    await http.post(f"{self._path}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
 
 
 class _AsyncWriter:

@@ -25,6 +25,8 @@ SILENCE_SECONDS = 25.0
 FORK_SECONDS = 600.0
 #: The header in which a page or a tail names the life of its session. Version 0.2.0 sends none.
 LIFE_HEADER = "starcite-created-at"
+#: The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams.
+SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
 
 #: Refusals after which the request may still be carried out.
 UNKNOWN_OUTCOMES = {"internal_error", "raft_timeout", "raft_unavailable", "connection_lost"}
@@ -102,6 +104,8 @@ def refusal(request: str, response: httpx.Response) -> StarciteError:
     status = response.status_code
     try:
         details = json.loads(response.content)
+        if SUBSCRIPTIONS in request and isinstance(details["error"], dict):
+            details = {**details["error"], "error": str.lower(details["error"]["code"])}
         code, message = details["error"], details["message"]
         # Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
         is_own = re.fullmatch("[a-z_]+", code) and isinstance(message, str) and (status <= 500 or status == 503)

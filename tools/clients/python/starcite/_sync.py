@@ -9,8 +9,9 @@ import time
 from collections import deque
 from collections.abc import Generator, Iterable, Mapping
 from contextlib import contextmanager, suppress
+from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 import httpx
 
@@ -18,6 +19,7 @@ from . import _core as core
 from . import types as t
 from ._background import Repeated, close, start
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
+from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
 from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request
 from ._text import Parts
@@ -148,6 +150,49 @@ class Starcite:
         list the sessions then, since earlier changes are not repeated."""
         return self._stream("/v1/changes", {}, opening={"kind": "open"})
 
+    def feed(
+        self,
+        name: str,
+        *,
+        types: core.Types = None,
+        start: Literal["beginning", "now"] | None = None,
+        inherited: bool | None = None,
+        pattern: str | None = None,
+        lease_seconds: float | None = None,
+        worker: str | None = None,
+    ) -> Generator[FeedChange, None, None]:
+        """The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists.
+        A change is acknowledged once the loop asks for the next one."""
+        path = feed_path(name)
+        settings = feed_settings(types, lease_seconds, start=start, inherited=inherited, pattern=pattern)
+        self._request("PUT", path, settings)
+        claim = {"worker": worker or secrets.token_hex(12), "wait_ms": WAIT_SECONDS * 1000}
+        while True:
+            try:
+                batch = self._request("POST", f"{path}/claim", claim, seconds=WAIT_SECONDS + core.ANSWER_SECONDS)
+            except StarciteError as error:
+                if error.code != "already_claimed" and error.status not in core.PASSING:
+                    raise
+                time.sleep(0.1)
+                continue
+            if batch is None:
+                continue
+            lease = _Lease(self, path, batch)
+            try:
+                for change in changes_of(batch):
+                    if not lease.is_held():
+                        break
+                    yield change
+                    lease.through = change["cursor"]
+                else:
+                    lease.finish()
+            finally:
+                lease.close()
+
+    def delete_feed(self, name: str) -> None:
+        """Deletes a feed, if it exists. The next `feed` with this name starts anew."""
+        self._request("DELETE", feed_path(name))
+
     def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Has the server make a token for a user or an agent."""
         return cast(t.IssuedToken, self._request("POST", "/v1/auth/issue", wanted))
@@ -182,12 +227,13 @@ class Starcite:
         is_repeatable: bool = True,
         seconds: float | None = None,
         is_for_run: bool = False,
+        lease_token: str | None = None,
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         tries = core.Tries(self._retry_seconds, is_repeatable)
         while True:
-            token = self._ask_token()
+            token = lease_token or self._ask_token()
             headers, timeout = core.headers(token), seconds or core.ANSWER_SECONDS
             try:
                 with self._pool(is_for_run) as http:
@@ -260,6 +306,58 @@ class Starcite:
             except StarciteError as refused:
                 error = refused
             self._recover(error, tries, token)
+
+
+class _Lease:
+    """A worker's right to one batch of a feed. It is renewed in the background, with the worker's progress."""
+
+    def __init__(self, client: Starcite, path: str, batch: Mapping[str, Any]) -> None:
+        self._client, self._path, self._token = client, path, batch["token"]
+        self._wake = {"wake_id": batch["wake_id"], "generation": batch["generation"]}
+        self._seconds = batch["lease_ttl_ms"] / 1000
+        self._held_until, self._has_ended = monotonic() + self._seconds, False
+        #: The cursor of the last change that the worker has handled.
+        self.through: str | None = None
+        self._renewals = Repeated(self._renew, min(ACK_SECONDS, self._seconds / 3))
+
+    def _acknowledge(self, done: bool) -> None:
+        body, sent_at = {**self._wake, "through": self.through, "done": done}, monotonic()
+        try:
+            self._client._request("POST", f"{self._path}/ack", body, lease_token=self._token)
+        except StarciteError as error:
+            if error.code == "fenced":
+                self._has_ended = True
+            elif error.status not in core.PASSING:
+                raise
+        else:
+            self._held_until = sent_at + self._seconds
+
+    def _renew(self) -> None:
+        # httpx raises RuntimeError once the client is closed. The next request of the loop reports any lasting error.
+        with suppress(StarciteError, RuntimeError):
+            self._acknowledge(False)
+
+    def is_held(self) -> bool:
+        """Whether no other worker can have the batch."""
+        if not self._has_ended and self._held_until <= monotonic():
+            self._acknowledge(False)
+        return not self._has_ended and monotonic() < self._held_until
+
+    def finish(self) -> None:
+        self._acknowledge(True)
+        self._has_ended = True
+
+    def close(self) -> None:
+        """Hands the rest of the batch to the next worker. If that fails, the lease expires."""
+        self._renewals.close()
+        if self._has_ended:
+            return
+        body, headers = {**self._wake, "through": self.through}, core.headers(self._token)
+        # The garbage collector may call this while a request holds the lock of the client's connections.
+        with self._client._connect() as http:
+            for action in ("ack", "release"):
+                with suppress(httpx.TransportError):
+                    http.post(f"{self._path}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
 
 
 class _Writer:

@@ -36,6 +36,11 @@ export async function useInterfaces(starcite: Starcite, message: Message): Promi
   const read: Message[] = events.filter(event => !isRunEvent(event)).map(({ payload }) => payload)
   for await (const { payload } of chat.follow<Message>({ createdAt: created_at })) read.push(payload)
   for await (const payload of chat.answer<Message>()) read.push(payload)
+  for await (const change of starcite.feed<Message>("search", { types: ["message"] })) {
+    if (change.kind === "event") read.push(change.event.payload)
+    // @ts-expect-error a deleted session has no record
+    if (change.kind === "deleted") read.push(change.session)
+  }
   // @ts-expect-error without a type argument, members are unknown
   const text: string = (await chat.events()).events[0].payload.text
   return [text, ...read.map(({ text }) => text)]
