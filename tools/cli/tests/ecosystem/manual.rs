@@ -1,6 +1,8 @@
 //! The examples of the manual's pages for application developers, run as they stand there, with the
 //! providers' own packages and a small server in place of their models.
 
+mod feed;
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
