@@ -183,6 +183,8 @@ pub const RUN_TEXT_BYTES_MAX: usize = 1_024;
 /// Bytes of JSON of the payload that is appended if a run is lost. A session keeps it as long as
 /// the run is active.
 pub const RUN_LOST_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of that event up to which a run starts even if sessions have used up their budget.
+pub const RUN_LOST_BYTES_SMALL: usize = 4 * 1024;
 /// Seconds for which a stream that is piped in may bring nothing: models think, and tools take
 /// their time.
 pub const PIPE_SILENCE_SECONDS: u64 = 600;
@@ -567,7 +569,7 @@ pub const EVENT_STORE_MEMORY_SHARE: u64 = 4;
 /// Least memory for the sessions of one shard beside their events: some thousand of them.
 pub const SESSION_STORE_BYTES_PER_SHARD_MIN: u64 = 1024 * 1024;
 /// The default share of the machine's memory for sessions beside their events, as a divisor.
-pub const SESSION_STORE_MEMORY_SHARE: u64 = 4;
+pub const SESSION_STORE_MEMORY_SHARE: u64 = 3;
 /// The same in bytes, if the size of the machine's memory is unknown.
 pub const SESSION_STORE_BYTES_DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
 /// Open connections per node if the configuration names no number. If all of them had sent half of

@@ -391,7 +391,7 @@ impl Shard {
             leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes.held,
-            session_bytes: self.machine.session_bytes,
+            session_bytes: self.machine.budgeted_bytes(),
             chunks_to_repack: self.flush.plain_chunks() as u64,
             chunks_repacked: self.facts.chunks_repacked,
             log_segments: self.wal.segments_in_use() as u64,

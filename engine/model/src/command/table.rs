@@ -222,7 +222,7 @@ commands! { c, id;
     /// Begins, renews, stops or ends a run.
     ChangeRun(Box<ChangeRun>) {
         format: 3, session: c.session, at: c.at, idempotent: c.is_repeatable(),
-        bytes: c.chosen_bytes(), grows: c.held_bytes(), sound: c.is_sound(),
+        bytes: c.chosen_bytes(), grows: c.growth(), sound: c.is_sound(),
         shown: ("change run of {id}"),
     }
     /// The form of [`CreateSession`] with an expiry before format 4.

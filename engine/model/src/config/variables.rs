@@ -159,7 +159,7 @@ settings! {
         "Cores to run on, one thread each.";
     EVENT_STORE_MAX_SIZE "STARCITE_EVENT_STORE_MAX_SIZE" "event-store-max-size" Size, "a quarter of the memory that the machine or the container has, at most `2GB`"
         "Memory for events, on the whole node.";
-    SESSION_STORE_MAX_SIZE "STARCITE_SESSION_STORE_MAX_SIZE" "session-store-max-size" Size, "a quarter of the memory that the machine or the container has"
+    SESSION_STORE_MAX_SIZE "STARCITE_SESSION_STORE_MAX_SIZE" "session-store-max-size" Size, "a third of the memory that the machine or the container has"
         "Memory for sessions apart from their events, on the whole node: ids, titles, metadata, and the state that deduplicates retries.";
     ERASE_WITHIN "STARCITE_ERASE_WITHIN" "erase-within" Text, "`1day`"
         "Time within which running nodes erase a deleted session, such as `12h`.";

@@ -12,7 +12,8 @@ use crate::command::{Append, AppendBatch};
 use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
 use crate::json::may_be_object;
 use crate::limits::{
-    BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX, RUN_TTL_SECONDS_MAX, STREAM_MESSAGES_MAX,
+    BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX, RUN_LOST_BYTES_SMALL, RUN_TTL_SECONDS_MAX,
+    STREAM_MESSAGES_MAX,
 };
 use crate::stream::{StreamAppend, Turn};
 
@@ -349,7 +350,7 @@ impl ChangeRun {
             actor.len() + tenant.len() + metadata.len()
         });
         let change = match &self.change {
-            RunChange::Start(start) => start.held_bytes(),
+            RunChange::Start(start) => start.text_bytes(),
             RunChange::Stop(stop) => length(&stop.reason),
             RunChange::End(end) => length(&end.reason),
             RunChange::Renew(_) | RunChange::Lose(..) => 0,
@@ -357,8 +358,13 @@ impl ChangeRun {
         self.session.as_str().len() + by + change
     }
 
-    pub(crate) fn held_bytes(&self) -> usize {
-        if let RunChange::Start(start) = &self.change { start.held_bytes() } else { 0 }
+    /// Bytes that need room in the budget for sessions. A node that is full of old chats must still
+    /// take their next answers, so only an unusually large `on_lost` counts.
+    pub(crate) fn growth(&self) -> usize {
+        let RunChange::Start(StartRun { on_lost: Some(event), .. }) = &self.change else {
+            return 0;
+        };
+        if event.len() <= RUN_LOST_BYTES_SMALL { 0 } else { event.len() }
     }
 
     /// Clients never end a run as lost, and always say who they are.
@@ -384,8 +390,7 @@ impl ChangeRun {
 }
 
 impl StartRun {
-    /// Bytes that its session keeps of it.
-    pub fn held_bytes(&self) -> usize {
+    fn text_bytes(&self) -> usize {
         let texts = [&self.worker, &self.key, &self.on_lost];
         texts.into_iter().flatten().map(|text| text.len()).sum()
     }

@@ -511,10 +511,11 @@ impl Job {
             // Freed one by one: a million names at once would take long.
             entry.session = Box::default();
             let session = machine.sessions.get_mut(self.slots[place]);
-            session.extents.push(entry.extent);
+            session.push_extent(entry.extent);
             let last = Seq(entry.extent.first.0 + u64::from(entry.count) - 1);
             session.evict(last);
             machine.hot_bytes.recount(session);
+            machine.recount(self.slots[place]);
             left = left.saturating_sub(entry.extent.bytes as usize);
             place += 1;
         }

@@ -153,7 +153,8 @@ impl Opening {
             if ends.insert(slot, end).is_some_and(|before| before != first) {
                 return Err(format!("chunk has a hole in session {}", entry.session));
             }
-            self.machine.sessions.get_mut(slot).extents.push(entry.extent);
+            self.machine.sessions.get_mut(slot).push_extent(entry.extent);
+            self.machine.recount(slot);
         }
         let torn = |(slot, end): &(&Slot, &u64)| {
             self.machine.sessions.get(**slot).last_seq.next().0 != **end

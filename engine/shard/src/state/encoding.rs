@@ -209,7 +209,7 @@ fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
     take_dedupe_table(take, &mut session.producers)?;
     take_dedupe_table(take, &mut session.keys)?;
     for _ in 0..take.u32()? {
-        session.extents.push(Extent {
+        session.push_extent(Extent {
             first: Seq(take.u64()?),
             chunk: take.u64()?,
             offset: take.u64()?,

@@ -41,7 +41,7 @@ pub struct Extras {
     /// refuses appends.
     pub importing: bool,
     /// The state of a context or conversation beside its log.
-    pub(crate) context: Option<Context>,
+    pub(crate) context: Option<Box<Context>>,
     /// Its active run, and the one before.
     pub(crate) runs: Option<Box<Runs>>,
     /// When the session expires.
@@ -333,13 +333,13 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
             }
             tag if tag == Tag::Importing as u16 => session.extras_mut().importing = true,
             tag if tag == Tag::Context as u16 => {
-                session.extras_mut().context = Some(take_context(&mut bytes)?);
+                session.set_context(take_context(&mut bytes)?);
             }
             tag if tag == Tag::Run as u16 => {
                 let run = take_run(&mut bytes)?;
                 let runs = session.extras_mut().runs.get_or_insert_default();
                 let place = if run.status.is_some() { &mut runs.ended } else { &mut runs.active };
-                *place = Some(run);
+                *place = Some(Box::new(run));
             }
             tag if tag == Tag::Expiry as u16 => {
                 session.extras_mut().expiry = Some(take_expiry(&mut bytes)?);

@@ -20,7 +20,7 @@ use model::limits::SESSION_RECORD_BYTES_MAX;
 use model::run::RunId;
 
 use crate::base::codec::Take;
-use crate::state::append::runs::Run;
+use crate::state::append::runs::{Run, Runs};
 use crate::state::context::{Context, Window};
 use crate::state::encoding::{Frame, put_session, take_frame};
 use crate::state::ending::expiry::ExpiryState;
@@ -135,7 +135,7 @@ impl SessionRecord {
     fn check(&self) -> Result<(), String> {
         let session = &self.session;
         let runs = session.extras.iter().filter_map(|extras| extras.runs.as_deref());
-        let runs: Vec<&Run> = runs.flat_map(|it| [&it.active, &it.ended]).flatten().collect();
+        let runs: Vec<&Run> = runs.flat_map(Runs::iter).collect();
         let mut numbers = vec![session.last_seq.0, session.created_at.0, session.updated_at.0];
         numbers.extend([session.last_at.0, session.expiry().map_or(0, |it| it.set_at.0)]);
         numbers.extend(runs.iter().map(|run| run.renewed_at.0));
@@ -210,8 +210,8 @@ impl Session {
         (copy.last_at, copy.last_seq, copy.closed) = (self.last_at, last_seq, self.closed);
         let extras = copy.extras_mut();
         extras.generation = self.generation();
-        extras.context =
-            self.context().map(|it| Context { window: Window::default(), ..it.clone() });
+        let context = self.context().map(|it| Context { window: Window::default(), ..it.clone() });
+        extras.context = context.map(Box::new);
         let rule = self.expires_at().map(Expiry::At);
         extras.expiry = self.expiry().zip(rule).map(|(it, rule)| ExpiryState { rule, ..*it });
         copy

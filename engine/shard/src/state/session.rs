@@ -18,11 +18,11 @@ use model::limits::{
 };
 use model::run::RunId;
 
+use crate::base::allocation::{allocated_for, reserve_one};
 use crate::effect::TailId;
 use crate::state::context::Context;
 use crate::state::extras::Extras;
 use crate::state::hot::Hot;
-use crate::state::session_budget::OVERHEAD;
 
 /// A session of this shard.
 #[derive(Debug)]
@@ -110,6 +110,7 @@ impl Extent {
     pub(crate) fn push_to(self, extents: &mut Vec<Extent>) {
         let before = extents.last().and_then(Extent::archive);
         if before.is_none() || before != self.archive() {
+            reserve_one(extents);
             extents.push(self);
         }
     }
@@ -219,16 +220,16 @@ impl Session {
 
     /// The state beside its log if it is a context or a conversation.
     pub(crate) fn context(&self) -> Option<&Context> {
-        self.extras.as_ref()?.context.as_ref()
+        self.extras.as_ref()?.context.as_deref()
     }
 
     /// The same, to change it.
     pub(crate) fn context_mut(&mut self) -> Option<&mut Context> {
-        self.extras.as_mut()?.context.as_mut()
+        self.extras.as_mut()?.context.as_deref_mut()
     }
 
     pub(crate) fn set_context(&mut self, context: Context) {
-        self.extras_mut().context = Some(context);
+        self.extras_mut().context = Some(Box::new(context));
     }
 
     /// The older API that it belongs to, if any.
@@ -471,6 +472,12 @@ impl Session {
         Some(Gap { reason, from: cursor, next, archived_seq: self.archived_seq, earliest })
     }
 
+    /// Records where the events after the last extent are.
+    pub(crate) fn push_extent(&mut self, extent: Extent) {
+        reserve_one(&mut self.extents);
+        self.extents.push(extent);
+    }
+
     /// The last event that is held only by an archive other than this one.
     pub(crate) fn only_elsewhere(&self, archive: ArchiveId) -> Seq {
         let is_elsewhere = |extent: &Extent| extent.archive().is_some_and(|other| other != archive);
@@ -565,6 +572,7 @@ impl DedupeTable {
         }
         self.bytes += name.len();
         let place = self.place(name).expect_err("the name is new");
+        reserve_one(&mut self.entries);
         self.entries.insert(place, (name.into(), memory));
         assert!(self.entries.len() <= self.limit);
     }
@@ -575,7 +583,10 @@ impl DedupeTable {
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        self.bytes + self.entries.len() * (size_of::<(Box<str>, DedupeEntry)>() + OVERHEAD)
+        // The allocator rounds a name up by this much on average.
+        const ROUNDING: usize = 8;
+        let names = self.bytes + self.entries.len() * ROUNDING;
+        names + allocated_for::<(Box<str>, DedupeEntry)>(self.entries.len())
     }
 
     fn place(&self, name: &str) -> Result<usize, usize> {

@@ -1,38 +1,65 @@
-//! Counts what sessions hold in memory beside their events: ids, titles, metadata, and the tables
-//! that recognize retries.
+//! Counts what sessions hold in memory beside their events: ids, titles, metadata, runs, extents,
+//! the tables that recognize retries, and the receipts of deleted sessions.
+//!
+//! The count follows the allocations, because an operator sizes a node by it. It depends on lengths
+//! only, never on capacities, so a restart counts the same.
 
+use model::command::Principal;
 use model::ids::SessionId;
 
-use crate::state::index::list_keys::Keys;
+use crate::base::allocation::{allocated, allocated_for};
+use crate::state::extras::Extras;
+use crate::state::index::Name;
 use crate::state::machine::Machine;
-use crate::state::session::Session;
-use crate::state::sessions::Slot;
+use crate::state::session::{Extent, Session};
+use crate::state::sessions::{INDEX_ENTRY_BYTES, Slot};
 
-/// Bytes that the allocator and the indexes need for one name or text.
-pub(crate) const OVERHEAD: usize = 32;
-
-/// Bytes of a session without title, metadata and tables. Its id is in one index, and in the keys
-/// by which lists find it.
+/// Bytes of a session without the parts that can grow. The index by id and the index for lists
+/// each hold a copy of the id.
 pub(crate) fn fixed_bytes(id: &str) -> u64 {
-    let named = size_of::<SessionId>() + id.len() + OVERHEAD;
-    (size_of::<Session>() + size_of::<Keys>() + 2 * named) as u64
+    let slots = size_of::<Session>() + size_of::<Name>() + 2 * size_of::<Slot>();
+    // The nodes of a tree are half full if the ids ascend.
+    let indexed = 2 * (size_of::<SessionId>() + INDEX_ENTRY_BYTES);
+    (slots + indexed + 2 * allocated(id.len())) as u64
+}
+
+/// Bytes of a creator that is not the default.
+pub(crate) fn creator_bytes(creator: Option<&Principal>) -> usize {
+    creator.map_or(0, |Principal { tenant_id, id, kind }| {
+        [size_of::<Principal>(), tenant_id.len(), id.len(), kind.len()].map(allocated).iter().sum()
+    })
 }
 
 impl Session {
     /// Bytes of the parts that can grow, without the events.
-    pub(crate) fn state_bytes(&self) -> u64 {
-        let extras = self.extras.as_ref().map_or(0, |extras| {
-            let runs = extras.runs.as_ref().map_or(0, |runs| runs.held_bytes());
-            let stream = extras.stream.as_ref().map_or(0, |stream| stream.held_bytes());
-            let base = self.base().map_or(0, |base| base.as_str().len() + OVERHEAD);
-            let sharing = self.sharing().map_or(0, size_of_val) + base;
-            extras.batches.held_bytes() + extras.epochs.held_bytes() + runs + stream + sharing
-        });
-        (self.text_bytes() + self.producers.held_bytes() + self.keys.held_bytes() + extras) as u64
+    pub(crate) fn state_bytes(&self) -> usize {
+        let title = self.title.as_ref().map_or(0, |title| title.len());
+        let texts = allocated(title) + allocated(self.metadata.len());
+        let tables = self.producers.held_bytes() + self.keys.held_bytes();
+        let extents = allocated_for::<Extent>(self.extents.len());
+        let extras = self.extras.as_ref().map_or(0, |extras| self.extras_bytes(extras));
+        texts + creator_bytes(self.creator.as_deref()) + tables + extents + extras
+    }
+
+    /// A context is left out: it counts against the budget for events.
+    fn extras_bytes(&self, extras: &Extras) -> usize {
+        let runs = extras.runs.as_ref().map_or(0, |runs| runs.held_bytes());
+        let stream = extras.stream.as_ref().map_or(0, |stream| stream.held_bytes());
+        let ids = [self.base(), extras.forked_from.as_ref().map(|origin| &origin.session)];
+        let ids: usize = ids.into_iter().flatten().map(|id| allocated(id.as_str().len())).sum();
+        let sharing = self.sharing().map_or(0, size_of_val);
+        let boxes = [size_of::<Extras>(), sharing, size_of_val(&*extras.archives)].map(allocated);
+        let tables = extras.batches.held_bytes() + extras.epochs.held_bytes();
+        boxes.iter().sum::<usize>() + tables + runs + stream + ids
     }
 }
 
 impl Machine {
+    /// Bytes that count against the budget for sessions.
+    pub(crate) fn budgeted_bytes(&self) -> u64 {
+        self.session_bytes + self.deletions.held_bytes()
+    }
+
     /// Bytes of the fields that lists filter by or find a session by.
     pub(crate) fn searched_bytes(&self, slot: Slot) -> usize {
         self.sessions.get(slot).text_bytes() + self.sessions.key_bytes(slot)
@@ -40,9 +67,9 @@ impl Machine {
 
     /// Updates the counted bytes of a session that may have changed.
     pub(crate) fn recount(&mut self, slot: Slot) {
-        let key_bytes = self.sessions.key_bytes(slot) as u64;
+        let key_bytes = self.sessions.key_bytes(slot);
         let session = self.sessions.get_mut(slot);
-        let bytes = session.state_bytes() + key_bytes;
+        let bytes = (session.state_bytes() + key_bytes) as u64;
         let before = std::mem::replace(&mut session.counted_bytes, bytes);
         self.session_bytes = self.session_bytes - before + bytes;
     }

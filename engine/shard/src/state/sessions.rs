@@ -19,6 +19,8 @@ struct Entry {
     shown: Shown,
 }
 
+pub(crate) const INDEX_ENTRY_BYTES: usize = size_of::<Entry>();
+
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     index: BTreeMap<SessionId, Entry>,

@@ -212,7 +212,7 @@ impl Machine {
                 let session = sessions.get(slot);
                 let has_context = has_records || backlogs[&group].rows.contains_key(&slot);
                 let context = session.context().filter(|_| has_context);
-                let record = if has_records { session.state_bytes() } else { 0 };
+                let record = if has_records { session.state_bytes() as u64 } else { 0 };
                 bytes += session.text_bytes() as u64 + record + context.map_or(0, Context::bytes);
             }
             (is_free, bytes < BYTES_PER_LOOK)

@@ -1,7 +1,7 @@
 //! Limits the memory that sessions use beside their events: it has a budget of its own. Beyond it,
 //! the leader refuses commands that would make sessions grow, before it proposes them. Replicas may
-//! have different budgets, but must agree on what an entry does. Appends continue. Each may add a
-//! producer, but the table of producers is bounded for each session.
+//! have different budgets, but must agree on what an entry does. Appends and runs continue. They
+//! may add a producer or a run, but a session remembers a bounded number of each.
 
 use model::command::{Command, Patch, TitleChange};
 use model::error::Code;
@@ -14,13 +14,13 @@ use crate::state::session_budget::fixed_bytes;
 impl Shard {
     /// Whether sessions exceed their budget.
     pub fn sessions_exceed_budget(&self) -> bool {
-        self.options.session_bytes_max < self.machine.session_bytes
+        self.options.session_bytes_max < self.machine.budgeted_bytes()
     }
 
     /// Bytes by which a command may make sessions grow; `None` if there is no room for that.
     pub(crate) fn growth(&self, command: &Command) -> Option<u64> {
         let room = self.options.session_bytes_max;
-        let room = room.saturating_sub(self.machine.session_bytes + self.proposals.growth);
+        let room = room.saturating_sub(self.machine.budgeted_bytes() + self.proposals.growth);
         let mut growth = self.growth_at_most(command);
         if room < growth
             && let Some(patch) = command.patch()

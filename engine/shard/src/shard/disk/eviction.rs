@@ -331,7 +331,6 @@ fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
         after.iter().for_each(|place| place.push_to(extents));
         rest = &rest[replaced..];
     }
-    extents.shrink_to_fit();
 }
 
 impl Shard {
@@ -625,6 +624,7 @@ impl Shard {
             // the others.
             if let Some(session) = self.machine.sessions.get_mut_if(slot) {
                 replace(&mut session.extents, &moves);
+                self.machine.recount(slot);
             }
         }
     }

@@ -304,6 +304,7 @@ impl Shard {
             let known = &mut self.machine.sessions.get_mut(slot).extents;
             if let Some(place) = known.iter().position(|extent| *extent == before) {
                 known.splice(place..=place, extents);
+                self.machine.recount(slot);
                 used += 1;
             }
         }

@@ -10,6 +10,7 @@ use model::run::{
     RunReply, RunStatus, StartRun, StopRun,
 };
 
+use crate::base::allocation::allocated;
 use crate::state::machine::{Applied, Machine, later};
 use crate::state::session::{Attempt, AttemptDedupe, DedupeTable, ProducerScope, Session};
 use crate::state::sessions::Slot;
@@ -19,9 +20,9 @@ const MICROS_PER_SECOND: u64 = 1_000_000;
 /// The runs that a session remembers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Runs {
-    pub(crate) active: Option<Run>,
+    pub(crate) active: Option<Box<Run>>,
     /// The last one that ended.
-    pub(crate) ended: Option<Run>,
+    pub(crate) ended: Option<Box<Run>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +51,13 @@ pub(crate) struct Run {
 }
 
 impl Runs {
+    /// The active run, then the ended one.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Run> {
+        [&self.active, &self.ended].into_iter().filter_map(Option::as_deref)
+    }
+
     pub(crate) fn held_bytes(&self) -> usize {
-        [&self.active, &self.ended].into_iter().flatten().map(Run::held_bytes).sum()
+        allocated(size_of::<Runs>()) + self.iter().map(Run::held_bytes).sum::<usize>()
     }
 }
 
@@ -102,8 +108,9 @@ impl Run {
 
     fn held_bytes(&self) -> usize {
         let texts = [&self.worker, &self.key, &self.on_lost];
-        let texts: usize = texts.into_iter().flatten().map(|text| text.len()).sum();
-        size_of::<Run>() + texts + self.producers.held_bytes() + self.batches.held_bytes()
+        let texts: usize = texts.into_iter().flatten().map(|text| allocated(text.len())).sum();
+        let tables = self.producers.held_bytes() + self.batches.held_bytes();
+        allocated(size_of::<Run>()) + texts + tables
     }
 
     fn renew(&mut self, at: u64, clock: u64) {
@@ -115,21 +122,20 @@ impl Run {
 
 impl Session {
     pub(crate) fn active_run(&self) -> Option<&Run> {
-        self.extras.as_ref()?.runs.as_ref()?.active.as_ref()
+        self.extras.as_ref()?.runs.as_ref()?.active.as_deref()
     }
 
     /// A run that the session remembers.
     pub(crate) fn run(&self, id: RunId) -> Option<&Run> {
         let runs = self.extras.as_ref()?.runs.as_ref()?;
-        [&runs.active, &runs.ended].into_iter().flatten().find(|run| run.id == id)
+        runs.iter().find(|run| run.id == id)
     }
 
     /// The run that a request with this number or key has begun.
     fn begun(&self, start: &StartRun) -> Option<&Run> {
         let runs = self.extras.as_ref()?.runs.as_ref()?;
         let has_key = |run: &Run| start.key.is_some() && start.key == run.key;
-        let mut known = [&runs.active, &runs.ended].into_iter().flatten();
-        known.find(|run| run.id == start.run || has_key(run))
+        runs.iter().find(|run| run.id == start.run || has_key(run))
     }
 
     fn runs_mut(&mut self) -> &mut Runs {
@@ -138,7 +144,7 @@ impl Session {
 
     /// The active run, if it is this one, to change it.
     pub(crate) fn run_mut(&mut self, id: RunId) -> Option<&mut Run> {
-        let active = self.extras.as_mut()?.runs.as_mut()?.active.as_mut()?;
+        let active = self.extras.as_mut()?.runs.as_mut()?.active.as_deref_mut()?;
         (active.id == id).then_some(active)
     }
 }
@@ -215,7 +221,7 @@ impl Machine {
         let run = Run { seen_at: clock, ..Run::new(start, first, at) };
         self.times.set(slot, clock + run.ttl_micros());
         let record = run.record();
-        self.change(id.as_str(), slot).runs_mut().active = Some(run);
+        self.change(id.as_str(), slot).runs_mut().active = Some(Box::new(run));
         Ok(RunReply::Started(record))
     }
 
@@ -275,8 +281,9 @@ impl Machine {
         }
         self.append_event((id, slot), run, "run.ended", &payload, end.by, at);
         let runs = self.change(id.as_str(), slot).runs_mut();
-        let ended = runs.active.take().expect("it is active");
-        runs.ended = Some(Run { status: Some(end.status), on_lost: None, ..ended });
+        let mut ended = runs.active.take().expect("it is active");
+        (ended.status, ended.on_lost) = (Some(end.status), None);
+        runs.ended = Some(ended);
         RunReply::Ended(run, end.status)
     }
 

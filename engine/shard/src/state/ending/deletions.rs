@@ -14,6 +14,9 @@ use model::ids::{ArchiveId, GroupId, Micros, SessionId};
 use model::limits::DELETIONS_KEPT_DAYS;
 use raft::Index;
 
+use crate::base::allocation::allocated;
+use crate::state::session_budget::creator_bytes;
+
 /// What is remembered of a deleted session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -59,6 +62,15 @@ pub(crate) struct Deletions {
     pending: BTreeMap<(GroupId, Index), Key>,
     /// The keepers among those.
     pending_keepers: BTreeSet<(GroupId, Index)>,
+    /// The sum of [`held_bytes`] over the records.
+    bytes: u64,
+}
+
+/// Bytes of a record in a tree whose nodes are half full. Its list of archives may change, and is
+/// left out.
+fn held_bytes((_, session, _): &Key, record: &Record) -> u64 {
+    let texts = allocated(session.as_str().len()) + creator_bytes(record.creator.as_deref());
+    (2 * size_of::<(Key, Record)>() + texts) as u64
 }
 
 const MICROS_PER_DAY: u64 = 24 * 60 * 60 * 1_000_000;
@@ -78,7 +90,19 @@ impl Deletions {
                 self.pending_keepers.insert((key.0, record.index));
             }
         }
+        self.bytes += held_bytes(&key, &record);
         self.records.insert(key, record);
+    }
+
+    fn remove(&mut self, key: &Key) -> Record {
+        let record = self.records.remove(key).expect("it was just found");
+        self.bytes -= held_bytes(key, &record);
+        record
+    }
+
+    /// Bytes of memory that the records take.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<&Record> {
@@ -181,7 +205,7 @@ impl Deletions {
     pub(crate) fn move_some(&mut self, from: GroupId, to: GroupId, moves: impl Fn(&str) -> bool) {
         let keys = self.of_group(from, None).map(|(key, _)| key);
         for key in keys.filter(|key| moves(key.1.as_str())).cloned().collect::<Vec<Key>>() {
-            let record = self.records.remove(&key).expect("it was just found");
+            let record = self.remove(&key);
             self.end_pending(from, record.index);
             self.add((to, key.1, key.2), record);
         }
@@ -191,7 +215,7 @@ impl Deletions {
     pub(crate) fn forget_group(&mut self, group: GroupId) {
         let keys: Vec<Key> = self.of_group(group, None).map(|(key, _)| key.clone()).collect();
         for key in keys {
-            let record = self.records.remove(&key).expect("it was just found");
+            let record = self.remove(&key);
             self.end_pending(group, record.index);
         }
     }
@@ -216,7 +240,7 @@ impl Deletions {
             }
         }
         for key in old {
-            self.records.remove(&key);
+            self.remove(&key);
         }
         last.filter(|_| looked == most)
     }

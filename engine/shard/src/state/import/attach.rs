@@ -130,5 +130,5 @@ fn take_record(session: &mut Session, mut record: Session) -> Option<Run> {
         return None;
     }
     extras.runs = given.runs;
-    extras.runs.as_mut()?.active.take().filter(|_| !is_closed)
+    extras.runs.as_mut()?.active.take().filter(|_| !is_closed).map(|run| *run)
 }

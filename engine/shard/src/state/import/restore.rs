@@ -164,7 +164,7 @@ impl Machine {
             renewals: 0,
             ..run
         };
-        session.extras_mut().runs.get_or_insert_default().active = Some(restored);
+        session.extras_mut().runs.get_or_insert_default().active = Some(Box::new(restored));
         if wait_seconds == 0 {
             self.change_run(&ChangeRun { session: id, change: lose, by: None, at: 0 });
         } else {

@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Deletes a session, and waits until its receipt says that it is erased.
-    fn erase(&mut self, name: &str) {
+    pub(super) fn erase(&mut self, name: &str) {
         self.answer(delete(name));
         for _ in 0..20 {
             self.pass(self.options.erase_pause_micros);
@@ -117,7 +117,7 @@ fn what_no_fork_shows_is_erased() {
     world.erase("short");
     assert!(!world.has_on_disk("<chat "));
     let gauges = world.shard.gauges();
-    assert_eq!((gauges.sessions, gauges.session_bytes), (0, 0));
+    assert_eq!((gauges.sessions, world.shard.machine.session_bytes), (0, 0));
 }
 
 #[test]

@@ -3,9 +3,12 @@
 use model::api::Reply;
 use model::command::{Command, Create, Patch, TitleChange};
 use model::error::Code;
+use model::limits::RUN_LOST_BYTES_SMALL;
+use model::run::{RunChange, RunReply, StartRun};
 use raft::NodeId;
 
 use crate::tests::cluster::Net;
+use crate::tests::state::runs::{begin, change};
 use crate::tests::world::{World, append, create, id};
 
 /// A patch that sets one member of a session's metadata.
@@ -59,6 +62,34 @@ fn only_what_grows_is_refused() {
     }
     assert!(world.shard.sessions_exceed_budget(), "producers count");
     assert_eq!(refusal(&world.answer(note("s", "x"))), None, "what shrinks is taken");
+}
+
+#[test]
+fn a_full_store_starts_runs_in_its_sessions() {
+    let mut world = World::new(4, 1 << 30);
+    assert_eq!(refusal(&world.create("s")), None);
+    leave(&mut world, 0);
+    let mut start = |start| world.answer(change(RunChange::Start(start)));
+    for run in 1..=3 {
+        let reply = start(StartRun { takes_over: true, ..begin(run, Some(&format!("key {run}"))) });
+        assert!(
+            matches!(&reply, Reply::Run(it) if matches!(**it, RunReply::Started(_))),
+            "{reply:?}"
+        );
+    }
+    let on_lost = Some("x".repeat(RUN_LOST_BYTES_SMALL + 1).into());
+    assert_eq!(refusal(&start(StartRun { takes_over: true, on_lost, ..begin(4, None) })), FULL);
+}
+
+#[test]
+fn a_receipt_counts_less_than_its_session() {
+    let mut world = World::new(4, 1 << 30);
+    assert_eq!(refusal(&world.create("s")), None);
+    let session = world.shard.gauges().session_bytes;
+    world.erase("s");
+    let receipt = world.shard.gauges().session_bytes;
+    assert!((1..session).contains(&receipt), "{receipt} bytes after {session}");
+    assert_eq!(world.restart().shard.gauges().session_bytes, receipt);
 }
 
 #[test]
