@@ -138,13 +138,11 @@ impl FeedSettings {
     fn read(body: &Map<String, Value>) -> Result<Option<FeedSettings>, Refusal> {
         const OWN: [&str; 3] = ["start", "types", "inherited"];
         const COMMON: [&str; 5] = ["type", "pattern", "webhook", "lease_ttl_ms", "description"];
-        let mut names = body.keys().map(String::as_str).filter(|name| given(body, name).is_some());
+        // The other types have always ignored fields that they do not know.
         if body.get("type").and_then(Value::as_str) != Some("feed") {
-            return match names.find(|name| OWN.contains(name)) {
-                Some(name) => Err(invalid(format!("`{name}` needs the `type` `feed`"))),
-                None => Ok(None),
-            };
+            return Ok(None);
         }
+        let mut names = body.keys().map(String::as_str).filter(|name| given(body, name).is_some());
         // A misspelled filter would deliver everything.
         if let Some(name) = names.find(|name| !OWN.contains(name) && !COMMON.contains(name)) {
             return Err(invalid(format!("`{name:.100}` is no setting of a feed")));

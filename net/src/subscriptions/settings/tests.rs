@@ -48,7 +48,6 @@ fn a_refusal_names_the_member() {
             json!({"type": "pull-wake", "pattern": "a", "wake_stream": "w", "lease_ttl_ms": 600001}),
             "`lease_ttl_ms`",
         ),
-        (json!({"type": "webhook", "pattern": "a", "webhook": webhook, "types": ["a"]}), "`types`"),
         (json!({"type": "feed", "typez": ["a"]}), "`typez`"),
         (json!({"type": "feed", "streams": ["a"]}), "`streams`"),
         (json!({"type": "feed", "wake_stream": "w"}), "`wake_stream`"),
