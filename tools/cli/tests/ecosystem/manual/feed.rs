@@ -124,4 +124,19 @@ fn users_search_their_own_chats() {
     finds("ada", "moon", "ses_sea 2 The [moon].\n");
     finds("bob", "dusk", "");
     finds("ada", "dusk", "ses_sky 6 And at [dusk]?\n");
+
+    let api = server.api();
+    create(&api, "ses_ui", "ada");
+    let put = |position: u64, text: &str| {
+        let message = json!({"parts": [{"type": "step-start"}, {"type": "text", "text": text}]});
+        let payload = json!({"position": position, "message": message});
+        api.append("ses_ui", &json!({"type": "ai.message", "payload": payload})).expect(201);
+    };
+    put(0, "Rye?");
+    put(1, "Dense.");
+    finds("ada", "dense", "ses_ui 2 [Dense].\n");
+    put(u64::MAX, "Invalid.");
+    put(0, "Spelt?");
+    finds("ada", "spelt", "ses_ui 4 [Spelt]?\n");
+    finds("ada", "dense", "");
 }
