@@ -159,7 +159,7 @@ fn a_store_that_fills_with_sessions_fires_alerts() {
     let before = scrape_healthy(&server);
     // Some 85 % of the store.
     let count = std::cell::Cell::new(0);
-    fill(&server, || count.replace(count.get() + 1) == 29);
+    fill(&server, || count.replace(count.get() + 1) == 27);
     let filling = scrape_with(&server, Cause::SessionStoreFilling);
     let text = run(&server, &["status"]).1;
     assert!(text.contains("warning on starcite: it uses 8"), "{text}");

@@ -128,21 +128,21 @@ fn compose_files_need_no_privileges_and_bound_memory() {
 }
 
 #[test]
-fn each_budget_is_a_quarter_of_the_memory_limit() {
+fn each_budget_is_a_share_of_the_memory_limit() {
     in_own_network(|| {
         let (image, volume) = (Image::build(), Directory::for_server());
         let options = options(&volume, &[("STARCITE_AUTH_MODE", "none")]);
         let options = Options { memory_bytes: Some(2 << 30), ..options };
         let _container = start_healthy(&image, &options, &image.command);
         let api = client("127.0.0.1:4000");
-        for store in ["event", "session"] {
+        for (store, share) in [("event", 4), ("session", 3)] {
             let series = format!("starcite_memory_layout_{store}_store_limit_bytes ");
             let bytes = || {
                 let metrics = api.get("/metrics").text();
                 metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse::<u64>().ok())
             };
             until("the budget is published", || bytes().is_some_and(|bytes| 0 < bytes));
-            assert_eq!(bytes(), Some(512 << 20), "{series}");
+            assert_eq!(bytes(), Some((2 << 30) / share), "{series}");
         }
     });
 }
