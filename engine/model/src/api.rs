@@ -4,6 +4,7 @@
 use std::cmp::{Ordering, Reverse};
 
 use bytes::Bytes;
+use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::archived::PackedProgress;
@@ -19,6 +20,7 @@ use crate::history::ContextState;
 use crate::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::packed::Block;
+use crate::redaction::{Ranges, Receipt};
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
 
@@ -190,6 +192,8 @@ pub struct UnarchivedRow {
     pub record: Option<Box<[u8]>>,
     /// `None` until the session has a mark of the layout `packed` in this archive.
     pub progress: Option<PackedProgress>,
+    /// The redacted events. Unlike `row.redacted`, it also travels between nodes.
+    pub redacted: Ranges,
 }
 
 impl UnarchivedRow {
@@ -322,6 +326,8 @@ pub enum Reply {
     Unarchived(Box<UnarchivedPage>),
     /// The session is deleted; its receipt.
     Deletion(Box<Deletion>),
+    /// The redactions of a session.
+    Redactions(Box<Receipt>),
     /// Events of a run are in the log, and its worker was asked to stop.
     AppendedButStop(Vec<Appended>),
     /// Lines of a stream are in the log.
@@ -361,6 +367,7 @@ impl Reply {
                 Reply::Context(answer) => answer.bytes(),
                 Reply::Unarchived(page) => page.rows.iter().map(UnarchivedRow::bytes).sum(),
                 Reply::Deletion(deletion) => deletion.session.as_str().len(),
+                Reply::Redactions(receipt) => receipt.bytes(),
                 Reply::Appended(_) | Reply::Lines(_) | Reply::Stream(_) => 0,
                 Reply::NotLeader { .. } => 0,
             }
@@ -430,6 +437,10 @@ pub struct SessionRow {
     pub forked_from: Option<Box<ForkOrigin>>,
     /// What it has as a stream, if it was made as one.
     pub stream: Option<Box<StreamSettings>>,
+    /// Its redacted events. The archive leaves them out, since protocol 4 has this layout. Replies
+    /// carry them beside the row, but a [`SessionChange`] from another node lacks them.
+    #[rkyv(with = Skip)]
+    pub redacted: Ranges,
 }
 
 impl SessionRow {
@@ -453,6 +464,7 @@ impl SessionRow {
             run: None,
             forked_from: None,
             stream: None,
+            redacted: Ranges::default(),
         }
     }
 
@@ -467,7 +479,8 @@ impl SessionRow {
         let title = self.title.as_ref().map_or(0, |title| title.len());
         let run = self.run.as_ref().map_or(0, |run| run.bytes());
         let stream = self.stream.as_ref().map_or(0, |stream| stream.bytes());
-        FIXED + self.id.as_str().len() + title + self.metadata.len() + run + stream
+        let texts = self.id.as_str().len() + title + self.metadata.len();
+        FIXED + texts + run + stream + self.redacted.bytes()
     }
 }
 

@@ -23,6 +23,7 @@ use crate::fork::Fork;
 use crate::history::{Import, ImportWith};
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
+use crate::redaction::Redact;
 use crate::run::{AppendWith, ChangeRun, RunId};
 
 /// Bytes of memory for a request, besides the parts whose length a client chooses.
@@ -96,6 +97,9 @@ pub enum Query {
     /// A session of any kind as an archiver sees it; answered by
     /// [`Reply::Unarchived`](crate::api::Reply::Unarchived) with that one row.
     Record(ArchiveId, SessionId),
+    /// The redactions of a session; answered by
+    /// [`Reply::Redactions`](crate::api::Reply::Redactions).
+    Redactions(SessionId),
 }
 
 /// A query about a context or a conversation.
@@ -210,7 +214,7 @@ impl Query {
             Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_5),
-            Query::Record(_, session) => (Some(session), PROTOCOL_5),
+            Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_5),
             Query::List(list) if list.visibility == Visibility::WithExpired => (None, PROTOCOL_5),
             Query::List(list) if list.is_later() => (None, PROTOCOL_4),
             Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
@@ -230,6 +234,7 @@ impl Query {
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
                 Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) | Query::Record(..) => 0,
                 Query::Groups(_) | Query::Unarchived(_) | Query::Deletion(..) => 0,
+                Query::Redactions(_) => 0,
             }
     }
 }
@@ -304,6 +309,7 @@ ask_from! {
     PatchExpiry => PatchExpiry
     ImportWith => CreateSession
     Delete => Delete
+    Redact => Redact
     MarkErased => MarkErased
     MarkLives => MarkLives
     MarkArchived => MarkArchived

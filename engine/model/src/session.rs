@@ -6,5 +6,6 @@ pub mod expiry;
 pub mod fork;
 pub mod history;
 pub mod life;
+pub mod redaction;
 pub mod run;
 pub mod stream;

@@ -7,3 +7,4 @@ mod history;
 mod intent;
 mod json;
 mod packed;
+mod redaction;

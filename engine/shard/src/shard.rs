@@ -44,6 +44,7 @@ use crate::shard::disk::eviction::Eviction;
 use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
+use crate::shard::disk::text_erasure::TextErasure;
 use crate::shard::groups::active_groups::ActiveGroups;
 use crate::shard::groups::cleanup::Cleanup;
 use crate::shard::groups::dividing::Dividing;
@@ -195,6 +196,7 @@ pub struct Shard {
     eviction: Eviction,
     erasure: Erasure,
     archive_erasure: ArchiveErasure,
+    text_erasure: TextErasure,
     keeper_copies: KeeperCopies,
     files: OldFiles,
 
@@ -258,6 +260,7 @@ impl Shard {
             eviction: Eviction::default(),
             erasure: Erasure::default(),
             archive_erasure: ArchiveErasure::default(),
+            text_erasure: TextErasure::default(),
             keeper_copies: KeeperCopies::default(),
             files,
             neighbours: Neighbours::new(options.placement),

@@ -15,6 +15,7 @@ mod import;
 pub(crate) mod index;
 pub(crate) mod machine;
 pub mod record;
+pub(crate) mod redaction;
 pub mod session;
 pub(crate) mod session_budget;
 pub(crate) mod sessions;

@@ -1,6 +1,7 @@
 mod cluster;
 mod disk;
 mod readers;
+mod redaction;
 mod state;
 mod wal;
 mod watches;

@@ -60,6 +60,8 @@ pub(crate) struct Options {
     pub(crate) imports: bool,
     /// Whether an id is reused while other clients pipe lines into it and copy it.
     pub(crate) reuse: bool,
+    /// Whether a client redacts events in a tree of forks.
+    pub(crate) redactions: bool,
     /// How often an operator doubles the groups, at most.
     pub(crate) doublings: u8,
     /// After how many thousandths of the safety phase the nodes learn that all of them speak
@@ -152,6 +154,7 @@ impl Options {
         options.contexts = dice.permille(300);
         options.imports = dice.permille(300);
         options.reuse = dice.permille(300);
+        options.redactions = dice.permille(300);
         let mut dice = Dice::new(seed, Concern::Upgrade);
         options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
         options.is_packed = dice.permille(600);
@@ -190,6 +193,7 @@ impl Options {
         self.doublings = self.doublings.max(1);
         self.upgrade.get_or_insert(dice.below(UPGRADE_LATEST));
         (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
+        self.redactions = true;
     }
 
     /// Microseconds from the start until the planned upgrade; 0 if there is none.
@@ -199,7 +203,8 @@ impl Options {
 
     /// Whether any client deletes sessions.
     pub(crate) fn deletes(&self) -> bool {
-        0 < self.erasers || self.forks || self.contexts || self.imports || self.reuse
+        let has_scripts = self.contexts || self.imports || self.reuse || self.redactions;
+        0 < self.erasers || self.forks || has_scripts
     }
 
     /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives
@@ -217,6 +222,7 @@ impl Options {
             ("reuse", |options| options.reuse = false),
             ("upgrade", |options| options.upgrade = None),
             ("packed", |options| options.is_packed = false),
+            ("redactions", |options| options.redactions = false),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -299,6 +305,7 @@ impl Options {
             contexts: false,
             imports: false,
             reuse: false,
+            redactions: false,
             workers: 0,
             zones: 0,
             doublings: 0,
@@ -358,7 +365,7 @@ impl Options {
             "archive" if value == "on" => self.archive(),
             "packed" if value == "on" => self.is_packed = true,
             "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse" | "upgrade" | "packed"
+            | "reuse" | "upgrade" | "packed" | "redactions"
                 if value == "none" =>
             {
                 self.leave_out(name)
@@ -367,6 +374,7 @@ impl Options {
             "contexts" if value == "on" => self.contexts = true,
             "imports" if value == "on" => self.imports = true,
             "reuse" if value == "on" => self.reuse = true,
+            "redactions" if value == "on" => self.redactions = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,

@@ -24,6 +24,7 @@ use crate::fork::{Fork, KeepShared};
 use crate::history::{Import, ImportWith, Restore};
 use crate::ids::SessionId;
 use crate::json::may_be_object;
+use crate::redaction::{MarkRedacted, Redact};
 use crate::run::{AppendWith, ChangeRun};
 
 /// The peer protocol that each format of commands needs, from format 1 on.
@@ -306,6 +307,18 @@ commands! { c, id;
         format: 4, session: c.patch.session, at: c.patch.at, bytes: c.chosen_bytes(),
         grows: c.patch.text_bytes(), watched: Some(Updated), sound: c.is_sound(),
         shown: ("patch {id} and remove {} keys", c.keys.len()),
+    }
+    /// Redacts events of a session.
+    Redact(Box<Redact>) {
+        format: 4, session: c.session, at: c.at, idempotent: true, bytes: c.chosen_bytes(),
+        sound: c.notice.as_ref().is_none_or(|by| may_be_object(&by.metadata)),
+        shown: ("redact events {} to {} of {id}", c.from, c.to),
+    }
+    /// Records that redacted text is erased.
+    MarkRedacted(Box<MarkRedacted>) {
+        format: 4, session: c.marks[0].session, at: c.at, needs_session: false,
+        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: false,
+        shown: ("mark redactions of {} sessions erased", c.marks.len()),
     }
 }
 

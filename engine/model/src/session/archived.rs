@@ -9,6 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::command::Command;
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::limits::ARCHIVE_OBJECT_EVENTS;
+use crate::redaction::{Redaction, TextStep};
 
 /// A history up to an event. The default is the empty history.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,8 +74,9 @@ pub struct Attach {
     pub run_wait_seconds: u32,
 }
 
-/// A step in forgetting a deleted session. Each step also stops the archiver's writes of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A step in forgetting a deleted session, or redacted text. Each step also stops the archiver's
+/// writes of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Forget {
     /// Leaves archives as they are.
     Writes,
@@ -91,13 +93,17 @@ pub enum Forget {
         /// For how long this node has known that all members have erased the session.
         waited_micros: u64,
     },
+    /// A step for redacted text. The session is not deleted. One step takes several ranges, since
+    /// each step may replace all later objects of the session.
+    Text { redactions: Vec<Redaction>, step: TextStep },
 }
 
 impl Forget {
     /// The archive that the step changes.
-    pub fn archive(self) -> Option<ArchiveId> {
-        match self {
+    pub fn archive(&self) -> Option<ArchiveId> {
+        match *self {
             Forget::Writes => None,
+            Forget::Text { step, .. } => step.archive(),
             Forget::Mark { archive, .. }
             | Forget::Objects { archive, .. }
             | Forget::All { archive, .. } => Some(archive),

@@ -13,9 +13,10 @@ use crate::command::{Command, Principal};
 use crate::context::{Compacted, Config, Kind, PartTypes, Replaced};
 use crate::expiry::Expiry;
 use crate::fork::{ForkOrigin, is_keeper};
-use crate::ids::{Micros, SessionId};
+use crate::ids::{Micros, Seq, SessionId};
 use crate::intent::is_reserved;
 use crate::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
+use crate::redaction::{is_redacted, redact};
 use crate::stream::StreamSettings;
 
 pub use restore::{ArchivedRestore, CutRun, Restore, RestoreStep, RestoredPart};
@@ -295,8 +296,18 @@ impl WindowEntry {
 }
 
 /// Whether two events differ only in ways that result from parsing and writing them again: in
-/// their JSON, or in the notation of their time.
+/// their JSON, or in the notation of their time. An event and its redacted form count as the same.
+/// The events must have one seq.
 pub fn is_same_event(one: &str, other: &str) -> bool {
+    if one == other || !(is_redacted(one.as_bytes()) || is_redacted(other.as_bytes())) {
+        return has_same_meaning(one, other);
+    }
+    let form =
+        |event: &str| String::from_utf8_lossy(&redact(Seq(0), event.as_bytes())).into_owned();
+    has_same_meaning(&form(one), &form(other))
+}
+
+fn has_same_meaning(one: &str, other: &str) -> bool {
     let meaning = |event: &str| {
         let timed = event.strip_suffix("\"}").and_then(|it| it.rsplit_once(",\"inserted_at\":\""));
         match timed.and_then(|(start, at)| Some((start, at.parse::<Micros>().ok()?))) {

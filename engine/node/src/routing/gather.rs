@@ -229,6 +229,7 @@ impl Gateway {
                 | Reply::Blocks { .. }
                 | Reply::Groups(_)
                 | Reply::Deletion(_)
+                | Reply::Redactions(_)
                 | Reply::AppendedButStop(_)
                 | Reply::Run(_)
                 | Reply::Lines(_)

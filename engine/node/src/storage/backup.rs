@@ -5,7 +5,8 @@
 //! Checkpoints, chunks and snapshots are linked, or copied to another file system. The server
 //! changes no file that has a second link. The log is copied up to the last batch of the chain. The
 //! server may remove files after its next checkpoint; if one is missing, the shard is copied anew
-//! from that checkpoint.
+//! from that checkpoint. The same happens if the server has moved and overwritten a block of a
+//! session with redactions before its chunk was copied.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -51,7 +52,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<BTreeSet<ArchiveId>, OpenError> {
         let mut tries = 1;
         loop {
             let done = copy_shard(&source, &target, manifest.identity(shard));
-            let checked = done.and_then(|()| copy.shard(shard).check());
+            let checked = done.and_then(|was_overtaken| copy.shard(shard).check(was_overtaken));
             let Err(error) = checked.map(|needed| archives.extend(needed)) else { break };
             if tries == TRIES {
                 return Err(error);
@@ -83,7 +84,8 @@ fn make_empty(to: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<(), OpenError> {
+/// Returns whether the server has published a later checkpoint meanwhile.
+fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<bool, OpenError> {
     to.create().map_err(|error| failed(to.path(), &error))?;
     log_end::copy(from, to).map_err(|error| failed(from.log_end(), &error))?;
     let link = |name: FileName| {
@@ -101,14 +103,16 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<(
     let (later, _) = list(from.path(), layout::parse_file)?;
     let is_new = |name: &FileName| is_kept(name) && !files.contains(name);
     later.iter().copied().filter(is_new).try_for_each(link)?;
-    if let Some(name) = newest_checkpoint(&later).filter(|name| Some(*name) != checkpoint)
+    let newer = newest_checkpoint(&later).filter(|name| Some(*name) != checkpoint);
+    if let Some(name) = newer
         && may_have_lost_sessions(head.as_ref(), &read_head(&from.file(name), identity)?)
     {
         let text = format!("groups keep leaving {}; try again later", from.path().display());
         return Err(OpenError { fatal: Fatal::Failed, text });
     }
     layout::sync_dir(to.log()).map_err(|error| failed(to.log(), &error))?;
-    layout::sync_dir(to.path()).map_err(|error| failed(to.path(), &error))
+    layout::sync_dir(to.path()).map_err(|error| failed(to.path(), &error))?;
+    Ok(newer.is_some())
 }
 
 fn read_head(path: &Path, identity: LogIdentity) -> Result<Head, OpenError> {

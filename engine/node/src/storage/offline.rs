@@ -100,14 +100,18 @@ impl OfflineShard {
     }
 
     /// Reads everything except the events in sealed chunks. Returns the archives that alone hold
-    /// events of the shard.
+    /// events of the shard. `reads_redacted` adds the blocks of sessions with redactions.
     ///
     /// # Errors
     /// Files that cannot be read or decoded.
-    pub fn check(&self) -> Result<BTreeSet<ArchiveId>, OpenError> {
+    pub fn check(&mut self, reads_redacted: bool) -> Result<BTreeSet<ArchiveId>, OpenError> {
         let mut archives = BTreeSet::new();
         for part in self.parts()? {
-            archives.extend(self.sessions(part)?.archives());
+            let sessions = self.sessions(part)?;
+            archives.extend(sessions.archives());
+            for (id, extent) in sessions.blocks_of_redacted().filter(|_| reads_redacted) {
+                self.block(id.as_str(), extent)?;
+            }
         }
         Ok(archives)
     }

@@ -12,8 +12,8 @@ use model::packed::Block;
 use crate::state::forks::Source;
 use crate::state::hot::at_once;
 
-/// Blocks with the `born` of their sessions, the least recently used first. Events never change, so
-/// a block stays right wherever its events are moved.
+/// Blocks with the `born` of their sessions, the least recently used first. A block stays right
+/// wherever its events are moved, since readers apply redactions themselves.
 #[derive(Debug, Default)]
 pub(crate) struct KeptBlocks(VecDeque<(u64, Block)>);
 
@@ -59,7 +59,7 @@ impl KeptBlocks {
         Some(self.0.remove(self.0.iter().rposition(has_it)?)?.1)
     }
 
-    /// Drops all blocks, since some may belong to a deleted session.
+    /// Drops all blocks, since some may belong to a deleted session or have redacted text.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

@@ -1,8 +1,8 @@
 //! Pages of blocks, for readers that filter or join. The shard reads the blocks at once and unpacks
 //! none of them: the core of the reader's connection does that, and skips the lanes of other types.
 //!
-//! A page ends before events that need more care, such as archived ones or a block that cannot be
-//! read. The reader then asks for a page of events.
+//! A page ends before events that need more care, such as archived ones, a block with redacted
+//! events, or a block that cannot be read. The reader then asks for a page of events.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -76,7 +76,8 @@ impl BlockPages {
                 (None, _) => break,
             };
             bytes += size;
-            if BLOCK_REPLY_BYTES < bytes && !page.parts.is_empty() {
+            let is_full = BLOCK_REPLY_BYTES < bytes && !page.parts.is_empty();
+            if is_full || machine.sessions.get(slot).redacted().overlaps(first, last) {
                 break;
             }
             let seqs = if is_forward { next..=last.min(source.last) } else { first..=next };

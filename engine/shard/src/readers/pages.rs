@@ -127,6 +127,7 @@ impl Pages {
             self.pages.insert(ticket, page);
             return None;
         }
+        session.redacted().mask(&mut page.events);
         Some(Reply::Events { events: page.events, last_seq: session.last_seq })
     }
 }

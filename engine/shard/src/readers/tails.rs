@@ -17,6 +17,7 @@ use crate::files::chunk::Damage;
 use crate::readers::activity::RecentReports;
 use crate::readers::watches::Watches;
 use crate::state::machine::Machine;
+use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
 /// A replay goes on while its connection owes at most this many bytes.
@@ -150,6 +151,14 @@ impl Tails {
         }
     }
 
+    /// Closes the tails of a fork that have not passed its shared events. Their clients resume.
+    pub(crate) fn close_in_shared(&mut self, slot: Slot, machine: &mut Machine) {
+        let session = machine.sessions.get(slot);
+        let is_before = |id: &&TailId| self.tails[*id].cursor < session.shared_seq();
+        let ids: Vec<TailId> = session.tails.iter().filter(is_before).copied().collect();
+        ids.into_iter().for_each(|id| self.end(id, TailEnd::Lost, machine));
+    }
+
     /// Forgets a session whose slot is freed. It may have had events in this very turn.
     pub(crate) fn forget(&mut self, slot: Slot) {
         self.changed.remove(&slot);
@@ -226,7 +235,7 @@ impl Tails {
                 Some(Some(events)) if tail.takes(&events[0]) => {
                     self.events_sent += events.len() as u64;
                     tail.caught_up &= source.session.hot_first() <= next;
-                    let message = tail.hand_out(events, session.last_seq);
+                    let message = tail.hand_out(events, session);
                     self.messages.push((id, message));
                 }
                 Some(Some(_)) | None => {
@@ -265,8 +274,7 @@ impl Tails {
                 let room = if matches!(block, Block::Plain(_)) { usize::MAX } else { tail.room() };
                 let events = reads.kept.take(born, block, tail.cursor.next()..=source.last, room);
                 self.events_sent += events.len() as u64;
-                let last_seq = machine.sessions.get(tail.slot).last_seq;
-                let message = tail.hand_out(events, last_seq);
+                let message = tail.hand_out(events, machine.sessions.get(tail.slot));
                 self.messages.push((id, message));
                 self.awake.insert(id);
             }
@@ -304,11 +312,12 @@ impl Tail {
         usize::try_from(TAIL_WINDOW_BYTES.saturating_sub(self.owed)).expect("the window is small")
     }
 
-    fn hand_out(&mut self, events: Vec<Event>, last_seq: Seq) -> TailMessage {
+    fn hand_out(&mut self, mut events: Vec<Event>, session: &Session) -> TailMessage {
+        session.redacted().mask(&mut events);
         let first = events.first().expect("something is handed out");
         assert_eq!(first.seq, self.cursor.next(), "a tail has no hole");
         self.cursor = events[events.len() - 1].seq;
-        assert!(self.cursor <= last_seq, "a tail is never ahead of what is committed");
+        assert!(self.cursor <= session.last_seq, "a tail is never ahead of what is committed");
         self.owed += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
         TailMessage::Events { events, replay: !self.caught_up }
     }

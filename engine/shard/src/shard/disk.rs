@@ -7,3 +7,4 @@ pub(crate) mod eviction;
 pub(crate) mod log_reads;
 pub(crate) mod log_writes;
 pub(crate) mod recycling;
+pub(crate) mod text_erasure;

@@ -11,6 +11,7 @@ use model::fork::is_keeper;
 use model::history::{Import, OptionalFields};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::life::Life;
+use model::redaction::Ranges;
 use model::run::RunId;
 use raft::Content;
 
@@ -97,6 +98,16 @@ impl StoredSessions {
         extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0).collect()
     }
 
+    /// The blocks of sessions and keepers with redactions. A server overwrites such a block once a
+    /// later checkpoint has its events elsewhere, and the log does not record that.
+    pub fn blocks_of_redacted(&self) -> impl Iterator<Item = (&SessionId, Extent)> {
+        let sessions = &self.machine.sessions;
+        let all = sessions.after(None).map(|(id, slot)| (id, sessions.get(slot)));
+        let all = all.filter(|(_, it)| self.is_wanted(it.group) && !it.redacted().is_empty());
+        let extents = all.flat_map(|(id, it)| it.extents.iter().map(move |extent| (id, *extent)));
+        extents.filter(|(_, extent)| extent.archive().is_none())
+    }
+
     pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
         let all = self.machine.deletions.after(None);
         let all =
@@ -127,6 +138,12 @@ impl<'a> StoredSession<'a> {
     /// The `seq` of the newest event.
     pub fn last_seq(&self) -> Seq {
         self.session.last_seq
+    }
+
+    /// The events that readers get in their redacted form. Blocks and [`StoredSession::recent`] may
+    /// still have the originals, also those of a fork's source.
+    pub fn redacted(&self) -> &'a Ranges {
+        self.session.redacted()
     }
 
     /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq

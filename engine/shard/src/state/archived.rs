@@ -183,7 +183,7 @@ impl Machine {
         Applied::Noted
     }
 
-    fn find_life(&self, group: GroupId, id: &str, life: u64) -> Option<Slot> {
+    pub(crate) fn find_life(&self, group: GroupId, id: &str, life: u64) -> Option<Slot> {
         self.sessions.find(id).filter(|slot| {
             let session = self.sessions.get(*slot);
             (session.group, session.life) == (group, life)

@@ -165,7 +165,11 @@ impl Machine {
         // A running flush need not capture them: a checkpoint's lineages say where its sessions
         // belong.
         for slot in &moved {
+            self.pending_texts.remove(*slot, self.sessions.get(*slot));
             self.sessions.get_mut(*slot).group = group;
+            if !self.sessions.is_gone(*slot) {
+                self.pending_texts.add(*slot, self.sessions.get(*slot));
+            }
             if let Some(archiving) = &mut self.archiving {
                 archiving.move_session(*slot, ancestor, group);
             }

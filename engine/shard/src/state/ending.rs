@@ -114,7 +114,9 @@ impl Machine {
             generation: session.generation(),
             in_archive: InArchive::default(),
         };
+        let keepers = self.keepers_before(slot);
         self.remove(key.1.as_str());
+        self.redact_unshown(keepers);
         let deletion = deletion(&key, &record);
         self.deletions.add(key, record);
         Applied::Deleted(Some(slot), Box::new(deletion))
@@ -130,6 +132,7 @@ impl Machine {
         }
         self.times.remove(slot);
         self.expiries.remove(slot);
+        self.pending_texts.remove(slot, self.sessions.get(slot));
         self.unindex_sharing(slot);
         self.sessions.unlink(id)
     }

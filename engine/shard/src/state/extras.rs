@@ -20,6 +20,7 @@ use crate::state::context::{Context, put_context, take_context};
 use crate::state::encoding::{put_dedupe_table, put_optional, take_dedupe_table, take_optional};
 use crate::state::ending::expiry::ExpiryState;
 use crate::state::forks::{Role, Sharing};
+use crate::state::redaction::{Redactions, put_redactions, take_redactions};
 use crate::state::session::{DedupeTable, Session};
 
 /// Fields that few sessions need.
@@ -53,6 +54,7 @@ pub struct Extras {
     pub(crate) epochs: DedupeTable,
     /// What it has for clients of streams.
     pub(crate) stream: Option<Box<StreamState>>,
+    pub(crate) redactions: Option<Box<Redactions>>,
 }
 
 /// The content of a section. A number is never reused for another content.
@@ -75,6 +77,7 @@ enum Tag {
     Progress = 15,
     RowArchived = 16,
     Archives = 17,
+    Redactions = 18,
 }
 
 impl Default for Extras {
@@ -96,6 +99,7 @@ impl Default for Extras {
             sharing: None,
             epochs,
             stream: None,
+            redactions: None,
         }
     }
 }
@@ -163,6 +167,9 @@ pub(crate) fn put_sections(out: &mut Vec<u8>, session: &Session) {
     }
     if !extras.archives.is_empty() {
         section(Tag::Archives, &|out| extras.archives.iter().for_each(|it| out.put_u64(it.0)));
+    }
+    if let Some(redactions) = &extras.redactions {
+        section(Tag::Redactions, &|out| put_redactions(out, redactions));
     }
 }
 
@@ -372,6 +379,9 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
             tag if tag == Tag::Archives as u16 => {
                 let archives = std::iter::from_fn(|| bytes.u64().map(ArchiveId));
                 session.extras_mut().archives = archives.collect();
+            }
+            tag if tag == Tag::Redactions as u16 => {
+                session.extras_mut().redactions = Some(Box::new(take_redactions(&mut bytes)?));
             }
             _ => return None,
         }

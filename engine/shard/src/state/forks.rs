@@ -58,7 +58,8 @@ pub(crate) enum Role {
 pub(crate) struct Forks {
     /// The sessions that have each base, by the last event that they share.
     by_base: BTreeMap<Life, BTreeSet<(Seq, Slot)>>,
-    /// Sessions that must go: deleted ones, and keepers with events that no fork shows.
+    /// Sessions that their forks must leave: deleted ones, keepers with events that no fork shows,
+    /// and sessions that hold [redacted](crate::state::redaction) text.
     pub(crate) leaving: BTreeSet<Slot>,
     /// The keepers among them, by their trees.
     pub(crate) leaving_keepers: BTreeMap<u64, BTreeSet<Slot>>,
@@ -128,7 +129,7 @@ impl Machine {
             FORK_DEPTH_MAX < self.sessions.chain(base).count()
                 || self.forks_of(base).is_some_and(|forks| FORKS_SHARING_MAX <= forks.len())
         };
-        let parent = self.sessions.get(parent);
+        let (source, parent) = (parent, self.sessions.get(parent));
         if parent.is_importing() || parent.last_seq < origin.seq || base.is_some_and(is_full) {
             return Code::InvalidParameter.into();
         }
@@ -145,6 +146,7 @@ impl Machine {
                 *it = Sharing { shared, base, tree, ..Sharing::default() }
             });
         }
+        self.inherit_redactions(slot, source);
         self.note_events(id.as_str(), slot);
         outcome
     }
@@ -217,7 +219,7 @@ impl Machine {
     fn must_leave(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         match session.role() {
-            Role::Shown => false,
+            Role::Shown => session.holds_text(),
             Role::Deleted(_) => true,
             Role::Keeper => {
                 !session.is_importing() && self.needed_seq(slot) < Some(session.last_seq)
@@ -239,7 +241,7 @@ impl Machine {
 }
 
 /// Removes a value from the set of a key, and the set if that is empty then.
-fn remove_from<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
+pub(crate) fn remove_from<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
     if sets.get_mut(key).is_some_and(|set| set.remove(value) && set.is_empty()) {
         sets.remove(key);
     }

@@ -32,6 +32,7 @@ use crate::state::ending::unerased::Unerased;
 use crate::state::forks::Forks;
 use crate::state::forks::keepers::id_is_not_free;
 use crate::state::hot::HotBytes;
+use crate::state::redaction::pending::PendingTexts;
 use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
@@ -62,11 +63,14 @@ pub(crate) struct Machine {
     pub(crate) deletions: Deletions,
     pub(crate) leftovers: Leftovers,
     pub(crate) unerased: Unerased,
+    pub(crate) pending_texts: PendingTexts,
     pub(crate) forks: Forks,
     /// Appends and changes whose replies may have been lost.
     pub(crate) recent: RecentAppends,
     /// The life of an id that begins with the present command.
     life: u64,
+    /// The entry with the present command.
+    pub(crate) entry: Index,
     /// The present time in monotonic microseconds. No outcome of a command depends on it.
     pub(crate) clock: u64,
     /// When sessions must be looked at whose runs may be silent, or that have expired: in monotonic
@@ -117,6 +121,11 @@ pub(crate) enum Applied {
         is_new: bool,
         reply: StreamReply,
     },
+    /// The events are redacted. `is_new` is set if any of them was not.
+    Redacted {
+        slot: Slot,
+        is_new: bool,
+    },
     /// The session has expired.
     Expired(Slot),
     /// Something was recorded that no client waits for.
@@ -143,6 +152,7 @@ impl Machine {
     /// Applies the command of an entry.
     pub(crate) fn apply(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
         self.life = if at.numbers_lives { at.index.0 } else { 0 };
+        self.entry = at.index;
         if let Some(outcome) = self.skip_foreign(at.group, command) {
             return outcome;
         }
@@ -154,6 +164,7 @@ impl Machine {
             | Applied::Run { slot, .. }
             | Applied::Lines { slot, .. }
             | Applied::Stream { slot, .. }
+            | Applied::Redacted { slot, .. }
             | Applied::Expired(slot)
             | Applied::Context(slot, _) => self.recount(*slot),
             Applied::Deleted(..) | Applied::Noted | Applied::Refused(_) => {}
@@ -176,6 +187,7 @@ impl Machine {
                     | C::AddArchive(_)
                     | C::MarkEmptied(_)
                     | C::MarkErased(_)
+                    | C::MarkRedacted(_)
                     | C::Divide(_)
             )
         {
@@ -243,6 +255,8 @@ impl Machine {
             C::PatchRemoving(change) => self.patch_removing(change),
             C::Restore(restore) => self.restore(group, owned(&**restore)),
             C::KeepShared(step) => self.keep_shared((group, at.index), step),
+            C::Redact(redact) => self.redact(&owned(&**redact)),
+            C::MarkRedacted(marks) => self.mark_redacted(group, &owned(&**marks)),
             C::Divide(divide) => {
                 Applied::Divided(self.divide(group, divide.doubling, (at.term, at.index)))
             }
@@ -305,6 +319,7 @@ impl Machine {
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());
         let slot = self.sessions.insert(id, session);
+        self.pending_texts.add(slot, self.sessions.get(slot));
         self.index_sharing(slot);
         self.recount(slot);
         self.note_times(slot);
@@ -324,6 +339,11 @@ impl Machine {
         assert!(!sent, "no snapshot is made of sessions that are replaced");
         assert!(session.hot.is_none(), "what is taken over is on disk");
         let found = self.sessions.find(id.as_str());
+        // The group may have completed redactions without this node, whose files have the text.
+        let known = found.and_then(|slot| self.sessions.get(slot).redactions());
+        if session.redactions().is_some_and(|redactions| Some(redactions) != known) {
+            self.unerased.add(id.clone());
+        }
         let Some(slot) = found.filter(|slot| self.sessions.get(*slot).life == session.life) else {
             assert!(found.is_none(), "another life of the id was removed");
             let slot = self.insert(id.clone(), session);
@@ -339,6 +359,8 @@ impl Machine {
         self.hot_bytes.release(known);
         self.context_bytes -= known.context().map_or(0, Context::bytes);
         self.context_bytes += session.context().map_or(0, Context::bytes);
+        self.pending_texts.remove(slot, known);
+        self.pending_texts.add(slot, &session);
         *known = session;
         self.index_sharing(slot);
         self.sessions.mark(id.as_str());
@@ -361,7 +383,11 @@ impl Machine {
         }
         match session.decide(&attempt) {
             Err(refusal) => Applied::Refused(Box::new(refusal)),
-            Ok(Decision::Deduped(seq)) => Applied::Appended(slot, session.appended(seq, true)),
+            Ok(Decision::Deduped(seq)) => {
+                let appended = session.appended(seq, true);
+                self.note_retry(slot, seq, seq);
+                Applied::Appended(slot, appended)
+            }
             Ok(Decision::Append(seq)) => {
                 let at = later(session.last_at, append.at.to_native());
                 let session = self.change(id, slot);

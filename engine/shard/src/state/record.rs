@@ -118,12 +118,13 @@ impl SessionRecord {
         Some((run.id, run.on_lost.clone()?))
     }
 
-    /// Whether it has runs, a `Stream-Seq` or a producer that closed the stream. Only an
-    /// [`Attach`] restores those.
+    /// Whether it has runs, redactions, a `Stream-Seq` or a producer that closed the stream. Only
+    /// an [`Attach`] restores those.
     pub fn has_more_than_state(&self) -> bool {
         let Some(extras) = &self.session.extras else { return false };
         let stream = extras.stream.as_ref();
         extras.runs.is_some()
+            || extras.redactions.is_some()
             || stream.is_some_and(|it| it.stream_seq.is_some() || it.closed_by.is_some())
     }
 
@@ -139,6 +140,7 @@ impl SessionRecord {
         let mut numbers = vec![session.last_seq.0, session.created_at.0, session.updated_at.0];
         numbers.extend([session.last_at.0, session.expiry().map_or(0, |it| it.set_at.0)]);
         numbers.extend(runs.iter().map(|run| run.renewed_at.0));
+        numbers.extend(session.redactions().map(|it| it.redacted_at.0));
         if numbers.iter().any(|number| NUMBER_MAX - 1 <= *number) {
             return Err("a seq or a time is too high".to_owned());
         }
@@ -197,19 +199,21 @@ impl Session {
             forked_from: own.forked_from.clone(),
             epochs: own.epochs.clone(),
             stream: own.stream.clone(),
+            redactions: self.redactions().and_then(|it| it.up_to(self.last_seq)).map(Box::new),
             ..Extras::default()
         }));
         copy
     }
 
     /// An expired session for an archive that has its events up to `last_seq`. The copy has the
-    /// time of the expiry, and nothing that refers to events.
+    /// time of the expiry and the redacted ranges, and nothing else that refers to events.
     pub(crate) fn expired_at(&self, last_seq: Seq) -> Session {
         let mut copy = Session::new(self.group, self.created_at);
         copy.copy_row(self);
         (copy.last_at, copy.last_seq, copy.closed) = (self.last_at, last_seq, self.closed);
         let extras = copy.extras_mut();
         extras.generation = self.generation();
+        extras.redactions = self.redactions().and_then(|it| it.up_to(last_seq)).map(Box::new);
         let context = self.context().map(|it| Context { window: Window::default(), ..it.clone() });
         extras.context = context.map(Box::new);
         let rule = self.expires_at().map(Expiry::At);

@@ -16,6 +16,7 @@ use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{
     IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
 };
+use model::redaction::ANY_CONTENT;
 use model::run::RunId;
 
 use crate::base::allocation::{allocated_for, reserve_one};
@@ -299,6 +300,7 @@ impl Session {
             run: self.active_run().map(|run| Box::new(run.record())),
             forked_from: self.forked_from().cloned().map(Box::new),
             stream: self.stream_settings().cloned().map(Box::new),
+            redacted: self.redacted().clone(),
         }
     }
 
@@ -354,7 +356,7 @@ impl Session {
                 self.decide_producer((id, known), seq, attempt.fingerprint)
             }
             AttemptDedupe::Key(key) => match self.keys.get(key) {
-                Some(known) if known.fingerprint == attempt.fingerprint => {
+                Some(known) if known.admits(attempt.fingerprint) => {
                     Ok(Decision::Deduped(known.seq))
                 }
                 Some(_) => Err(Code::IdempotencyConflict.into()),
@@ -401,7 +403,7 @@ impl Session {
             return Ok(Decision::Append(self.last_seq.next()));
         };
         if seq == known.counter {
-            return if known.fingerprint == fingerprint {
+            return if known.admits(fingerprint) {
                 Ok(Decision::Deduped(known.seq))
             } else {
                 Err(Code::ProducerReplayConflict.into())
@@ -530,6 +532,13 @@ pub struct DedupeEntry {
     pub fingerprint: [u8; 16],
 }
 
+impl DedupeEntry {
+    /// Whether content with this digest counts as the same.
+    pub(crate) fn admits(&self, fingerprint: [u8; 16]) -> bool {
+        self.fingerprint == fingerprint || self.fingerprint == ANY_CONTENT
+    }
+}
+
 /// A bounded table from name to [`DedupeEntry`]. When it is full, a new name replaces the one with
 /// the oldest event.
 ///
@@ -575,6 +584,13 @@ impl DedupeTable {
         reserve_one(&mut self.entries);
         self.entries.insert(place, (name.into(), memory));
         assert!(self.entries.len() <= self.limit);
+    }
+
+    /// Has some entries admit any content.
+    pub(crate) fn admit_any(&mut self, is_redacted: impl Fn(&str, &DedupeEntry) -> bool) {
+        for (_, entry) in self.entries.iter_mut().filter(|(name, entry)| is_redacted(name, entry)) {
+            entry.fingerprint = ANY_CONTENT;
+        }
     }
 
     /// All names in byte order.

@@ -50,7 +50,8 @@ impl Session {
         let sharing = self.sharing().map_or(0, size_of_val);
         let boxes = [size_of::<Extras>(), sharing, size_of_val(&*extras.archives)].map(allocated);
         let tables = extras.batches.held_bytes() + extras.epochs.held_bytes();
-        boxes.iter().sum::<usize>() + tables + runs + stream + ids
+        let redactions = extras.redactions.as_ref().map_or(0, |it| it.held_bytes());
+        boxes.iter().sum::<usize>() + tables + runs + stream + ids + redactions
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::{Bound, ControlFlow};
 
 use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::whole_objects;
+use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
@@ -207,7 +208,9 @@ impl Machine {
         let (limit, mut bytes) = (ask.limit as usize, 0);
         let mut is_next = |group: GroupId, slot: Slot| {
             // The archive must be empty of an earlier session before it gets one of the same id.
-            let is_free = !deletions.occupies(group, sessions.id(slot), ask.archive);
+            // A new object with redacted events would hide the text that a keeper has yet to copy.
+            let is_free = !deletions.occupies(group, sessions.id(slot), ask.archive)
+                && !sessions.get(slot).holds_text();
             if is_free {
                 let session = sessions.get(slot);
                 let has_context = has_records || backlogs[&group].rows.contains_key(&slot);
@@ -251,10 +254,15 @@ impl Machine {
         id: &SessionId,
         archive: ArchiveId,
         has_records: bool,
-    ) -> Option<UnarchivedPage> {
-        let slot =
-            self.sessions.find(id.as_str()).filter(|it| !self.sessions.get(*it).has_ended())?;
+    ) -> Result<UnarchivedPage, Refusal> {
+        let found = self.sessions.find(id.as_str());
+        let slot = found.filter(|it| !self.sessions.get(*it).has_ended());
+        let slot = slot.ok_or(Code::SessionNotFound)?;
         let session = self.sessions.get(slot);
+        if session.holds_text() {
+            let cause = "the session's redacted events are still being copied for its forks";
+            return Err(Refusal::because(Code::EventStoreBackpressure, cause));
+        }
         let archiving = self.archiving.as_ref().filter(|known| known.archive == archive);
         let backlog = archiving.and_then(|known| known.backlogs.get(&session.group));
         let row_changed = backlog.is_some_and(|backlog| backlog.rows.contains_key(&slot));
@@ -264,7 +272,7 @@ impl Machine {
             row.context = None;
         }
         let events = session.last_seq.0 - session.copied_to(archive).0;
-        Some(UnarchivedPage { rows: vec![row], sessions: 1, events })
+        Ok(UnarchivedPage { rows: vec![row], sessions: 1, events })
     }
 }
 
@@ -293,6 +301,7 @@ fn unarchived_row(
         generation: session.generation(),
         record,
         progress: session.progress_in(archive),
+        redacted: shown.redacted().clone(),
     }
 }
 

@@ -4,7 +4,7 @@
 mod cleanup;
 mod doubling;
 mod leadership;
-mod operators;
+pub(crate) mod operators;
 mod pulses;
 mod route;
 mod snapshots;

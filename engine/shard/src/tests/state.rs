@@ -2,7 +2,7 @@
 
 mod append_outcome;
 mod command_formats;
-mod contexts;
+pub(crate) mod contexts;
 mod creation;
 mod durable_streams;
 pub(crate) mod ending;
@@ -11,7 +11,7 @@ mod forks;
 mod packed_marks;
 pub(crate) mod records;
 pub(crate) mod restore;
-mod runs;
+pub(crate) mod runs;
 mod session_budget;
 mod sessions;
 mod snapshot_frames;

@@ -23,6 +23,7 @@ use model::limits::{
     BLOCKS_PER_REPLY, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX,
     PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
+use model::redaction::{Ranges, Receipt, Redact};
 use model::stream::{StreamOutcome, StreamReply};
 use node::ClientMessage;
 use proptest::collection::vec;
@@ -56,6 +57,7 @@ fn row(id: &str) -> SessionRow {
         forked_from: None,
         ttl_seconds: None,
         stream: None,
+        redacted: Ranges::default(),
     }
 }
 
@@ -195,6 +197,7 @@ pub(super) fn fuzz_samples() -> Vec<ClientMessage> {
         .chain([asked(1, fork("{}"))])
         .chain(block_samples())
         .chain(archive_samples())
+        .chain(redaction_samples())
         .collect()
 }
 
@@ -214,6 +217,31 @@ fn block_samples() -> Vec<ClientMessage> {
     ]
 }
 
+/// The requests for redactions, and the replies with ranges, which were added with protocol 5.
+fn redaction_samples() -> Vec<ClientMessage> {
+    let (id, ranges) = (session("ses_1"), Ranges::of(Seq(2), Seq(3)));
+    let redacted = SessionRow { redacted: ranges.clone(), ..row("ses_1") };
+    let receipt = Receipt {
+        session: id.clone(),
+        creator: Principal::service(),
+        created_at: Micros(1),
+        ranges: ranges.clone(),
+        pending: ranges,
+        redacted_at: Some(Micros(2)),
+        erased_at: None,
+        waiting_for: Vec::new(),
+    };
+    let redact = Redact { session: id.clone(), from: Seq(2), to: Seq(3), notice: None, at: 0 };
+    let rows = vec![row("ses_0"), redacted.clone()];
+    vec![
+        asked(1, redact.into()),
+        asked(2, Query::Redactions(id).into()),
+        replied(2, Reply::Redactions(Box::new(receipt))),
+        replied(3, Reply::Session(Box::new(redacted))),
+        replied(4, Reply::Sessions { rows, more: false, groups: Vec::new() }),
+    ]
+}
+
 /// The requests of an archiver and the reply with a record, which were added with protocol 5.
 fn archive_samples() -> Vec<ClientMessage> {
     let (archive, point) = (ArchiveId(7), Point { seq: Seq(2), digest: 9 });
@@ -229,6 +257,7 @@ fn archive_samples() -> Vec<ClientMessage> {
         generation: 4,
         record: Some([1, 2, 3].into()),
         progress: Some(PackedProgress { packed: point, stored: Point::default() }),
+        redacted: Ranges::default(),
     };
     let page = UnarchivedPage { rows: vec![row], sessions: 1, events: 0 };
     vec![
@@ -527,11 +556,21 @@ fn blocks_and_packed_appends_keep_their_layout() {
 fn marks_and_records_keep_their_layout() {
     let archive = encoded_as(PROTOCOL_5, &archive_samples());
     assert_eq!(decoded(&archive), Ok(archive_samples()));
-    expect!["eed8bec7c47f120d"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["e9df75d9c0ee5710"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let no_marks = asked(1, mark_packed(ArchiveId(7), Vec::new()).into());
     for empty in [no_marks, replied(2, Reply::Unarchived(Box::default()))] {
         assert!(decoded(&encoded_as(PROTOCOL_5, &[empty])).is_err());
     }
+}
+
+#[test]
+fn redactions_keep_their_layout() {
+    let archive = encoded_as(PROTOCOL_5, &redaction_samples());
+    assert_eq!(decoded(&archive), Ok(redaction_samples()));
+    expect!["791504363c3f9fc8"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    let unsound = SessionRow { redacted: Ranges::of(Seq(0), Seq(1)), ..row("ses_1") };
+    let reply = replied(1, Reply::Session(Box::new(unsound)));
+    assert!(decoded(&encoded_as(PROTOCOL_5, &[reply])).is_err());
 }
 
 #[test]
@@ -740,6 +779,7 @@ fn any_row() -> impl Strategy<Value = SessionRow> {
             forked_from: None,
             ttl_seconds: None,
             stream: None,
+            redacted: Ranges::default(),
         }
     })
 }

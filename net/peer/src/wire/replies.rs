@@ -22,10 +22,11 @@ use model::limits::{
     LIST_LIMIT_MAX, PAGE_LIMIT_MAX,
 };
 use model::packed::Block;
+use model::redaction::{Ranges, Receipt};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use rkyv::with::{InlineAsBox, Map};
-use rkyv::{Archive, Serialize};
+use rkyv::{Archive, Archived, Serialize};
 
 use super::blocks::{WireBlock, block};
 
@@ -73,6 +74,20 @@ pub(crate) enum WireReply<'a> {
     },
     /// Protocol 5: the reply to a query for a session's record.
     Record(#[rkyv(with = InlineAsBox)] &'a UnarchivedPage),
+    /// Protocol 5.
+    Redactions(#[rkyv(with = InlineAsBox)] &'a Receipt),
+    /// Protocol 5: a row with redacted events.
+    RedactedRow(#[rkyv(with = InlineAsBox)] &'a SessionRow, #[rkyv(with = InlineAsBox)] &'a Ranges),
+    /// Protocol 5: rows of which some have redacted events, with the ranges of each row.
+    RedactedRows {
+        #[rkyv(with = InlineAsBox)]
+        rows: &'a [SessionRow],
+        more: bool,
+        #[rkyv(with = InlineAsBox)]
+        groups: &'a [HashRange],
+        #[rkyv(with = Map<InlineAsBox>)]
+        redacted: Vec<&'a Ranges>,
+    },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -115,7 +130,14 @@ pub(crate) struct WireRefusal<'a> {
 impl<'a> WireReply<'a> {
     /// A reply for a node that speaks a peer protocol.
     pub(crate) fn new(protocol: u16, reply: &'a Reply) -> WireReply<'a> {
+        let has_ranges = |row: &SessionRow| PROTOCOL_5 <= protocol && !row.redacted.is_empty();
         match reply {
+            Reply::Session(row) if has_ranges(row) => WireReply::RedactedRow(row, &row.redacted),
+            Reply::Sessions { rows, more, groups } if rows.iter().any(has_ranges) => {
+                let redacted = rows.iter().map(|row| &row.redacted).collect();
+                WireReply::RedactedRows { rows, more: *more, groups, redacted }
+            }
+            Reply::Redactions(receipt) => WireReply::Redactions(receipt),
             Reply::Session(row) => WireReply::Row(row),
             Reply::Appended(appended) => WireReply::Appended(*appended),
             Reply::Sessions { rows, more, groups } => WireReply::Rows { rows, more: *more, groups },
@@ -225,7 +247,21 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
         W::Record(page) => {
             let [only] = page.rows.as_slice() else { return None };
             session_row(&only.row)?;
-            Reply::Unarchived(Box::new(owned(&**page)))
+            let mut page: UnarchivedPage = owned(&**page);
+            page.rows[0].row.redacted = ranges(&only.redacted)?;
+            Reply::Unarchived(Box::new(page))
+        }
+        W::Redactions(receipt) => {
+            let receipt: Receipt = owned(&**receipt);
+            let is_sound = receipt.ranges.is_sound() && receipt.pending.is_sound();
+            is_sound.then(|| Reply::Redactions(Box::new(receipt)))?
+        }
+        W::RedactedRow(row, redacted) => Reply::Session(Box::new(redacted_row(row, redacted)?)),
+        W::RedactedRows { rows, more, groups, redacted } => {
+            let both = (rows.len() == redacted.len()).then(|| rows.iter().zip(redacted.iter()))?;
+            let rows: Option<Vec<_>> =
+                both.map(|(row, ranges)| redacted_row(row, ranges)).collect();
+            sessions(rows?, *more, groups.iter().map(owned).collect())?
         }
         W::Context(answer) => Reply::Context(Box::new(owned(&**answer))),
         W::Deletion(deletion) => Reply::Deletion(Box::new(owned(&**deletion))),
@@ -261,6 +297,14 @@ fn sessions(rows: Vec<SessionRow>, more: bool, groups: Vec<HashRange>) -> Option
 fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {
     let sound = !wire.id.as_str().is_empty() && may_be_object(&wire.metadata);
     sound.then(|| owned(wire))
+}
+
+fn redacted_row(wire: &ArchivedSessionRow, redacted: &Archived<Ranges>) -> Option<SessionRow> {
+    Some(SessionRow { redacted: ranges(redacted)?, ..session_row(wire)? })
+}
+
+fn ranges(wire: &Archived<Ranges>) -> Option<Ranges> {
+    Some(owned(wire)).filter(Ranges::is_sound)
 }
 
 pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {

@@ -1,6 +1,6 @@
-//! How audits and archivers recognize the sessions that clients delete.
+//! How audits and archivers recognize the sessions that clients delete, and redacted text.
 
-/// What the texts of these sessions begin with.
+/// What the texts begin with that must be gone at the end.
 pub(crate) const MARK: &str = "soon-gone-";
-/// What their ids begin with.
+/// What the ids of the deleted sessions begin with.
 pub(crate) const NAME: &str = "short-lived-";

@@ -7,6 +7,7 @@ mod connection;
 mod contexts;
 mod imports;
 mod lives;
+mod redactions;
 
 use std::fmt;
 use std::pin::Pin;
@@ -60,6 +61,10 @@ impl Script {
             scripts.push(Script::new(kind, connection(2), |it| lives::own(it, Rc::clone(&lives))));
             scripts.push(Script::new(kind, connection(3), |it| lives::pipe(it, Rc::clone(&lives))));
             scripts.push(Script::new(kind, connection(4), |it| lives::copy(it, lives)));
+        }
+        if options.redactions {
+            let run = |it| redactions::run(it, options.seed, options.groups);
+            scripts.push(Script::new(Kind::RedactionDiffers, connection(5), run));
         }
         scripts
     }

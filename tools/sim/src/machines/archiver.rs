@@ -19,13 +19,15 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, GroupId, Placement, Seq, SessionId};
 use model::life::Life;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
+use model::redaction::TextStep;
 use objects::bucket::{Bucket, Listing, Object, Only, Put};
 use objects::event::Line;
 use objects::keys::object_start;
 use objects::packed::packs::PackWatch;
 use objects::record::RecordDocument;
+use objects::redaction::{RecentRedactions, Redactions};
 use objects::store::{Identity, Layout, Store, Trouble};
-use objects::{Objects, chunk, comparing, copying, forgetting};
+use objects::{Objects, chunk, comparing, copying, forgetting, redacting};
 use shard::effect::{
     ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, EvictionOrder,
 };
@@ -64,6 +66,7 @@ pub(crate) struct Archiver {
     forgetting: RefCell<BTreeMap<SessionId, u32>>,
     /// Deleted sessions, of which nothing is written.
     deleted: RefCell<BTreeSet<NumberedLife>>,
+    redacted: RefCell<RecentRedactions>,
     /// The last lives of reused ids that it wrote, each with its archive and its first event.
     written: RefCell<VecDeque<(ArchiveId, NumberedLife, Line)>>,
     /// Whether the node knows that all nodes speak protocol 5.
@@ -150,6 +153,7 @@ impl Archiver {
             busy,
             forgetting,
             deleted,
+            redacted: RefCell::default(),
             written,
             is_upgraded,
             packing,
@@ -171,7 +175,8 @@ impl Archiver {
                 self.desk.rest(SWEEP_INTERVAL).await;
             }
             if self.is_upgraded.get() {
-                let sweep = async |_| self.objects.sweep(self.desk.now().1, after.as_deref()).await;
+                let now = self.desk.now().1;
+                let sweep = async |_| redacting::sweep(&self.objects, now, after.as_deref()).await;
                 let next = self.attempts(sweep).await;
                 after = next.unwrap_or_default();
             }
@@ -226,7 +231,9 @@ impl Archiver {
             let Some((archive, life, line)) = next else { continue };
             if let Ok(events) = self.read_events(archive, (&life, None), (line.seq, line.seq)).await
             {
-                assert!(events[0].json == line.json, "{life:?} has the event of another life");
+                let found = Line::of_event(events[0].seq, events[0].json.clone());
+                let is_same = chunk::first_missing(&[found], &[line]).is_none();
+                assert!(is_same, "{life:?} has the event of another life");
             }
         }
     }
@@ -295,10 +302,25 @@ impl Archiver {
         Turn(self, session.clone())
     }
 
-    /// Writes nothing more of a deleted session, and takes a step of its deletion.
+    fn redactions(&self, life: &NumberedLife) -> Redactions {
+        self.redacted.borrow().of(life)
+    }
+
+    /// Writes nothing more of a deleted session or redacted text, and takes a step of its erasure.
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
         let ArchiveForget { number, life, what } = ask;
         let asked = self.desk.now().0;
+        if let Forget::Text { redactions, .. } = &what {
+            let _turn = self.turn(life.session()).await;
+            redactions.iter().for_each(|it| self.redacted.borrow_mut().add(&life, *it, asked));
+            while 0 < self.packing.get() {
+                self.desk.rest(MILLI).await;
+            }
+            let is_done = self.take_step(&life, what, asked).await == Ok(true);
+            return self
+                .desk
+                .tell(shard, Word::Done(Completion::ArchiveForgot { number, is_done }));
+        }
         while self.busy.borrow().contains(life.session()) {
             self.desk.rest(MILLI).await;
         }
@@ -320,14 +342,16 @@ impl Archiver {
     ) -> Result<bool, Trouble> {
         let Some(archive) = what.archive() else { return Ok(true) };
         self.must_be(archive).await?;
-        if let Forget::All { deleted_at: Some(_), waited_micros, .. } = what
+        if let Forget::All { deleted_at: Some(_), waited_micros, .. }
+        | Forget::Text { step: TextStep::All { waited_micros, .. }, .. } = what
             && !self
                 .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
                 .await?
         {
             return Ok(false);
         }
-        self.attempts(async |_| forgetting::forget(&self.objects, life, what).await).await?;
+        self.attempts(async |_| forgetting::forget(&self.objects, life, what.clone()).await)
+            .await?;
         Ok(true)
     }
 
@@ -437,8 +461,12 @@ impl copying::Ends for Ends<'_> {
         row: &SessionRow,
         context: Option<Box<ContextState>>,
     ) -> bool {
-        let write = async |_| match &context {
-            Some(state) => self.archiver.objects.write_context(life, row, state).await,
+        let write = async |_| match context.clone() {
+            Some(mut state) => {
+                let redactions = self.archiver.redactions(life);
+                redactions.after_state(row.last_seq, row.updated_at).mask_window(&mut state.window);
+                self.archiver.objects.write_context(life, row, &state).await
+            }
             None => self.archiver.objects.write_session(life, row).await,
         };
         self.archiver.in_turn(life, write).await.is_some()
@@ -451,7 +479,11 @@ impl copying::Ends for Ends<'_> {
         events: Vec<Event>,
     ) -> Option<(ArchiveId, Seq)> {
         let lines = lines(events);
-        let write = async |id| Ok((id, self.archiver.objects.write(life, row, &lines).await?.last));
+        let write = async |id| {
+            let mut lines = lines.clone();
+            self.archiver.redactions(life).mask(&mut lines);
+            Ok((id, self.archiver.objects.write(life, row, &lines).await?.last))
+        };
         let (archive, last) = self.archiver.in_turn(life, write).await?;
         if lines[0].seq <= last {
             self.archiver.note_written(archive, life.clone(), &lines[0]);
@@ -460,8 +492,11 @@ impl copying::Ends for Ends<'_> {
     }
 
     async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
-        let end =
-            async |_| forgetting::end_turn(&self.archiver.objects, life, record.as_ref()).await;
+        let end = async |_| {
+            let record =
+                record.as_ref().filter(|it| !it.is_before(&self.archiver.redactions(life)));
+            forgetting::end_turn(&self.archiver.objects, life, record).await
+        };
         !self.archiver.is_upgraded.get() || self.archiver.in_turn(life, end).await.is_some()
     }
 }

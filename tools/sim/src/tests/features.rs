@@ -64,3 +64,22 @@ fn sessions_are_created_before_and_after_an_upgrade() {
         assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
     }
 }
+
+#[test]
+fn events_are_redacted_under_faults() {
+    let counters = counts_of(
+        "--seeds 1..3 extras=none archive=on redactions=on upgrade=0 \
+         faults=kill,power-cut,partition calm=1500 seconds=10",
+    );
+    let places = [
+        Reached::EventsRedacted,
+        Reached::RedactionInherited,
+        Reached::RedactedAppendRetried,
+        Reached::RedactionErased,
+        Reached::ErasureAudited,
+        Reached::ArchiveErasureAudited,
+    ];
+    for place in places {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}

@@ -142,4 +142,7 @@ regressions! {
     a_learner_that_applied_nothing_learns_of_its_removal "4300112 features=all",
     /// A client retried after 1,113 other keys, which is more than a session promises to remember.
     writers_retry_within_the_keys_that_a_session_remembers "4310102 features=all",
+    /// Each batch of an eviction read all overlapping objects of its sessions. The eviction took
+    /// more than a minute, and the erasure pass waited for it.
+    an_eviction_holds_up_no_erasure "879414604",
 }

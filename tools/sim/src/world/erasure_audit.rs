@@ -1,4 +1,5 @@
-//! The final check that nothing is left of deleted sessions, on any disk or in the archive.
+//! The final check that nothing is left of deleted sessions and redacted events, on any disk or in
+//! the archive.
 //!
 //! Every node is searched, also after damage and restores. Two things are exempt:
 //!

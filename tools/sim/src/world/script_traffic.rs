@@ -21,8 +21,8 @@ const AUDIT: u64 = 20 * SECOND;
 
 impl World {
     pub(crate) fn start_scripts(&mut self) {
-        if self.options.imports {
-            // A restore needs the operators' targets, which record the cluster's protocol.
+        if self.options.imports || self.options.redactions {
+            // Both need the operators' targets, which record the cluster's protocol.
             self.spread_intent();
         }
         for place in 0..self.scripts.len() {

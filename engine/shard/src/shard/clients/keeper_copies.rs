@@ -1,6 +1,6 @@
-//! The leader's part in the deletion of sessions that share events: it reads their events and
-//! proposes them for [keepers](crate::state::forks::keepers). All progress is in the replicated
-//! state, so the next leader goes on where this one ends.
+//! The leader's part in the deletion and redaction of sessions that share events: it reads their
+//! events and proposes them for [keepers](crate::state::forks::keepers). All progress is in the
+//! replicated state, so the next leader goes on where this one ends.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -139,8 +139,10 @@ impl Shard {
             room = room.saturating_sub(event.json.len() as u64);
             Some(event.seq) <= needed && (0 < room || event.seq == first)
         };
-        let events: Vec<Box<[u8]>> =
-            events.iter().take_while(fits).map(|event| event.json[..].into()).collect();
+        let mut events: Vec<Event> = events.iter().take_while(fits).cloned().collect();
+        let last = events.last().map_or(first, |event| event.seq);
+        self.machine.sessions.get(slot).released(first, last).mask(&mut events);
+        let events: Vec<Box<[u8]>> = events.iter().map(|event| event.json[..].into()).collect();
         let copies = !events.is_empty();
         let keeper = (copies && self.machine.keeper_of(slot).is_none()).then(|| {
             let prefix = format!("{}{}-{}-", self.machine.keeper_mark(slot), now.wall.0, index.0);

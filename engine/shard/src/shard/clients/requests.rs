@@ -266,6 +266,11 @@ impl Shard {
         if let What::Do(Command::Delete(delete)) = &ask.what {
             return self.to_delete(delete, ask.fence.is_some()).is_some();
         }
+        if let What::Do(Command::Redact(redact)) = &ask.what
+            && self.to_redact(&redact.session, ask.fence.is_some()).is_none()
+        {
+            return false;
+        }
         if let What::Do(Command::Import(part)) = &ask.what
             && self.machine.is_complete(&part.session)
         {
@@ -307,6 +312,14 @@ impl Shard {
         let is_reached = !is_fenced || session.kind().is_none();
         let is_own = is_reserved(delete.session.as_str()) || session.role() == Role::Keeper;
         (is_it && is_reached && !is_own).then_some(slot)
+    }
+
+    /// The session whose events a client wants to redact. Tokens reach what they can delete.
+    fn to_redact(&self, id: &SessionId, is_fenced: bool) -> Option<Slot> {
+        let slot = self.machine.sessions.find(id.as_str())?;
+        let session = self.machine.sessions.get(slot);
+        let is_reached = !is_fenced || session.kind().is_none();
+        (is_reached && session.is_redactable() && !is_reserved(id.as_str())).then_some(slot)
     }
 
     /// The receipt of an earlier deletion, within the client's fence.
@@ -472,14 +485,18 @@ impl Shard {
             Query::Sharers(life) => Some(self.machine.sharers(&life)),
             Query::Record(archive, id) => {
                 Some(match self.machine.record_row(&id, archive, self.is_upgraded()) {
-                    Some(page) => Reply::Unarchived(Box::new(page)),
-                    None => Refusal::from(Code::SessionNotFound).into(),
+                    Ok(page) => Reply::Unarchived(Box::new(page)),
+                    Err(refusal) => refusal.into(),
                 })
             }
-            // The leader alone knows what a deletion waits for.
-            Query::Deletion(..) if !self.groups[slot].is_serving() => {
+            // The leader alone knows what a receipt waits for.
+            Query::Deletion(..) | Query::Redactions(_) if !self.groups[slot].is_serving() => {
                 Some(Reply::NotLeader { leader: self.groups[slot].leader() })
             }
+            Query::Redactions(id) => Some(match self.to_redact(&id, fence.is_some()) {
+                Some(place) => Reply::Redactions(Box::new(self.redaction_receipt(place))),
+                None => Refusal::from(Code::SessionNotFound).into(),
+            }),
             Query::Deletion(session, created_at) => {
                 let ended = self.machine.ended(&session, created_at);
                 let is_reached = |it: &Deletion| {

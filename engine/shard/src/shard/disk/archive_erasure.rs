@@ -26,11 +26,11 @@ use crate::state::forks::Role;
 use crate::state::sessions::Slot;
 
 /// Monotonic microseconds between two searches for new deletions.
-const LOOK_MICROS: u64 = 50_000;
+pub(super) const LOOK_MICROS: u64 = 50_000;
 /// The pause before removals that have failed are requested again.
 const RETRY_MICROS: u64 = 1_000_000;
 /// Deletions of one group that one search visits.
-const VISITED_PER_LOOK: usize = 1024;
+pub(super) const VISITED_PER_LOOK: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveErasure {
@@ -79,7 +79,7 @@ impl ArchiveErasure {
 }
 
 impl Shard {
-    fn present_archive(&self) -> Option<ArchiveId> {
+    pub(super) fn present_archive(&self) -> Option<ArchiveId> {
         self.machine.archiving.as_ref().map(|archiving| archiving.archive())
     }
 
@@ -214,6 +214,8 @@ impl Shard {
         keys.extend(self.next_erased_by_all(slot, &keys));
         // A keeper may have held events of the sessions that were deleted after it.
         let keeper = present.and_then(|it| self.machine.deletions.first_keeper_in(group, it));
+        // A keeper loses the text that only a deleted fork has shown.
+        let text = present.and_then(|it| self.machine.first_keeper_text_in(group, it));
         let (mut sessions, mut lives) = (Vec::new(), Vec::new());
         for key in keys {
             let record = self.machine.deletions.get(&key).filter(|it| it.erased_at.is_none());
@@ -224,7 +226,8 @@ impl Shard {
                 None => !self.options.has_archive,
             };
             let is_listed = present.is_some_and(|present| record.archives.contains(&present));
-            let waits_for_keeper = keeper.is_some_and(|keeper| keeper < record.index);
+            let waits_for_keeper = keeper.is_some_and(|keeper| keeper < record.index)
+                || text.is_some_and(|text| text <= record.index);
             if let Some(absent) = absent.filter(|_| present.is_some() || is_emptied) {
                 self.cursors(group).absent = Some((absent, key.clone()));
             }
@@ -290,7 +293,7 @@ impl Shard {
         record.archives.iter().copied().take(counted).filter(|it| self.is_absent(*it))
     }
 
-    fn is_absent(&self, archive: ArchiveId) -> bool {
+    pub(super) fn is_absent(&self, archive: ArchiveId) -> bool {
         Some(archive) != self.present_archive() && !self.options.lost_archives.contains(&archive)
     }
 

@@ -1,4 +1,4 @@
-//! Erases what is left of deleted sessions.
+//! Erases what is left of deleted sessions and of redacted events.
 //!
 //! Each node makes passes over its own files. A pass covers the deletions that it finds at its
 //! beginning, those that [others have completed](crate::state::ending::unerased), and the
@@ -14,21 +14,28 @@
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
 //!    sessions whose deletions wait for it.
 //!
+//! A pass also covers pending [redactions](crate::state::redaction). It first [rewrites](rewriting)
+//! the blocks with their text. The steps above then erase the old blocks, entries and checkpoints.
+//!
 //! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The
 //! next pass covers the same deletions again.
 //!
 //! Otherwise the node reports to the leader of each group, which
 //! [empties the archives](super::archive_erasure).
 
+mod rewriting;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::cluster::PROTOCOL_4;
 use model::ending::NumberedLife;
-use model::ids::{GroupId, Now, SessionId};
+use model::ids::{GroupId, Now, Seq, SessionId};
 use model::limits::ERASED_PER_PASS;
+use model::redaction::{Ranges, TextStep};
 use raft::{Index, NodeId, Role};
 
+use self::rewriting::Redacted;
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{
     ArchiveForget, BatchNumber, DiskOp, EraseBlocks, FileName, Forget, SegmentNumber,
@@ -36,11 +43,15 @@ use crate::effect::{
 use crate::shard::Shard;
 use crate::state::ending::deletions::Key;
 use crate::state::machine::Machine;
+use crate::state::session::Extent;
+use crate::state::sessions::Slot;
 
 /// Monotonic microseconds between checks of what deletions wait for.
 const LOOK_MICROS: u64 = 1_000_000;
 /// The pause between passes while the disk is full.
 const FULL_PAUSE_MICROS: u64 = 5_000_000;
+/// The least time for which a pass waits for an eviction, which may wait long for the archive.
+const EVICTION_WAIT_MICROS: u64 = 3_000_000;
 /// Deletions that are looked at in one turn, to forget the old ones.
 const LOOKED_AT_PER_TURN: usize = 1024;
 /// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and
@@ -69,27 +80,48 @@ pub(crate) struct Erasure {
 /// A pass over the files of this shard.
 #[derive(Debug)]
 struct Pass {
-    /// The last deletion of each group that it covers.
+    /// The last deletion or redaction of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
     /// The last entry of each group that was dropped, or had a session whose deletion others have
     /// completed.
     applied: BTreeMap<GroupId, Index>,
     sessions: Arc<BTreeSet<SessionId>>,
-    /// Sessions that the archiver has yet to forget.
-    to_forget: Vec<NumberedLife>,
+    /// The living sessions among them that have redacted text.
+    redacted: Vec<Redacted>,
+    /// Sessions and text that the archiver has yet to forget.
+    to_forget: Vec<(NumberedLife, Forget)>,
     /// The numbers of requests that it has not answered.
     asked: BTreeSet<u64>,
     /// The batch that makes the deletions durable.
     batch: BatchNumber,
     /// Files with a lower number were begun before the pass.
     files: u64,
+    /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
+    waits_until: u64,
     /// Whether a chunk may still hold events of the sessions.
     is_incomplete: bool,
     step: Step,
 }
 
+/// What a pass takes of the pending deletions and redactions.
+#[derive(Debug, Default)]
+struct Due {
+    up_to: BTreeMap<GroupId, Index>,
+    /// The deleted sessions.
+    sessions: BTreeSet<SessionId>,
+    texts: BTreeMap<Slot, Ranges>,
+    to_forget: Vec<(NumberedLife, Forget)>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
+    /// Redacted text leaves memory. The sessions before this one have none there.
+    Flush(usize),
+    /// Blocks with redacted text are replaced; see [`Shard::rewrite_text`].
+    Rewrite {
+        next: usize,
+        tried: Option<Extent>,
+    },
     /// Waits for the log and for earlier files. The chunks before this one are done.
     Chunks(u64),
     /// A chunk is being overwritten.
@@ -139,6 +171,8 @@ impl Shard {
         let Some(mut pass) = self.erasure.pass.take() else { return self.begin_pass(now) };
         let before = pass.step;
         match pass.step {
+            Step::Flush(next) => self.flush_text(&mut pass, next),
+            Step::Rewrite { next, tried } => self.rewrite_text(&mut pass, next, tried),
             Step::Chunks(next) => self.erase_next_chunk(&mut pass, next),
             Step::Chunk(_) => {}
             Step::Log(last) => {
@@ -151,6 +185,7 @@ impl Shard {
             Step::Memory => {
                 let mut groups = pass.up_to.iter().chain(&pass.applied);
                 if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
+                    self.reads.kept.clear();
                     pass.step = Step::Archiver;
                 }
             }
@@ -159,6 +194,14 @@ impl Shard {
                     return self.end_pass(pass, now);
                 }
             }
+        }
+        let waits = match pass.step {
+            Step::Rewrite { .. } => true,
+            Step::Chunks(_) => self.eviction.unplaced().is_some_and(|file| file < pass.files),
+            Step::Flush(_) | Step::Chunk(_) | Step::Log(_) | Step::Memory | Step::Archiver => false,
+        };
+        if waits && pass.waits_until <= now.monotonic {
+            self.eviction.cut_short();
         }
         self.turn.more_work |= pass.step != before;
         self.erasure.pass = Some(pass);
@@ -188,6 +231,7 @@ impl Shard {
         let shared = |id| format!("the events that forks share with {id:?} cannot be read");
         (self.erasure.chunk_error.clone())
             .or_else(|| self.absent_archive().map(archive))
+            .or_else(|| self.absent_archive_with_text().map(archive))
             .or_else(|| self.unreadable_for_keeper().map(SessionId::as_str).map(shared))
     }
 
@@ -215,28 +259,28 @@ impl Shard {
         let pause = self.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent =
             self.no_space() && self.erasure.rests_until < now.monotonic.saturating_add(pause);
-        let Machine { deletions, leftovers, unerased, .. } = &self.machine;
-        let has_work = deletions.has_pending() || leftovers.are_due() || !unerased.is_empty();
+        let Machine { deletions, pending_texts, leftovers, unerased, .. } = &self.machine;
+        let has_pending = deletions.has_pending() || !pending_texts.is_empty();
+        let has_work = has_pending || leftovers.are_due() || !unerased.is_empty();
         // A group that has just installed a snapshot has yet to give that to the log.
         let is_logged = self.wal.has_begun() && self.active_groups.awake.is_empty();
-        if !has_work || (rests && !is_urgent) || !is_logged {
+        // While a snapshot replaces sessions, earlier redactions may follow later ones.
+        if !has_work || (rests && !is_urgent) || !is_logged || self.replaces_sessions() {
             return;
         }
-        let (mut up_to, mut sessions) = (BTreeMap::new(), BTreeSet::new());
-        let mut to_forget = Vec::new();
-        for group in self.machine.deletions.pending_groups() {
-            let done = self.machine.unerased.erased_up_to(group).unwrap_or(Index(0));
-            for (index, key) in self.machine.deletions.pending_of(group, done.next()) {
-                if sessions.len() == ERASED_PER_PASS {
-                    break;
-                }
-                up_to.insert(group, index);
-                let record = self.machine.deletions.get(key).expect("what is pending is there");
-                to_forget.push(record.life(key));
-                sessions.insert(key.1.clone());
-            }
+        let Due { up_to, mut sessions, mut texts, to_forget } = self.due();
+        let room = ERASED_PER_PASS.saturating_sub(sessions.len() + texts.len());
+        let completed = self.machine.unerased.begin_pass(room);
+        for slot in completed.iter().filter_map(|id| self.machine.sessions.find(id.as_str())) {
+            let session = self.machine.sessions.get(slot);
+            let released = session.released(Seq(1), session.last_seq);
+            texts.extend((!released.is_empty()).then_some((slot, released)));
         }
-        let completed = self.machine.unerased.begin_pass(ERASED_PER_PASS - sessions.len());
+        let redacted = texts.into_iter().map(|(slot, ranges)| {
+            let (id, born) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot).born);
+            Redacted { id: id.clone(), slot, born, ranges, shares_id: !sessions.insert(id.clone()) }
+        });
+        let redacted: Vec<Redacted> = redacted.collect();
         // The group that a session would belong to now may not exist here.
         let hash_slots = completed.iter().map(|id| self.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| self.machine.divisions.nearest(it)).collect();
@@ -248,27 +292,65 @@ impl Shard {
         // The entries of a parent hold events of its children.
         let applied = self.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().1)).collect();
+        let wait = self.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.erasure.pass = Some(Pass {
             up_to,
             applied,
             sessions: Arc::new(sessions),
+            step: if redacted.is_empty() { Step::Chunks(0) } else { Step::Flush(0) },
+            redacted,
             to_forget,
             asked: BTreeSet::new(),
             batch: self.wal.newest_batch(),
             files: self.flush.next_number(),
+            waits_until: now.monotonic.saturating_add(wait),
             is_incomplete: false,
-            step: Step::Chunks(0),
         });
         self.turn.more_work = true;
+    }
+
+    /// The oldest deletions and redactions that no pass has covered, as many as one pass takes.
+    fn due(&self) -> Due {
+        let Machine { deletions, pending_texts, sessions, unerased, .. } = &self.machine;
+        let mut due = Due::default();
+        for group in self.machine.erasing_groups() {
+            let from = unerased.erased_up_to(group).unwrap_or(Index(0)).next();
+            let room = ERASED_PER_PASS.saturating_sub(due.sessions.len() + due.texts.len());
+            let deleted = deletions.pending_of(group, from).take(room).map(|it| it.0);
+            let redacted = pending_texts.of(group, from).take(room).map(|it| it.0);
+            let indexes: BTreeSet<Index> = deleted.chain(redacted).collect();
+            let Some(last) = indexes.into_iter().take(room).next_back() else { continue };
+            due.up_to.insert(group, last);
+            for (_, key) in deletions.pending_of(group, from).take_while(|it| it.0 <= last) {
+                let record = deletions.get(key).expect("what is pending is there");
+                due.to_forget.push((record.life(key), Forget::Writes));
+                due.sessions.insert(key.1.clone());
+            }
+            let entries = pending_texts.of(group, from).take_while(|it| it.0 <= last);
+            for slot in entries.flat_map(|it| it.1).collect::<BTreeSet<_>>() {
+                let session = sessions.get(*slot);
+                let life = session.numbered_life(sessions.id(*slot).clone());
+                let texts = session.pending_texts().iter();
+                let texts = texts.filter(|it| (from..=last).contains(&it.index));
+                let redactions: Vec<_> = texts.map(|it| it.redaction).collect();
+                due.texts.insert(*slot, redactions.iter().map(|it| (it.from, it.to)).collect());
+                due.to_forget.push((life, Forget::Text { redactions, step: TextStep::Writes }));
+            }
+        }
+        due
+    }
+
+    /// Whether a file with a lower number is being written, or its sessions lack their extents.
+    fn has_unplaced_before(&self, number: u64) -> bool {
+        let import = self.imports.unplaced();
+        let unplaced = [self.flush.unplaced(), self.eviction.unplaced(), self.repairs.unplaced()];
+        unplaced.into_iter().chain([import]).flatten().any(|file| file < number)
     }
 
     /// Overwrites blocks in the next chunk, if everything that was begun before the pass is
     /// complete.
     fn erase_next_chunk(&mut self, pass: &mut Pass, next: u64) {
-        let import = self.imports.unplaced();
-        let unplaced = [self.flush.unplaced(), self.eviction.unplaced(), self.repairs.unplaced()];
-        let oldest = unplaced.into_iter().chain([import]).flatten().min();
-        if self.wal.durable_batch() < pass.batch || oldest.is_some_and(|file| file < pass.files) {
+        if self.wal.durable_batch() < pass.batch || self.has_unplaced_before(pass.files) {
             return;
         }
         let earlier = |chunk: &u64| *chunk < pass.files;
@@ -282,6 +364,10 @@ impl Shard {
             pass.step = Step::Log(last);
             return;
         };
+        if self.no_space() && !self.eviction.is_saved(&self.flush) {
+            pass.postpone_redactions();
+        }
+        pass.leave_removed(&self.machine);
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
         // The durable checkpoint may still refer to blocks that an eviction has moved since.
         if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
@@ -362,9 +448,9 @@ impl Shard {
             return true;
         }
         while pass.asked.len() < ARCHIVER_REQUESTS
-            && let Some(life) = pass.to_forget.pop()
+            && let Some((life, what)) = pass.to_forget.pop()
         {
-            pass.asked.insert(self.ask_to_forget(life, Forget::Writes));
+            pass.asked.insert(self.ask_to_forget(life, what));
         }
         pass.asked.is_empty()
     }
@@ -381,6 +467,7 @@ impl Shard {
     pub(crate) fn archive_forgot(&mut self, number: u64, is_done: bool, now: Now) {
         self.turn.more_work = true;
         self.removal_answered(number, is_done, now);
+        self.text_step_answered(number, is_done, now);
         // An answer may also be for a pass that has ended since.
         let asked = self.erasure.pass.as_mut().is_some_and(|pass| pass.asked.remove(&number));
         if asked && !is_done {
@@ -401,10 +488,11 @@ impl Shard {
         let checked = self.erasure.checked.take();
         self.erasure.checked =
             self.machine.deletions.forget_old(checked, now.wall, LOOKED_AT_PER_TURN);
-        for group in self.machine.deletions.pending_groups() {
+        for group in self.machine.erasing_groups() {
             let slot = self.slot_of(group);
             if self.groups[slot].is_serving() {
                 self.complete_deletions(slot, now);
+                self.complete_redactions(slot, now);
             } else if let Some(leader) = self.groups[slot].node.status().leader
                 && let Some(index) = self.machine.unerased.erased_up_to(group)
                 && self.neighbours.speaks(leader, PROTOCOL_4)
@@ -424,15 +512,17 @@ impl Shard {
         known.unwrap_or(Index(0))
     }
 
-    /// Deletions that are not complete. Those of groups that have left this node do not count: it
-    /// never learns their end.
+    /// Deletions and redactions that are not complete. Those of groups that have left this node do
+    /// not count: it never learns their end.
     pub(crate) fn deletions_pending(&self) -> usize {
-        let Machine { deletions, forks, sessions, .. } = &self.machine;
+        let Machine { deletions, pending_texts, forks, sessions, .. } = &self.machine;
         let is_hosted =
             |group| self.groups[self.slot_of(group)].is_hosted(self.options.cluster.own);
         let left = deletions.pending_groups().into_iter().filter(|group| !is_hosted(*group));
         let left = left.flat_map(|group| deletions.pending_of(group, Index(0))).count();
         let begun = forks.leaving.iter().filter(|slot| is_hosted(sessions.get(**slot).group));
-        deletions.pending_count() - left + begun.count()
+        let texts_left = pending_texts.groups().into_iter().filter(|group| !is_hosted(*group));
+        let texts_left = texts_left.flat_map(|group| pending_texts.of(group, Index(0))).count();
+        deletions.pending_count() + pending_texts.len() - left - texts_left + begun.count()
     }
 }

@@ -13,7 +13,8 @@
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
 //!
 //! The same steps *repack* the plain chunks of earlier releases, once packs may be written: no
-//! event leaves, and adjacent blocks of a session become one pack.
+//! event leaves, and adjacent blocks of a session become one pack. A pass of
+//! [erasure](super::erasure) uses them for single blocks, since every copy omits redacted text.
 
 mod survey;
 
@@ -107,6 +108,8 @@ enum Stage {
 struct Sweep {
     /// `None` for repacking.
     rule: Option<Rule>,
+    /// Whether it rewrites only blocks with redacted text.
+    removes_text: bool,
     /// When the next blocks may be read.
     read_at: u64,
     chunks: BTreeSet<u64>,
@@ -190,6 +193,25 @@ impl Eviction {
     /// Whether the node was above its bound a short time ago.
     pub(crate) fn is_wanted(&self, now: Now) -> bool {
         now.monotonic < self.wanted_until
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.stage, Stage::Idle)
+    }
+
+    /// Has an eviction end after the blocks that it has begun. Those keep their new places, and a
+    /// later eviction takes the others.
+    pub(crate) fn cut_short(&mut self) {
+        if let Stage::Sweep(sweep) = &mut self.stage
+            && sweep.rule.is_some()
+        {
+            sweep.waiting.clear();
+            sweep.is_visited = true;
+        }
+    }
+
+    pub(crate) fn removes_text(&self) -> bool {
+        matches!(&self.stage, Stage::Sweep(sweep) if sweep.removes_text)
     }
 
     pub(crate) fn is_repacking(&self) -> bool {
@@ -434,11 +456,33 @@ impl Shard {
             self.eviction.backoff_until = now.monotonic + choice.bytes / REWRITE_PACE;
         }
         let rule = survey.rule.map(|rule| Rule { idle_min: choice.idle_min, ..rule });
-        let chunks = choice.chunks;
+        Stage::Sweep(self.new_sweep(rule, choice.chunks))
+    }
+
+    /// Begins to copy some blocks, each given with its last event, without their redacted text.
+    pub(super) fn rewrite_blocks(&mut self, blocks: &[(Slot, Extent, Seq)]) {
+        assert!(self.eviction.is_idle(), "one sweep at a time");
+        let mut sweep = self.new_sweep(None, blocks.iter().map(|it| it.1.chunk).collect());
+        (sweep.removes_text, sweep.is_visited) = (true, true);
+        let sessions = &self.machine.sessions;
+        sweep.waiting.extend(blocks.iter().map(|&(slot, extent, last)| OldBlock {
+            owner: sessions.get(slot).numbered_life(sessions.id(slot).clone()),
+            stored: None,
+            slot,
+            extent,
+            last,
+            evictable: Seq(0),
+            events: None,
+        }));
+        self.eviction.stage = Stage::Sweep(sweep);
+    }
+
+    fn new_sweep(&mut self, rule: Option<Rule>, chunks: BTreeSet<u64>) -> Box<Sweep> {
         let number = self.flush.take_number();
         let writer = ChunkWriter::new(self.options.identity(), number, self.chunk_format());
-        Stage::Sweep(Box::new(Sweep {
+        Box::new(Sweep {
             rule,
+            removes_text: false,
             read_at: 0,
             chunks,
             cursor: None,
@@ -451,7 +495,7 @@ impl Shard {
             writer,
             moves: Vec::new(),
             step: Step::Moving,
-        }))
+        })
     }
 
     /// Begins a flush if that would let events or log segments leave the disk. Returns whether it
@@ -468,7 +512,8 @@ impl Shard {
     }
 
     fn sweep(&mut self, mut sweep: Box<Sweep>, now: Now) -> Stage {
-        if sweep.step == Step::Moving && sweep.archive().is_none() && !self.has_room_to_repack() {
+        let may_wait = sweep.archive().is_none() && !sweep.removes_text;
+        if sweep.step == Step::Moving && may_wait && !self.has_room_to_repack() {
             self.turn.ops.push(DiskOp::FileRemove { file: FileName::Chunk(sweep.writer.number()) });
             return Stage::Idle;
         }
@@ -553,7 +598,11 @@ impl Shard {
         let Stage::Sweep(sweep) = &mut self.eviction.stage else { return };
         let Some(block) = sweep.reading.remove(&number) else { return };
         match events.ok().filter(|events| events.last() == block.last) {
-            Some(events) => sweep.read.push(OldBlock { events: Some(events), ..block }),
+            Some(events) => {
+                let owner = (block.owner.session(), block.owner.number);
+                let events = Some(self.machine.without_text(owner, events));
+                sweep.read.push(OldBlock { events, ..block });
+            }
             None => {
                 // The next reader of the block starts its repair. The chunk stays until the next
                 // start.

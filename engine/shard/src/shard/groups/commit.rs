@@ -386,6 +386,7 @@ impl Shard {
             }
             (Applied::Run { slot, is_seen: true, .. }, _) => self.tails.wake(*slot),
             (Applied::Lines { slot, .. }, _) => self.tails.wake(*slot),
+            (Applied::Redacted { slot, is_new: true }, _) => self.announce_redaction(*slot, now),
             (Applied::Stream { slot, is_new: true, .. }, _) => self.tails.wake(*slot),
             _ => {}
         }
@@ -437,6 +438,15 @@ impl Shard {
             }
         }
         outcome
+    }
+
+    fn announce_redaction(&mut self, slot: Slot, now: Now) {
+        let (id, session) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
+        if session.kind().is_none() && self.tails.is_watched(session.group) {
+            self.tails.announce(session.group, SessionChange::Updated(session.row(id.as_str())));
+        }
+        self.tails.wake(slot);
+        self.check_redactions_soon(now);
     }
 
     /// Tells watches of activity that a session was closed or deleted.
@@ -530,6 +540,9 @@ impl Shard {
             Applied::Context(_, answer) => Reply::Context(answer),
             Applied::Refused(refusal) => Reply::Refused(refusal),
             Applied::Deleted(_, deletion) => Reply::Deletion(deletion),
+            Applied::Redacted { slot, .. } => {
+                Reply::Redactions(Box::new(self.redaction_receipt(slot)))
+            }
             Applied::Expired(_) | Applied::Noted | Applied::Divided(_) => {
                 unreachable!("no client waits for it")
             }

@@ -1,6 +1,6 @@
 //! Sends events to other replicas, which need them for a snapshot or in place of a block that they
-//! cannot read. Events never change, so every replica that has applied them can send them, whatever
-//! they are for.
+//! cannot read. Every replica that has applied them can send them, whatever they are for. The
+//! receiver removes redacted text.
 //!
 //! All blocks for an answer are read at once. The answer is sent when the last read is complete.
 

@@ -1,11 +1,11 @@
 //! Repairs blocks that cannot be read here, with events from other replicas.
 //!
 //! 1. A block fails its checksum, or the disk cannot read it. The reader waits.
-//! 2. The other members of its group are asked for its events, one after the other. Events never
-//!    change, so these are the block's content. The reader gets them now.
-//! 3. They are written to a new chunk. Once it is durable and no flush runs, the new block replaces
-//!    the damaged one. The next checkpoint records that. A crash before it leaves an unused file,
-//!    and the block as it was.
+//! 2. The other members of its group are asked for its events, one after the other. Only a
+//!    redaction changes events, so these are the block's content. The reader gets them now.
+//! 3. They are written to a new chunk, without redacted text. Once it is durable and no flush runs,
+//!    the new block replaces the damaged one. The next checkpoint records that. A crash before it
+//!    leaves an unused file, and the block as it was.
 //!
 //! If no member has the events, they are read from the archive, if it has them. If not, the reader
 //! gets an error, and so do all other readers for a while. Without that pause, members that lack
@@ -129,8 +129,8 @@ impl Patch {
         self.chunk.is_open() && !self.chunk.is_full() && self.chunk.blocks() < BLOCKS_PER_PATCH
     }
 
-    fn add(&mut self, lost: &Lost) {
-        let extents = self.chunk.put(lost.session.as_str(), &[Block::Plain(lost.events.clone())]);
+    fn add(&mut self, lost: &Lost, block: Block) {
+        let extents = self.chunk.put(lost.session.as_str(), &[block]);
         self.replaced.push((lost.session.clone(), lost.extent, extents));
     }
 }
@@ -138,7 +138,7 @@ impl Patch {
 impl Shard {
     /// Begins to repair a block that a reader waits for.
     pub(crate) fn block_lost(&mut self, read: PendingRead, damage: Damage) {
-        if matches!(read.purpose, Purpose::Eviction(_)) {
+        if matches!(read.purpose, Purpose::Eviction(_)) && !self.eviction.removes_text() {
             return self.fetched(read.purpose, Err(damage));
         }
         let found = self.machine.sessions.find(read.life.session().as_str());
@@ -290,7 +290,8 @@ impl Shard {
             self.repairs.patch = Some(Patch { chunk, replaced: Vec::new() });
         }
         if let Some(patch) = self.repairs.patch.as_mut().filter(|patch| patch.has_room()) {
-            patch.add(lost);
+            let block = Block::Plain(lost.events.clone());
+            patch.add(lost, self.machine.without_text((&lost.session, lost.life), block));
         }
     }
 

@@ -242,7 +242,7 @@ impl Import {
         if block.first() != run.first || known.last_seq < block.last() {
             return false;
         }
-        let entries = self.chunk.put(id.as_str(), std::slice::from_ref(block));
+        let entries = self.chunk.put(id.as_str(), &[known.without_text(block.clone())]);
         known.extents.extend(entries.iter().map(|entry| entry.extent));
         self.stage = Stage::Events { place, have: block.last() };
         self.pass_archived();

@@ -37,6 +37,7 @@ impl Machine {
             .map(|event| attempt((None, scope), &event.dedupe, event.fingerprint))
             .collect();
         if let Some(receipts) = repeated(session, &attempts, batch.fingerprint) {
+            self.note_retry(slot, receipts[0].seq, receipts[receipts.len() - 1].seq);
             return Applied::AppendedBatch(slot, receipts);
         }
         let decisions = match decide(session, &attempts) {
@@ -71,6 +72,11 @@ impl Machine {
         if all_new && !is_named {
             self.note_appended(group, batch.fingerprint, first);
         }
+        for decision in decisions.iter().filter(|_| !all_new) {
+            if let Decision::Deduped(seq) = *decision {
+                self.note_retry(slot, seq, seq);
+            }
+        }
         self.note_events(id, slot);
         Applied::AppendedBatch(slot, receipts)
     }
@@ -93,7 +99,7 @@ fn repeated(
     let known = session.batches_of(run)?.get(producer)?;
     let latest = session.producers_of(run)?.get(producer)?;
     let is_it = known.counter == counter
-        && known.fingerprint == fingerprint
+        && known.admits(fingerprint)
         && latest.counter == counter
         && latest.seq.0 + 1 == known.seq.0 + attempts.len() as u64;
     let seqs = known.seq.0..known.seq.0 + attempts.len() as u64;

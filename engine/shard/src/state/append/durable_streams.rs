@@ -2,6 +2,7 @@
 //! events, and each of its processes has an epoch of its own.
 
 use model::error::Code;
+use model::ids::Seq;
 use model::stream::{ArchivedStreamAppend, JSON, StreamOutcome, StreamReply, StreamSettings, Turn};
 
 use crate::state::machine::{Applied, Machine, later};
@@ -110,6 +111,18 @@ impl Session {
         if is_behind { StreamOutcome::OutOfOrder } else { StreamOutcome::Taken }
     }
 
+    /// The seqs among which the `count` messages of a repeated request are. The session knows them
+    /// exactly for a producer's latest request.
+    fn repeated_seqs(&self, turn: Option<&Turn>, count: u64) -> (Seq, Seq) {
+        match turn.and_then(|turn| Some((turn.number, self.producers.get(&turn.id)?))) {
+            Some((number, last)) if last.counter.checked_sub(1) == Some(number) => {
+                (Seq(last.seq.0.saturating_sub(count) + 1), last.seq)
+            }
+            Some((_, last)) => (Seq(1), last.seq),
+            None => (Seq(1), self.last_seq),
+        }
+    }
+
     fn stream_reply(&self, turn: Option<&Turn>, outcome: StreamOutcome) -> StreamReply {
         let closed_by = self.stream().and_then(|stream| stream.closed_by.as_ref());
         let known =
@@ -159,6 +172,10 @@ impl Machine {
             false => session.decide_stream(append, turn.as_ref(), closes),
         };
         let is_taken = outcome == StreamOutcome::Taken;
+        if outcome == StreamOutcome::Repeated && !append.messages.is_empty() {
+            let (from, to) = session.repeated_seqs(turn.as_ref(), append.messages.len() as u64);
+            self.note_retry(slot, from, to);
+        }
         if is_taken {
             self.take_messages(slot, append, turn.as_ref());
             if append.messages.is_empty() {

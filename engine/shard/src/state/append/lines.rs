@@ -4,6 +4,7 @@
 
 use model::error::{Code, Refusal};
 use model::ids::Seq;
+use model::redaction::ANY_CONTENT;
 use model::run::{ArchivedLine, ArchivedLines, LinesReply, RunId};
 
 use crate::state::machine::{Applied, Machine, later};
@@ -66,6 +67,9 @@ impl Machine {
         let at = later(session.last_at, lines.at.to_native());
         let begins = session.last_seq.next();
         let is_new = !new.is_empty();
+        if new.len() < lines.lines.len() {
+            self.note_retry(slot, known.first, known.last);
+        }
         if is_new {
             if producer.is_some() && known.count == 0 {
                 // Where the session has forgotten the lines before, their number still counts.
@@ -79,7 +83,9 @@ impl Machine {
                     Some(producer) => AttemptDedupe::Producer(producer, known.count),
                     None => AttemptDedupe::Nothing,
                 };
-                let fingerprint = line.fingerprint;
+                // A line's digest covers the redacted lines before it.
+                let is_redacted = known.fingerprint == ANY_CONTENT;
+                let fingerprint = if is_redacted { ANY_CONTENT } else { line.fingerprint };
                 let attempt = Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint, run };
                 session.push(&attempt, at, &line.fragment);
                 (known.last, known.fingerprint) = (seq, fingerprint);
@@ -119,7 +125,7 @@ fn new_lines<'a>(lines: &'a ArchivedLines, known: &Known) -> Result<&'a [Archive
     let Some(last) = usize::try_from(last).ok().and_then(|last| lines.lines.get(last)) else {
         return Ok(&[]);
     };
-    if last.fingerprint != known.fingerprint {
+    if ![last.fingerprint, ANY_CONTENT].contains(&known.fingerprint) {
         return Err(Code::ProducerReplayConflict.into());
     }
     let skipped = usize::try_from(skipped).expect("the line before it is there");

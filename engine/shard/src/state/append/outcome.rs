@@ -100,7 +100,7 @@ impl Machine {
 
     fn find_append(&self, sent: &SentAppend, run: Option<RunId>) -> Option<Reply> {
         let session = self.sessions.get(self.sessions.find(sent.session.as_str())?);
-        let is_it = |known: &DedupeEntry| known.fingerprint == sent.fingerprint;
+        let is_it = |known: &DedupeEntry| known.admits(sent.fingerprint);
         let seq = match &sent.dedupe {
             Dedupe::Producer(producer) => {
                 let tables = [session.producers_of(run), session.batches_of(run)];

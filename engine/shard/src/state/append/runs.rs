@@ -349,8 +349,20 @@ impl Machine {
     /// The same with type and payload as members of a JSON object.
     fn append_event_with(
         &mut self,
-        (id, slot): (&SessionId, Slot),
+        whose: (&SessionId, Slot),
         run: RunId,
+        event: &str,
+        by: Option<&RunAuthor>,
+        at: u64,
+    ) -> (Seq, Micros) {
+        self.append_own(whose, &format!("\"starcite_run\":{run}}}"), event, by, at)
+    }
+
+    /// Appends an event of the server. `mark` is how its metadata ends.
+    pub(crate) fn append_own(
+        &mut self,
+        (id, slot): (&SessionId, Slot),
+        mark: &str,
         event: &str,
         by: Option<&RunAuthor>,
         at: u64,
@@ -368,7 +380,7 @@ impl Machine {
         };
         let fragment = format!(
             "{event},\"actor\":{actor},\"tenant_id\":{tenant},\
-             \"metadata\":{metadata}\"starcite_run\":{run}}},\"refs\":{{}},\"idempotency_key\":null"
+             \"metadata\":{metadata}{mark},\"refs\":{{}},\"idempotency_key\":null"
         );
         let (seq, at) = (session.last_seq.next(), later(session.last_at, at));
         let dedupe = AttemptDedupe::Nothing;

@@ -26,6 +26,11 @@ impl ContextReplay {
         self.0.version = version;
     }
 
+    /// Passes a redacted message. The window does not show it.
+    pub fn skip_redacted(&mut self) {
+        self.0.version += 1;
+    }
+
     /// The state after the last message.
     pub fn state(&self) -> ContextState {
         self.0.state()

@@ -13,6 +13,7 @@ use model::context::{
 use model::history::{ImportedWindow, WindowEntry};
 use model::ids::{Micros, Seq};
 use model::limits::{WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_OWN_BYTES_MAX};
+use model::redaction::Ranges;
 
 use crate::state::context::policy;
 
@@ -218,6 +219,20 @@ impl Window {
         gone.iter().for_each(|entry| self.forget(entry));
         self.left = gone.iter().fold(self.left, Left::and);
         (before - self.len()) as u64
+    }
+
+    /// Removes redacted messages, and replacements with their seqs. Returns whether it had any.
+    pub(crate) fn redact(&mut self, ranges: &Ranges) -> bool {
+        let is_redacted = |entry: &WindowMessage| {
+            let replaced = entry.more.as_ref().and_then(|more| more.replaced.as_ref()?.seq);
+            ranges.contains(Seq(replaced.unwrap_or(entry.seq)))
+        };
+        let (gone, kept) = std::mem::take(&mut self.entries)
+            .into_iter()
+            .partition::<VecDeque<WindowMessage>, _>(is_redacted);
+        self.entries = kept;
+        gone.iter().for_each(|entry| self.forget(entry));
+        !gone.is_empty()
     }
 
     /// Records the result of a policy.

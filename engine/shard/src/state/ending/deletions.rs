@@ -34,7 +34,8 @@ pub(crate) struct Record {
     pub(crate) in_archive: InArchive,
 }
 
-/// What this process has done about a deleted session as a leader. Not replicated.
+/// What this process has done as a leader about a deleted session, or about redacted text. Not
+/// replicated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct InArchive {
     /// The archive that has the deletion mark, and may get the id's next life.
@@ -137,6 +138,19 @@ impl Deletions {
             self.records[&self.pending[*place]].in_archive.emptied != Some(archive)
         };
         keepers.find(is_there).map(|(_, index)| *index)
+    }
+
+    /// The same for sessions of any kind.
+    pub(crate) fn first_in(&self, group: GroupId, archive: ArchiveId) -> Option<Index> {
+        let is_there =
+            |(_, key): &(Index, &Key)| self.records[*key].in_archive.emptied != Some(archive);
+        Some(self.pending_of(group, Index(0)).find(is_there)?.0)
+    }
+
+    /// Whether something may be left of a deleted keeper whose id begins with a mark.
+    pub(crate) fn has_pending_keeper(&self, group: GroupId, mark: &str) -> bool {
+        let mut keepers = self.pending_keepers.range((group, Index(0))..=(group, Index(u64::MAX)));
+        keepers.any(|place| self.pending[place].1.as_str().starts_with(mark))
     }
 
     fn end_pending(&mut self, group: GroupId, index: Index) {

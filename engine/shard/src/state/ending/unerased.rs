@@ -3,7 +3,7 @@
 //!
 //! A deletion is complete once all members of its group have erased the session. A node that was no
 //! member then, and comes back with its old state, learns only that nothing is left. So each node
-//! keeps its own list.
+//! keeps its own list. The list also names living sessions whose redacted text may be left.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

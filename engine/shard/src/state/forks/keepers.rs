@@ -10,6 +10,8 @@
 //!
 //! A keeper leaves in the same way once it has events that no fork shows. The fork whose deletion
 //! caused that is deleted after it, so that its receipt speaks of those events too.
+//!
+//! A session that holds redacted text takes the second step and hands its forks over, but stays.
 
 use model::error::{Code, Refusal};
 use model::fork::ArchivedKeepShared;
@@ -42,7 +44,9 @@ impl Machine {
     /// Whether the deletion of a session takes several entries.
     pub(crate) fn leaves_in_steps(&self, slot: Slot) -> bool {
         let is_hidden = |slot| self.sessions.get(slot).role() != Role::Shown;
-        self.forks_of(slot).is_some() || self.sessions.chain(slot).take(2).any(is_hidden)
+        self.forks_of(slot).is_some()
+            || self.keeper_of(slot).is_some()
+            || self.sessions.chain(slot).take(2).any(is_hidden)
     }
 
     /// Marks a session as deleted.
@@ -83,7 +87,8 @@ impl Machine {
         // Replicas agree only on the sessions of the same hash slot: their groups may divide at
         // different moments.
         let hash_slot = |slot| self.divisions.placement.hash_slot(self.sessions.id(slot).as_str());
-        session.role() != Role::Keeper && keepers.any(|it| hash_slot(*it) == hash_slot(slot))
+        matches!(session.role(), Role::Deleted(_))
+            && keepers.any(|it| hash_slot(*it) == hash_slot(slot))
     }
 
     /// Applies a step. One that was proposed twice, or is out of date, copies nothing.
@@ -110,7 +115,7 @@ impl Machine {
             let session = self.sessions.get(slot);
             let now = later(session.created_at, step.at.to_native());
             let deleted_at = session.ended_at().unwrap_or(now);
-            if !self.waits_for_keepers(slot) {
+            if session.role() != Role::Shown && !self.waits_for_keepers(slot) {
                 self.delete_at_once(at, slot, deleted_at);
             }
         }
@@ -143,10 +148,12 @@ impl Machine {
         self.note_events(id.as_str(), slot);
     }
 
-    /// Makes the keeper the base of a session's forks. From then on no reader passes through the
+    /// Makes the keeper the base of a session's forks. From then on no fork reads through the
     /// session.
     fn hand_over(&mut self, slot: Slot) {
+        let mut keepers = self.keepers_before(slot);
         if let Some(keeper) = self.keeper_of(slot) {
+            keepers.push(keeper);
             let base = self.life_of(keeper);
             for (_, fork) in self.forks_of(slot).cloned().unwrap_or_default() {
                 self.change_sharing(fork, |sharing| sharing.base = Some(base.clone()));
@@ -154,6 +161,14 @@ impl Machine {
             self.change(base.0.as_str(), keeper).extras_mut().importing = false;
             self.index_sharing(keeper);
         }
-        self.change_sharing(slot, |sharing| (sharing.base, sharing.keeper) = (None, None));
+        let stays = self.sessions.get(slot).role() == Role::Shown;
+        if stays {
+            self.release_held(slot);
+        }
+        self.change_sharing(slot, |sharing| {
+            sharing.keeper = None;
+            sharing.base.take_if(|_| !stays);
+        });
+        self.redact_unshown(keepers);
     }
 }

@@ -51,6 +51,22 @@ impl Machine {
         Reply::Sessions { rows, more: false, groups: Vec::new() }
     }
 
+    /// Whether a keeper with events of a living session is about to lose some of them.
+    pub(crate) fn keepers_are_erasing(&self, slot: Slot) -> bool {
+        let session = self.sessions.get(slot);
+        if session.sharing().is_none() || session.role() != Role::Shown {
+            return false;
+        }
+        let mark = self.keeper_mark(slot);
+        let keepers = self.sessions.after(Some(&mark));
+        let mut keepers = keepers.take_while(|(id, _)| id.as_str().starts_with(&mark));
+        self.deletions.has_pending_keeper(session.group, &mark)
+            || keepers.any(|(_, keeper)| {
+                self.forks.leaving.contains(&keeper)
+                    || !self.sessions.get(keeper).pending_texts().is_empty()
+            })
+    }
+
     /// The beginning of the id for a session's keeper. The keeper of a keeper inherits its mark.
     pub(crate) fn keeper_mark(&self, slot: Slot) -> String {
         let id = self.sessions.id(slot);

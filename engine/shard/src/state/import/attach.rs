@@ -39,7 +39,7 @@ impl Machine {
         let session = self.change(id, slot);
         let events = attach.events.iter().zip(attach.first..).filter(|(_, seq)| last.0 < *seq);
         events.for_each(|(event, _)| session.push_json(event.as_bytes()));
-        let mut cut_run = None;
+        let (redactions, mut cut_run) = (record.redactions().cloned(), None);
         if session.last_seq == record.last_seq {
             let held_before = session.context().map_or(0, Context::bytes);
             cut_run = take_record(session, record);
@@ -47,6 +47,7 @@ impl Machine {
             self.context_bytes = self.context_bytes - held_before + held;
             self.note_expiry(slot);
         }
+        self.restore_redactions(slot, redactions.as_ref());
         self.sessions.mark(id);
         self.note_events(id, slot);
         if is_archived {
@@ -54,7 +55,8 @@ impl Machine {
         } else {
             self.note_row_to_archive(id, slot);
         }
-        if let Some(run) = cut_run {
+        if let Some(mut run) = cut_run {
+            run.worker.take_if(|_| self.sessions.get(slot).redacted().contains(run.first));
             self.restore_run(slot, run, attach.run_wait_seconds, at);
         }
         Applied::Session(slot)

@@ -49,7 +49,7 @@ fn awaited(world: &mut World, name: &str) -> Option<Vec<Holder>> {
 fn steps(world: &World, name: &str) -> Vec<(&'static str, bool)> {
     let asked = world.disk.forgets.iter().filter(|(life, _)| *life.session() == id(name));
     let steps = asked.filter_map(|(_, what)| match what {
-        Forget::Writes => None,
+        Forget::Writes | Forget::Text { .. } => None,
         Forget::Mark { .. } => Some(("mark", true)),
         Forget::Objects { .. } => Some(("objects", true)),
         Forget::All { deleted_at, .. } => Some(("all", deleted_at.is_some())),
@@ -72,7 +72,7 @@ fn the_next_life_is_archived_once_the_objects_are_removed() {
     world.disk.archive_is_away = false;
     assert_eq!(awaited(&mut world, "s"), Some(vec![Holder::Archive(ARCHIVE)]));
     assert_eq!(world.backlog(ARCHIVE).len(), 1);
-    let last = world.disk.forgets.last().unwrap().1;
+    let last = world.disk.forgets.last().unwrap().1.clone();
     assert!(matches!(last, Forget::All { waited_micros, .. } if 5 * SECOND < waited_micros));
     world.disk.in_packs.clear();
     assert_eq!(awaited(&mut world, "s"), None);
@@ -192,7 +192,7 @@ fn a_deletion_reaches_each_archive_when_that_is_configured() {
         assert_eq!(world.shard.erasure_obstacle(), None);
         for archive in [first, second] {
             let is_it = |what| matches!(what, Forget::All { archive: it, .. } if it == archive);
-            assert!(world.disk.forgets.iter().any(|(_, what)| is_it(*what)));
+            assert!(world.disk.forgets.iter().any(|(_, what)| is_it(what.clone())));
         }
     }
 }

@@ -23,16 +23,16 @@ fn skip_tools(limit: u32) -> Policy {
     Policy::SkipParts(SkipParts { limit, prefixes: vec!["tool".into()] })
 }
 
-pub(super) fn config(token_budget: u64, trigger: u64, policy: Policy) -> Config {
+pub(crate) fn config(token_budget: u64, trigger: u64, policy: Policy) -> Config {
     let policy_json = r#"{"strategy":"as-sent"}"#.into();
     Config { token_budget, trigger_ratio: "0.7".into(), trigger, policy, policy_json }
 }
 
-pub(super) fn put(config: Option<Config>) -> Action {
+pub(crate) fn put(config: Option<Config>) -> Action {
     Action::Put(Put { config, metadata: r#"{"a":1}"#.into(), tombstoned: false })
 }
 
-pub(super) fn message(tokens: u32, kinds: &[&str], expected_version: Option<u64>) -> Action {
+pub(crate) fn message(tokens: u32, kinds: &[&str], expected_version: Option<u64>) -> Action {
     let part_types = match kinds {
         ["text"] => PartTypes::Text,
         kinds => PartTypes::Listed(kinds.iter().map(|kind| (*kind).into()).collect()),
@@ -42,7 +42,7 @@ pub(super) fn message(tokens: u32, kinds: &[&str], expected_version: Option<u64>
     Action::Append(Message { payload, metadata, tokens, part_types, expected_version })
 }
 
-pub(super) fn compact(tokens: &[u32], expected_version: Option<u64>) -> Action {
+pub(crate) fn compact(tokens: &[u32], expected_version: Option<u64>) -> Action {
     let replacement = |tokens: &u32| Replacement {
         seq: None,
         fragment: format!(r#""seq":null,"token_count":{tokens}"#).into(),

@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Deletes a session, and waits until its receipt says that it is erased.
-    pub(super) fn erase(&mut self, name: &str) {
+    pub(crate) fn erase(&mut self, name: &str) {
         self.answer(delete(name));
         for _ in 0..20 {
             self.pass(self.options.erase_pause_micros);

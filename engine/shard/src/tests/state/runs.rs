@@ -14,12 +14,12 @@ use crate::tests::world::{World, append, id};
 
 const SECOND: u64 = 1_000_000;
 
-pub(super) fn change(change: RunChange) -> Command {
+pub(crate) fn change(change: RunChange) -> Command {
     let change = ChangeRun { session: id("s"), change, by: None, at: 0 };
     Command::ChangeRun(Box::new(change))
 }
 
-pub(super) fn begin(run: u64, key: Option<&str>) -> StartRun {
+pub(crate) fn begin(run: u64, key: Option<&str>) -> StartRun {
     StartRun {
         run: RunId(run),
         worker: Some("\"w\"".into()),
@@ -41,7 +41,7 @@ fn ask(world: &mut World, command: Command) -> RunReply {
     }
 }
 
-pub(super) fn write(run: u64, event: Append, closes: bool) -> Command {
+pub(crate) fn write(run: u64, event: Append, closes: bool) -> Command {
     let (events, run) = (Appends::One(event), Some(RunId(run)));
     Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }))
 }
@@ -54,7 +54,7 @@ fn code(reply: Reply) -> Code {
 }
 
 /// The types of all events of the session, and the last one's text.
-pub(super) fn events(world: &mut World) -> (Vec<String>, String) {
+pub(crate) fn events(world: &mut World) -> (Vec<String>, String) {
     let tail = world.tail("s", 0);
     let events = world.drain(tail);
     let text = |json: &[u8]| String::from_utf8(json.to_vec()).unwrap();

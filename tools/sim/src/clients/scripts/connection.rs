@@ -89,6 +89,10 @@ impl Connection {
         self.0.borrow_mut().reached.push(place);
     }
 
+    pub(super) fn reach_if(&self, is_reached: bool, place: Reached) {
+        self.0.borrow_mut().reached.extend(is_reached.then_some(place));
+    }
+
     pub(super) fn below(&self, end: u64) -> u64 {
         self.0.borrow_mut().dice.below(end)
     }

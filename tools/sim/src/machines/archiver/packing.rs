@@ -155,7 +155,8 @@ impl PackedEnds for Node<'_> {
     async fn run(&self, job: PackedJob) -> Option<PackedOutcome> {
         let archiver = self.archiver;
         let is_forgotten = |life: &_| archiver.deleted.borrow().contains(life);
-        let run = async |_| job.run(&archiver.objects, is_forgotten).await;
+        let redacted = |life: &_| archiver.redactions(life);
+        let run = async |_| job.run(&archiver.objects, is_forgotten, redacted).await;
         match &job {
             PackedJob::Encode(_) => run(self.archive).await.ok(),
             PackedJob::Confirm => {

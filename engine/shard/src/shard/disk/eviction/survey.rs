@@ -118,6 +118,10 @@ impl Evictable {
             let forks = machine.forks_of(slot).into_iter().flatten();
             readers.extend(forks.map(|(seq, fork)| (shared.min(*seq), *fork)));
         }
+        // The archive's copy is about to change.
+        if session.redactions().is_some_and(|it| it.erased_at.is_none()) {
+            last = Seq(0);
+        }
         let idle = idle_class(idle_micros);
         let elsewhere = left_to_others(&machine.sessions, slot, order.archive);
         Evictable {

@@ -162,6 +162,9 @@ impl Shard {
             if self.machine.sessions.get(place).has_ended() {
                 self.tails.close_session(place, TailEnd::SessionDeleted, &mut self.machine);
             }
+            // The base's events may have come from a member that has moved this fork to a keeper
+            // since, and has redacted them.
+            self.tails.close_in_shared(place, &mut self.machine);
             self.tails.wake(place);
             let texts = self.machine.searched_bytes(place);
             room = room.saturating_sub(size_of::<Session>() + texts * APPLIED_TEXT_WEIGHT);
