@@ -14,6 +14,7 @@ use objects::deletion::DeletionMark;
 use objects::event::Line;
 use objects::ownership::OwnerNote;
 use objects::record::RecordDocument;
+use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
@@ -166,6 +167,18 @@ impl Store for AnyStore {
         dispatch!(self, store => store.sweep(now, after).await)
     }
 
+    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+        dispatch!(self, store => store.mark_redacted(mark).await)
+    }
+
+    async fn replace_redacted(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble> {
+        dispatch!(self, store => store.replace_redacted(life, redactions).await)
+    }
+
     async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
         dispatch!(self, store => store.set_owner(note).await)
     }
@@ -187,6 +200,17 @@ impl Store for AnyStore {
         after: Option<&str>,
     ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble> {
         dispatch!(self, store => store.all_deletions(after).await)
+    }
+
+    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
+        dispatch!(self, store => store.redactions(session).await)
+    }
+
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+        dispatch!(self, store => store.all_redactions(after).await)
     }
 
     async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {

@@ -16,6 +16,7 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
+use objects::redaction::RedactionMark;
 use objects::store::{Layout, Store, Trouble};
 use reader::Reader;
 use tokio::runtime::Builder;
@@ -26,7 +27,7 @@ use crate::any_store::AnyStore;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
 /// or its data is damaged. The requests of several threads are in flight together. Sessions with a
-/// deletion mark do not exist for it.
+/// deletion mark do not exist for it, and it applies redaction marks to all that it reads.
 pub struct Browser {
     /// Holds at most one call for each thread.
     calls: UnboundedSender<Call>,
@@ -177,6 +178,10 @@ impl Browser {
 
     pub fn all_deletions(&self) -> Result<Vec<DeletionMark>, String> {
         self.wait(async |reader| reader.all_deletions().await)
+    }
+
+    pub fn all_redactions(&self) -> Result<Vec<RedactionMark>, String> {
+        self.wait(async |reader| reader.all_redactions().await)
     }
 
     /// Converts a page of sessions from the layout `v1`. It writes.

@@ -120,6 +120,10 @@ impl Directory {
             return;
         }
         *cleaned_at = Some(Instant::now());
+        self.clean_now();
+    }
+
+    fn clean_now(&self) {
         for entry in fs::read_dir(self.root.join(UNFINISHED_DIR)).into_iter().flatten().flatten() {
             let Ok(file) = File::open(entry.path()) else { continue };
             if file.try_lock().is_ok() {
@@ -169,6 +173,14 @@ impl Bucket for Directory {
         let prefix = prefix.to_owned();
         self.blocking("", move |directory, _| {
             directory.listings.page(&directory.root, &prefix, after.as_deref())
+        })
+        .await
+    }
+
+    async fn remove_unfinished(&self) -> Result<(), Trouble> {
+        self.blocking(UNFINISHED_DIR, |directory, _| {
+            directory.clean_now();
+            Ok(())
         })
         .await
     }

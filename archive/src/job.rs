@@ -10,6 +10,7 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
 use objects::packed::jobs::{PackedJob, PackedOutcome};
 use objects::record::RecordDocument;
+use objects::redaction::RedactionMark;
 
 /// An idempotent operation of the archive.
 #[derive(Debug, Clone)]
@@ -41,9 +42,11 @@ pub enum Job {
     EndTurn { life: NumberedLife, record: Option<Box<RecordDocument>> },
     /// Writes to the layout `packed`; answered by [`JobOutcome::Packed`].
     Packed { archive: ArchiveId, job: PackedJob },
-    /// Erases what late writers have left of a page of deleted sessions; answered by
+    /// Erases what late writers have left of a page of deletions or redactions; answered by
     /// [`JobOutcome::Swept`].
     Sweep { now: Micros, after: Option<String> },
+    /// Lists a page of redaction marks; answered by [`JobOutcome::Redactions`].
+    Redactions { after: Option<String> },
     /// Reads events; answered by [`JobOutcome::Events`], or by [`JobOutcome::Conflict`] if the
     /// archive holds another life of the id.
     Read {
@@ -68,7 +71,7 @@ pub enum Job {
         /// At least one event, in order, without a gap.
         events: Vec<Event>,
     },
-    /// Takes a step in the deletion of a session; answered by [`JobOutcome::Forgotten`].
+    /// Takes a step in a deletion or a redaction; answered by [`JobOutcome::Forgotten`].
     Forget { life: NumberedLife, what: Forget },
 }
 
@@ -88,6 +91,8 @@ pub enum JobOutcome {
     Packed(PackedOutcome),
     /// Where the next page begins; `None` after the last.
     Swept(Option<String>),
+    /// The marks, and where the next page begins.
+    Redactions(Vec<RedactionMark>, Option<String>),
     /// The first of the wanted events, in order, without a gap: at least one, at most
     /// [`ARCHIVE_READ_EVENTS_MAX`](model::limits::ARCHIVE_READ_EVENTS_MAX), and fewer if they are
     /// large. Line breaks between tokens may have become spaces.
@@ -135,7 +140,7 @@ impl Job {
                 }
                 Job::EndTurn { record, .. } => record.as_ref().map_or(0, |it| it.record.len()),
                 Job::Packed { job, .. } => job.bytes(),
-                Job::Sweep { .. } => 0,
+                Job::Sweep { .. } | Job::Redactions { .. } => 0,
                 Job::Read { life, .. } | Job::Forget { life, .. } => life.session().as_str().len(),
                 Job::Compare { life, events, .. } => {
                     let events = events.iter().map(|event| event.json.len() + EVENT);

@@ -32,6 +32,7 @@ pub use objects::event::{Members, Recognized};
 pub use objects::keys::object_start;
 pub use objects::ownership::Ownership;
 pub use objects::record::RecordDocument;
+pub use objects::redaction::{RedactionMark, Redactions};
 pub use objects::session::Origin;
 pub use objects::store::Layout;
 pub use objects::{copying, packed};

@@ -10,6 +10,7 @@ pub(crate) mod columns;
 mod deletions;
 mod events;
 mod pool;
+mod redactions;
 mod schema;
 mod sessions;
 mod target;
@@ -29,6 +30,7 @@ use objects::deletion::DeletionMark;
 use objects::event::Line;
 use objects::ownership::OwnerNote;
 use objects::record::RecordDocument;
+use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use pool::Pool;
@@ -212,6 +214,18 @@ impl Store for Postgres {
         self.sweep_page(now, after).await
     }
 
+    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+        self.insert_redaction(mark).await
+    }
+
+    async fn replace_redacted(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble> {
+        self.replace_rows(life, redactions).await
+    }
+
     async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
         if self.schema().await?.has_lives {
             let update = "update starcite_archive set owner_json = $1::text";
@@ -250,6 +264,17 @@ impl Store for Postgres {
         Ok((marks?, next))
     }
 
+    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
+        self.select_redactions(&key(session)).await
+    }
+
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+        self.select_redaction_page(after).await
+    }
+
     async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
         if !self.schema().await?.has_sessions {
             return Ok(None);
@@ -271,7 +296,8 @@ impl Store for Postgres {
         }
         let json = self.select_document(&key(session), DocumentColumn::Record).await?;
         let damaged = |why| Trouble::Broken(format!("the record of {session} is damaged: {why}"));
-        json.map(|json| RecordDocument::parse(json.as_bytes()).map_err(damaged)).transpose()
+        let record = json.map(|json| RecordDocument::parse(json.as_bytes()).map_err(damaged));
+        Ok(record.transpose()?.filter(|it| !it.record.is_empty()))
     }
 
     async fn browse(

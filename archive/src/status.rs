@@ -282,6 +282,11 @@ impl StatusBoard {
         }
     }
 
+    /// The cause of [`StatusBoard::rejects`] is gone.
+    pub(crate) fn accepts(&self, life: &NumberedLife) {
+        self.inner().rejected.remove(life);
+    }
+
     /// The archive works, but cannot store this session.
     pub(crate) fn rejects(&self, life: &NumberedLife, error: &str) {
         let mut inner = self.inner();

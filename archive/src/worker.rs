@@ -2,6 +2,7 @@
 
 mod checks;
 mod reading;
+mod redacting;
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,6 +20,7 @@ use model::limits::{
 use objects::ownership::CHECK_MAX;
 use objects::packed::jobs::{PackedJob, PackedOutcome};
 use objects::packed::packs::PackWatch;
+use objects::redaction::RecentRedactions;
 use objects::store::{Store, Trouble};
 use objects::{comparing, forgetting};
 use tokio::sync::{Mutex, RwLock, Semaphore};
@@ -49,6 +51,7 @@ pub(crate) struct Worker {
     check_pause: Duration,
     cache: RefCell<ReadCache>,
     deleted: RefCell<DeletedSessions>,
+    redacted: RefCell<RecentRedactions>,
     known: RefCell<Known>,
     /// Held while the archive's identity is read.
     identifying: Mutex<()>,
@@ -81,6 +84,7 @@ impl Worker {
             check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
             cache: RefCell::new(ReadCache::new(settings.read_cache)),
             deleted: RefCell::default(),
+            redacted: RefCell::default(),
             known: RefCell::default(),
             identifying: Mutex::new(()),
             owner: Mutex::default(),
@@ -113,24 +117,38 @@ impl Worker {
                 self.write(&life, &row, &lines).await
             }
             Job::Session { row, life, context } => {
-                let write = async |_| match &context {
-                    Some(context) => self.store.write_context(&life, &row, context).await,
+                let write = async |_| match context.clone() {
+                    Some(mut context) => {
+                        let later =
+                            self.redactions(&life).after_state(row.last_seq, row.updated_at);
+                        later.mask_window(&mut context.window);
+                        self.store.write_context(&life, &row, &context).await
+                    }
                     None => self.store.write_session(&life, &row).await,
                 };
                 self.in_turn(&life, write).await.map(|()| JobOutcome::SessionWritten)
             }
             Job::EndTurn { .. } if self.board.cluster().is_none() => Ok(JobOutcome::SessionWritten),
             Job::EndTurn { life, record } => {
-                let end =
-                    async |_| forgetting::end_turn(&self.store, &life, record.as_deref()).await;
+                let end = async |_| {
+                    let redactions = self.redactions(&life);
+                    let record = record.as_deref().filter(|it| !it.is_before(&redactions));
+                    forgetting::end_turn(&self.store, &life, record).await
+                };
                 self.in_turn(&life, end).await.map(|()| JobOutcome::SessionWritten)
             }
             Job::Packed { archive, job } => {
                 self.packed(archive, &job).await.map(JobOutcome::Packed)
             }
             Job::Sweep { now, after } => {
-                let sweep = async |_| self.store.sweep(now, after.as_deref()).await;
+                let sweep =
+                    async |_| objects::redacting::sweep(&self.store, now, after.as_deref()).await;
                 self.change(sweep).await.map(JobOutcome::Swept)
+            }
+            Job::Redactions { after } => {
+                let list = async |_| self.store.all_redactions(after.as_deref()).await;
+                let page = self.attempts(ArchiveOperation::Read, list).await;
+                page.map(|(marks, next)| JobOutcome::Redactions(marks, next))
             }
             Job::Read { archive, life, stored, first, last, .. } => {
                 let timeout = Duration::from_secs(ARCHIVE_READ_SECONDS);
@@ -153,6 +171,9 @@ impl Worker {
                 let _permit = self.compares.acquire().await;
                 self.compare(archive, &life, stored, events).await
             }
+            Job::Forget { life, what: Forget::Text { redactions, step } } => {
+                self.redact(&life, &redactions, step).await
+            }
             Job::Forget { life, what } => self.forget(&life, what).await,
         };
         done.unwrap_or_else(|trouble| match trouble {
@@ -168,7 +189,11 @@ impl Worker {
         lines: &[Line],
     ) -> Result<JobOutcome, Trouble> {
         let start = Instant::now();
-        let write = async |archive| Ok((archive, self.store.write(life, row, lines).await?));
+        let write = async |archive| {
+            let mut lines = lines.to_vec();
+            self.redactions(life).mask(&mut lines);
+            Ok((archive, self.store.write(life, row, &lines).await?))
+        };
         let written = self.in_turn(life, write).await;
         let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
         let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
@@ -210,8 +235,9 @@ impl Worker {
     async fn packed(&self, archive: ArchiveId, job: &PackedJob) -> Result<PackedOutcome, Trouble> {
         let run = async |_| {
             let is_forgotten = |life: &NumberedLife| self.deleted.borrow().has(life);
+            let redacted = |life: &NumberedLife| self.redactions(life);
             let no_layout = || Err(Trouble::Broken("a database has no packs".to_owned()));
-            with_objects!(&self.store, it => job.run(it, is_forgotten).await, else no_layout())
+            with_objects!(&self.store, it => job.run(it, is_forgotten, redacted).await, else no_layout())
         };
         let write = async || {
             self.check_archive(Some(archive)).await?;
@@ -268,7 +294,7 @@ impl Worker {
                 return Ok(JobOutcome::Unavailable("packs may still hold the session".to_owned()));
             }
         }
-        self.change(async |_| forgetting::forget(&self.store, life, what).await).await?;
+        self.change(async |_| forgetting::forget(&self.store, life, what.clone()).await).await?;
         Ok(JobOutcome::Forgotten)
     }
 

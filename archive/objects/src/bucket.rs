@@ -28,6 +28,11 @@ pub trait Bucket {
     /// empty only if no name follows.
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble>;
 
+    /// Removes what killed writers have left of objects that never got their name.
+    async fn remove_unfinished(&self) -> Result<(), Trouble> {
+        Ok(())
+    }
+
     /// The location of the bucket, if the result of the condition test may be stored in it for the
     /// next start.
     fn place(&self) -> Option<&Place> {

@@ -58,6 +58,14 @@ pub fn merge(there: Vec<Line>, new: &[Line]) -> Result<Vec<Line>, Trouble> {
     Ok(merged)
 }
 
+/// Whether two ordered lists have the same events at the seqs that both have.
+pub(crate) fn agree(one: &[Line], other: &[Line]) -> bool {
+    other.iter().all(|line| {
+        let place = one.binary_search_by_key(&line.seq, |it| it.seq).ok();
+        place.is_none_or(|place| event::is_same(&one[place].json, &line.json))
+    })
+}
+
 /// How many of the lines fit in one object: all, unless events are very large. Every writer splits
 /// at the same event, however many events it has.
 pub fn fitting(lines: &[Line]) -> usize {
@@ -74,9 +82,12 @@ pub(crate) fn within(lines: &[Line], bytes_max: usize) -> usize {
     lines.iter().take_while(fits).count().max(1).min(lines.len())
 }
 
-/// Whether an object may have been split, so that more of its 256 events are in the next one.
-pub fn may_be_cut(bytes: usize) -> bool {
+/// Whether an object may have been split, so that more of its 256 events are in the next one. A
+/// redaction may have shrunk it since.
+pub fn may_be_cut(lines: &[Line]) -> bool {
+    let bytes: usize = lines.iter().map(|line| line.json.len() + 1).sum();
     ARCHIVE_OBJECT_BYTES_MAX < bytes + model::limits::RECORD_BYTES_MAX
+        || lines.iter().any(Line::is_redacted)
 }
 
 /// The content of an object with these lines.
@@ -107,11 +118,16 @@ pub fn run_around(mut lines: Vec<Line>, seq: Seq) -> Vec<Line> {
     lines.split_off(place - before)
 }
 
-/// The first wanted line that is not stored with exactly the same content.
+/// The first wanted line that is not stored with exactly the same content. A redaction may have
+/// reached only one of the two yet.
 pub fn first_missing<'a>(stored: &[Line], wanted: &'a [Line]) -> Option<&'a Line> {
     let is_there = |line: &&Line| {
         let place = stored.binary_search_by_key(&line.seq, |stored| stored.seq);
-        place.is_ok_and(|place| stored[place].json == line.json)
+        place.is_ok_and(|place| {
+            let stored = &stored[place];
+            let has_redacted = || stored.is_redacted() || line.is_redacted();
+            stored == *line || (has_redacted() && stored.redacted() == line.redacted())
+        })
     };
     wanted.iter().find(|line| !is_there(line))
 }

@@ -9,6 +9,7 @@ use model::life::Life;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::redaction::Redactions;
 use crate::store::Trouble;
 
 /// The state of a context or a conversation right after its message `last_seq`.
@@ -63,7 +64,7 @@ impl ContextDocument {
         serde_json::to_string(self).expect("text and numbers can be written")
     }
 
-    pub(crate) fn is_of(&self, life: &Life) -> bool {
+    pub fn is_of(&self, life: &Life) -> bool {
         self.id == life.session.as_str() && self.created_at == life.created_at.to_string()
     }
 
@@ -84,6 +85,20 @@ impl ContextDocument {
             versions == self.last_seq - other.last_seq && self.settings() == other.settings()
         };
         Ok(!is_older && !has_only_more_messages())
+    }
+
+    /// Removes redacted messages, and their replacements, from the window of a state that is older
+    /// than the redaction. Returns whether the window has changed.
+    pub fn mask(&mut self, redactions: &Redactions) -> bool {
+        let updated_at = self.updated_at.parse().unwrap_or_default();
+        let (later, window) =
+            (redactions.after_state(Seq(self.last_seq), updated_at), &mut self.state.window);
+        let count = window.len();
+        window.retain(|entry| {
+            let seq = if entry.message.is_some() { entry.message_seq } else { Some(entry.seq) };
+            !seq.is_some_and(|seq| later.touch(Seq(seq), Seq(seq)))
+        });
+        window.len() < count
     }
 
     /// The part that messages do not change.

@@ -2,6 +2,9 @@
 //!
 //! The digest of several events is the sum of their digests. Each event contains its seq, so the
 //! sum depends on the order. A reader can subtract events to get the digest of a shorter history.
+//!
+//! The digest of a history covers only the seq and the time of each event. So a redaction leaves it
+//! as it is, and no digest confirms a guess of a redacted text.
 
 use model::archived::Point;
 
@@ -13,14 +16,25 @@ pub fn of_bytes(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
+/// The digest of the whole text of events.
 pub(crate) fn of_lines(lines: &[Line]) -> u64 {
     lines.iter().fold(0, |sum, line| sum.wrapping_add(of_bytes(&line.json)))
+}
+
+/// The digest of events as a part of their history.
+pub(crate) fn of_history(lines: &[Line]) -> u64 {
+    let of_line = |line: &Line| {
+        let hash =
+            blake3::Hasher::new().update(&line.seq.0.to_le_bytes()).update(line.time()).finalize();
+        u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    };
+    lines.iter().fold(0, |sum, line| sum.wrapping_add(of_line(line)))
 }
 
 /// The end of a history that continues with these events.
 pub(crate) fn after(point: Point, lines: &[Line]) -> Point {
     let seq = lines.last().map_or(point.seq, |line| line.seq);
-    Point { seq, digest: point.digest.wrapping_add(of_lines(lines)) }
+    Point { seq, digest: point.digest.wrapping_add(of_history(lines)) }
 }
 
 /// Numbers of 64 bits in documents, as hexadecimal text: `jq` would round them.

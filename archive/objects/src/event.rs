@@ -5,6 +5,7 @@ use bytes::Bytes;
 use model::canonical::fingerprint;
 use model::history::ImportedDedupe;
 use model::ids::{Micros, Seq};
+use model::redaction::{is_redacted, redact};
 use model::run::without_client_mark;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -45,6 +46,27 @@ impl Line {
         }
         let members = Members::read(&json)?;
         Ok(Line { seq: Seq(members.seq), json: members.as_clients_see_it().into() })
+    }
+
+    pub fn is_redacted(&self) -> bool {
+        is_redacted(&self.json)
+    }
+
+    /// The event as readers see it after a redaction.
+    #[must_use]
+    pub fn redacted(&self) -> Line {
+        Line { seq: self.seq, json: redact(self.seq, &self.json).into() }
+    }
+
+    /// The text of `inserted_at`. It is usually the last member, which takes no parsing.
+    pub(crate) fn time(&self) -> &[u8] {
+        let last = || {
+            let rest = self.json.strip_suffix(b"\"}")?;
+            let (before, time) = rest.split_at(memchr::memrchr(b'"', rest)? + 1);
+            before.ends_with(b",\"inserted_at\":\"").then_some(time)
+        };
+        let member = || Some(Members::read(&self.json).ok()?.inserted_at.get().trim_matches('"'));
+        last().or_else(|| member().map(str::as_bytes)).unwrap_or_default()
     }
 }
 
@@ -162,12 +184,16 @@ fn text(member: Option<&RawValue>) -> Option<String> {
 }
 
 /// Whether two lines hold the same event. Other versions write missing members as `null` or `{}`,
-/// omit the tenant, and truncate times to seconds.
+/// omit the tenant, and truncate times to seconds. An event equals its redacted form.
 pub fn is_same(one: &[u8], other: &[u8]) -> bool {
     if one == other {
         return true;
     }
-    let members = |json| serde_json::from_slice::<Map<String, Value>>(json).ok();
+    let has_redacted = is_redacted(one) || is_redacted(other);
+    let members = |json: &[u8]| {
+        let redacted = has_redacted.then(|| redact(own_seq(json).unwrap_or(Seq(0)), json));
+        serde_json::from_slice::<Map<String, Value>>(redacted.as_deref().unwrap_or(json)).ok()
+    };
     members(one).zip(members(other)).is_some_and(|(one, other)| same_members(one, other))
 }
 

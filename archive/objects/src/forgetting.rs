@@ -3,16 +3,21 @@
 use model::archived::Forget;
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
+use model::redaction::TextStep;
 
 use crate::deletion::DeletionMark;
 use crate::record::RecordDocument;
+use crate::redacting;
 use crate::store::{Store, Trouble};
 
 /// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one
-/// of the two always sees the other.
+/// of the two always sees the other. For a redaction it does the same with some events.
 pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Result<(), Trouble> {
     let (deleted_at, is_erasable) = match what {
-        Forget::Writes => return Ok(()),
+        Forget::Writes | Forget::Text { step: TextStep::Writes, .. } => return Ok(()),
+        Forget::Text { redactions, .. } => {
+            return redacting::redact(store, life, &redactions).await;
+        }
         Forget::Mark { deleted_at, .. } => (Some(deleted_at), false),
         Forget::Objects { deleted_at, .. } => (Some(deleted_at), true),
         Forget::All { deleted_at, .. } => (deleted_at, true),

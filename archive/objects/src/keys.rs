@@ -9,6 +9,7 @@
 //! | a session's record | `records/v1/<session>.json` |
 //! | the checksum of a complete event object | `checksums/v1/<session>/<first seq>.json` |
 //! | a deletion mark | `deletions/v1/<session>/<life>.json`, or `<life>-kept.json` |
+//! | a redaction mark | `redactions/v1/<session>/<life>-<from>-<to>-<time>.json` |
 //! | a session's object in the layout `packed` | `events/v2/<session>/<life>-....ndjson.zst` |
 //! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
 //! | the archive's id and layout | `archive.json` |
@@ -48,6 +49,7 @@ const RECORDS: &str = "records/v1/";
 const CHECKSUMS: &str = "checksums/v1/";
 pub const OWNER: &str = "owner.json";
 pub const MARKS: &str = "deletions/v1/";
+pub const REDACTIONS: &str = "redactions/v1/";
 /// The prefix of sessions' objects in the layout `packed`.
 pub const PACKED: &str = "events/v2/";
 pub const PACKS: &str = "packs/v2/";
@@ -80,6 +82,11 @@ pub fn name(session: &SessionId) -> String {
         return name;
     }
     format!("{HASHED}{}", blake3::hash(session.as_str().as_bytes()).to_hex())
+}
+
+/// The id that a name stands for; `None` if the name is a hash.
+pub(crate) fn session_named(name: &str) -> Option<SessionId> {
+    SessionId::new(String::from_utf8(URL_SAFE_NO_PAD.decode(name).ok()?).ok()?)
 }
 
 fn encoded(text: &str) -> String {
@@ -167,6 +174,15 @@ pub(crate) fn marks(session: &SessionId) -> String {
 
 pub fn mark(of: &NumberedLife, is_erasable: bool) -> String {
     format!("{}{}{}.json", marks(of.session()), life(of), if is_erasable { "" } else { "-kept" })
+}
+
+/// The prefix of a life's redaction marks.
+pub(crate) fn redactions(of: &NumberedLife) -> String {
+    format!("{}{}-", redactions_of_id(of.session()), life(of))
+}
+
+pub(crate) fn redactions_of_id(session: &SessionId) -> String {
+    format!("{REDACTIONS}{}/", name(session))
 }
 
 /// The prefix of an id's objects in the layout `packed`.

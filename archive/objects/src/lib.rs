@@ -7,8 +7,8 @@
 //! objects that are still growing. `paced` delays writes of objects that the store throttles.
 //! [`copying`] copies sessions from a node to the archive, with their [`record`]. [`packed`] is the
 //! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and
-//! [`ownership`] says which cluster may do that. [`comparing`] precedes an eviction. [`digest`] and
-//! `sealed` detect damage.
+//! [`ownership`] says which cluster may do that. [`redacting`] replaces single events and leaves a
+//! [`redaction`] mark. [`comparing`] precedes an eviction. [`digest`] and `sealed` detect damage.
 #![forbid(unsafe_code)]
 
 pub mod bucket;
@@ -28,6 +28,8 @@ pub mod ownership;
 mod paced;
 pub mod packed;
 pub mod record;
+pub mod redacting;
+pub mod redaction;
 mod sealed;
 pub mod session;
 pub mod store;

@@ -1,5 +1,7 @@
 //! Deletion marks in a bucket. All layouts have them under the same names.
 
+pub(crate) mod redactions;
+
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
@@ -99,13 +101,15 @@ pub(crate) async fn to_sweep(
     Ok(marks)
 }
 
-/// Deletes the marks of a life, if they are old enough.
+/// Deletes the marks of a life, if its deletion is old enough. Until then an import can bring the
+/// life back, and needs its redaction marks.
 pub(crate) async fn drop_if_outdated(
     bucket: &impl Bucket,
     mark: &DeletionMark,
     now: Micros,
 ) -> Result<(), Trouble> {
     if mark.is_outdated(now) {
+        redactions::remove(bucket, &mark.life).await?;
         bucket.delete(&keys::mark(&mark.life, false)).await?;
         bucket.delete(&keys::mark(&mark.life, true)).await?;
     }

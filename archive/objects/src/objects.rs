@@ -9,6 +9,7 @@ mod listing;
 mod reading;
 mod records;
 mod repacking;
+mod replacing;
 mod sessions;
 mod tenant_layout;
 mod writing;
@@ -33,14 +34,16 @@ use crate::ownership::OwnerNote;
 use crate::paced::Paced;
 use crate::packed::folder::{self, Folder};
 use crate::record::RecordDocument;
+use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
 use crate::store::{Identity, Layout, Listed, Store, Stored, Trouble};
-use crate::{keys, marks};
+use crate::{keys, marks, packed};
 
 /// Listings that are kept for further reads.
 const FOLDERS_KEPT: usize = 64;
 
-/// The objects of a life, as they were listed for a mark. Those of the mark's chain never change.
+/// The objects of a life, as they were listed for a mark. Only a redaction replaces those of the
+/// mark's chain.
 type Listing = (NumberedLife, Point, Arc<Folder>);
 
 /// An archive in a bucket.
@@ -285,6 +288,23 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(page.keys.pop().filter(|_| page.more))
     }
 
+    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+        // The cached checksum is that of the original events.
+        self.forget(&mark.life);
+        marks::redactions::write(self.bucket(), mark).await
+    }
+
+    async fn replace_redacted(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble> {
+        self.bucket().remove_unfinished().await?;
+        // `repack` moves events from `v1` to `packed`, so this order misses none.
+        let in_v1 = replacing::replace(&self.bucket, life, redactions).await;
+        packed::replacing::replace(self.bucket(), life).await.and(in_v1)
+    }
+
     async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
         identity::set_owner(self.bucket(), note).await
     }
@@ -310,6 +330,17 @@ impl<B: Bucket> Store for Objects<B> {
         Ok((marks, page.keys.pop().filter(|_| page.more)))
     }
 
+    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
+        marks::redactions::of_id(&self.bucket, session).await
+    }
+
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+        marks::redactions::page(&self.bucket, after).await
+    }
+
     async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
         for key in [keys::state(session), keys::session(session)] {
             if let Some(document) = sessions::document(&self.bucket, &key).await? {
@@ -327,7 +358,7 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble> {
-        records::read(&self.bucket, session).await
+        Ok(records::read(&self.bucket, session).await?.filter(|it| !it.record.is_empty()))
     }
 
     async fn browse(

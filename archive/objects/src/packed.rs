@@ -10,7 +10,7 @@
 //! a session's object says, and a [`folder`] is the chain of those objects. [`packs`] are many
 //! parts in one object. A [`history`] joins both, and the [`catalog`] finds all histories.
 //! [`copier`] decides what a node writes and when, and has it done by [`jobs`]. `orphans` are packs
-//! that their writer has not removed.
+//! that their writer has not removed. `replacing` rewrites objects after a redaction.
 
 pub mod catalog;
 pub mod copier;
@@ -21,4 +21,5 @@ pub mod name;
 mod orphans;
 pub mod packs;
 pub mod part;
+pub(crate) mod replacing;
 mod waiting;

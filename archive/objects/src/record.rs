@@ -9,6 +9,7 @@ use model::ids::{Micros, Seq};
 use serde::{Deserialize, Serialize};
 
 use crate::objects::checksums::Checksum;
+use crate::redaction::Redactions;
 use crate::sealed::{LifeMembers, seal, unseal};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,7 @@ pub struct RecordDocument {
     /// The session's last event in this state.
     pub last_seq: Seq,
     pub updated_at: Micros,
+    /// Empty from a redaction until the next record is written.
     pub record: Box<[u8]>,
     /// In a bucket, the checksum of the session's newest object, which is still growing.
     pub(crate) open: Option<Checksum>,
@@ -47,6 +49,20 @@ impl RecordDocument {
     /// Whether another record of the same life is newer. Neither compared value ever decreases.
     pub fn is_older_than(&self, other: &RecordDocument) -> bool {
         (self.last_seq, self.updated_at) < (other.last_seq, other.updated_at)
+    }
+
+    /// Whether it is from before a redaction of its events.
+    pub fn is_before(&self, redactions: &Redactions) -> bool {
+        !redactions.after_state(self.last_seq, self.updated_at).is_empty()
+    }
+
+    /// Empties a record from before a redaction. The document stays, since it has a checksum, and
+    /// keeps a late writer from storing the record again. Returns whether it has changed.
+    pub fn mask(&mut self, redactions: &Redactions) -> bool {
+        let later = redactions.after_state(self.last_seq, self.updated_at);
+        let Some(at) = later.newest_at() else { return false };
+        (self.record, self.updated_at) = (Box::default(), at);
+        true
     }
 
     pub fn json(&self) -> String {

@@ -5,6 +5,7 @@ use model::command::Principal;
 use model::ending::NumberedLife;
 use model::fork::ForkOrigin;
 use model::ids::{Micros, Seq, SessionId};
+use model::redaction::Ranges;
 use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -205,6 +206,7 @@ impl SessionDocument {
             importing: false,
             expires_at: self.expires_at.as_deref().map(time).transpose()?,
             run: None,
+            redacted: Ranges::default(),
             forked_from: self
                 .forked_from
                 .as_ref()

@@ -13,6 +13,7 @@ use crate::deletion::DeletionMark;
 use crate::event::Line;
 use crate::ownership::OwnerNote;
 use crate::record::RecordDocument;
+use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
@@ -87,6 +88,16 @@ pub trait Store {
     /// outdated marks. Returns where the next page begins; `None` after the last.
     async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble>;
 
+    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble>;
+
+    /// Replaces the events of redactions that have marks, and drops what earlier states of the life
+    /// know of them. Packs stay as they are.
+    async fn replace_redacted(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble>;
+
     /// Replaces the note about the owner, unconditionally.
     async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble>;
 
@@ -106,8 +117,17 @@ pub trait Store {
         after: Option<&str>,
     ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble>;
 
+    /// The redaction marks of all lives of an id.
+    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble>;
+
+    /// A page of all redaction marks, in the order of their lives, and where the next page begins.
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble>;
+
     /// The current state of the session that has an id in the archive. This method and the
-    /// following ones do not look at deletion marks, nor at the layout `packed`.
+    /// following ones do not look at marks, nor at the layout `packed`.
     async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble>;
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,

@@ -9,3 +9,4 @@ mod memory;
 mod ownership;
 mod paced;
 mod packed;
+mod redactions;

@@ -15,6 +15,7 @@ use objects::event::Line;
 use objects::keys;
 use objects::packed::catalog::{Catalog, Histories, Marked};
 use objects::packed::history::History;
+use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::{Layout, Listed, Store, Trouble};
 use tokio::sync::Mutex;
@@ -48,8 +49,8 @@ pub(super) struct Reader {
 enum Place {
     /// With the events of the object that was read last.
     Packed(Box<History>, RefCell<Vec<Line>>),
-    /// With the marks of the id.
-    V1(Marked),
+    /// With the marks of the id, and the redactions of the life that it holds.
+    V1(Marked, Redactions),
     /// The layout `v1` holds a deleted life.
     Deleted,
 }
@@ -82,8 +83,12 @@ impl Reader {
 
     async fn marks(&self, of: Option<&SessionId>) -> Result<Marked, Trouble> {
         with_objects!(&self.store, it => Marked::read(it.bucket(), of).await, else match of {
-            Some(session) => Ok(Marked::of(&self.store.deletions(session).await?)),
-            None => Ok(Marked::of(&self.all_deletions().await?)),
+            Some(session) => {
+                let deletions = self.store.deletions(session).await?;
+                Ok(Marked::of(&deletions, &self.store.redactions(session).await?))
+            }
+            // A list of sessions has no events and no records.
+            None => Ok(Marked::of(&self.all_deletions().await?, &[])),
         })
     }
 
@@ -91,6 +96,18 @@ impl Reader {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let (marks, next) = self.store.all_deletions(after.as_deref()).await?;
+            all.extend(marks);
+            after = next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    pub(super) async fn all_redactions(&self) -> Result<Vec<RedactionMark>, Trouble> {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let (marks, next) = self.store.all_redactions(after.as_deref()).await?;
             all.extend(marks);
             after = next;
             if after.is_none() {
@@ -108,10 +125,13 @@ impl Reader {
         let history = if is_packed { self.history(&marked, session).await? } else { None };
         let place = Rc::new(match history {
             Some(history) => Place::Packed(Box::new(history), RefCell::default()),
-            None if marked.is_empty() => Place::V1(marked),
-            None => match self.store.session(session).await? {
-                Some(document) if marked.contains(&life(&row(&document)?)) => Place::Deleted,
-                Some(_) | None => Place::V1(marked),
+            None if marked.is_empty() => Place::V1(marked, Redactions::default()),
+            None => match self.store.session(session).await?.as_ref().map(row).transpose()? {
+                Some(row) if marked.contains(&life(&row)) => Place::Deleted,
+                row => {
+                    let redactions = row.map(|row| marked.redactions(&life(&row)));
+                    Place::V1(marked, redactions.unwrap_or_default())
+                }
             },
         });
         let mut places = self.places.borrow_mut();
@@ -230,7 +250,7 @@ impl Reader {
     ) -> Result<Option<(SessionRow, u64)>, Trouble> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => row(&history.state.document).map(Some),
-            Place::V1(marked) => {
+            Place::V1(marked, _) => {
                 let row = self.store.session(session).await?.as_ref().map(row).transpose()?;
                 Ok(row.filter(|row| !marked.contains(&life(row))))
             }
@@ -255,16 +275,28 @@ impl Reader {
     ) -> Result<Option<ContextDocument>, Trouble> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => Ok(history.state.context.clone()),
-            Place::V1(_) => self.store.context(session).await,
+            Place::V1(_, redactions) => {
+                let mut context = self.store.context(session).await?;
+                if let Some(context) = &mut context {
+                    context.mask(redactions);
+                }
+                Ok(context)
+            }
             Place::Deleted => Ok(None),
         }
     }
 
     pub(super) async fn record(&self, session: &SessionId) -> Result<Option<Record>, Trouble> {
-        if let Place::Packed(history, _) = &*self.place(session).await? {
-            return Ok(history.state.record.clone().map(|record| (history.last(), record)));
-        }
-        let Some(record) = self.store.record(session).await? else { return Ok(None) };
+        let record = match &*self.place(session).await? {
+            Place::Packed(history, _) => {
+                return Ok(history.state.record.clone().map(|record| (history.last(), record)));
+            }
+            Place::V1(_, redactions) => {
+                self.store.record(session).await?.filter(|it| !it.is_before(redactions))
+            }
+            Place::Deleted => None,
+        };
+        let Some(record) = record else { return Ok(None) };
         let is_own = self.row(session).await?.is_some_and(|row| record.is_of(&life(&row)));
         Ok(is_own.then_some((record.last_seq, record.record)))
     }
@@ -275,7 +307,7 @@ impl Reader {
                 let (first, last) = (history.first(), history.last());
                 Ok((Seq(0) < last).then_some((first.min(last), last)))
             }
-            Place::V1(_) => self.store.bounds(session).await,
+            Place::V1(..) => self.store.bounds(session).await,
             Place::Deleted => Ok(None),
         }
     }
@@ -299,7 +331,11 @@ impl Reader {
                 }
                 Ok(wanted(&lines.borrow()))
             }
-            Place::V1(_) => Ok(wanted(&self.store.browse(session, first, last).await?)),
+            Place::V1(_, redactions) => {
+                let mut lines = self.store.browse(session, first, last).await?;
+                redactions.mask(&mut lines);
+                Ok(wanted(&lines))
+            }
             Place::Deleted => Ok(Vec::new()),
         }
     }
@@ -309,7 +345,7 @@ impl Reader {
             Place::Packed(history, _) => {
                 with_objects!(&self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
             }
-            Place::V1(_) => with_objects!(&self.store, it => it.verify(session).await, else {
+            Place::V1(..) => with_objects!(&self.store, it => it.verify(session).await, else {
                 self.store.record(session).await.map(|_| Vec::new())
             }),
             Place::Deleted => Ok(Vec::new()),

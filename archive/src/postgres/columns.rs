@@ -19,6 +19,13 @@ const KEY_BYTES_MAX: usize = 1_000;
 /// below its limit of 16,383 digits after the decimal point.
 const DIGITS_MAX: usize = 8_000;
 
+/// The rows of [`Columns::all`], whose parameters follow those of a fence.
+pub(super) const GIVEN: &str = "
+    unnest($4::int8[], $5::text[], $6::text[], $7::text[], $8::text[], $9::int8[], $10::text[],
+        $11::text[], $12::text[], $13::text[], $14::text[], $15::text[], $16::text[], $17::int8[])
+    as given (seq, type, payload, actor, producer_id, producer_seq, tenant_id, source, metadata,
+        refs, idempotency_key, inserted_at, event_json, checksum)";
+
 /// A parameter of a statement, with its type.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
@@ -90,7 +97,7 @@ impl Columns {
         Ok(columns)
     }
 
-    /// In the order of the insert statement.
+    /// In the order of [`GIVEN`].
     pub(super) fn all(&self) -> [Parameter<'_>; 14] {
         [
             (&self.seq, Type::INT8_ARRAY),

@@ -100,6 +100,7 @@ impl Postgres {
             self.delete_life(&mark.life).await?;
         }
         if mark.is_outdated(now) {
+            self.delete_redactions(&mark.life).await?;
             let delete =
                 "delete from starcite_deletions where session_id = $1::text and life = $2::text";
             self.pool.execute(delete, &Fence::new(&mark.life, None).and(&[])).await?;

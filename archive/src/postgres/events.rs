@@ -10,7 +10,7 @@ use objects::store::Trouble;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::columns::{Columns, Parameter, checksum};
+use super::columns::{Columns, GIVEN, Parameter, checksum};
 use super::sessions::Fence;
 use super::{Postgres, TRIES, lost_races};
 
@@ -61,11 +61,7 @@ impl Postgres {
                 select $1::text, seq, type, payload::jsonb, actor, producer_id, producer_seq,
                     tenant_id, source, metadata::jsonb, refs::jsonb, idempotency_key,
                     date_trunc('second', inserted_at::timestamp), event_json{checksum}
-                from living, unnest($4::int8[], $5::text[], $6::text[], $7::text[], $8::text[],
-                    $9::int8[], $10::text[], $11::text[], $12::text[], $13::text[], $14::text[],
-                    $15::text[], $16::text[], $17::int8[])
-                    as given (seq, type, payload, actor, producer_id, producer_seq, tenant_id,
-                        source, metadata, refs, idempotency_key, inserted_at, event_json, checksum)
+                from living, {GIVEN}
                 on conflict (session_id, seq) do nothing returning seq)
              select array(select seq::int8 from inserted order by seq) from living"
         );

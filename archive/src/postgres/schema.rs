@@ -19,7 +19,7 @@ struct Table {
     later: &'static [(&'static str, &'static str)],
 }
 
-const TABLES: [Table; 4] = [
+const TABLES: [Table; 5] = [
     Table {
         name: "events",
         create: "create table if not exists events (
@@ -70,6 +70,13 @@ const TABLES: [Table; 4] = [
             mark_json text not null, primary key (session_id, life))",
         later: &[],
     },
+    Table {
+        name: "starcite_redactions",
+        create: "create table if not exists starcite_redactions (
+            session_id text not null, life text not null, redaction text not null,
+            mark_json text not null, primary key (session_id, life, redaction))",
+        later: &[],
+    },
 ];
 
 /// What the database has. With `MIGRATE_ON_BOOT` off, and for commands, any of it may be missing.
@@ -81,7 +88,7 @@ pub(super) struct Schema {
     /// The columns with the exact texts, which only the predecessor's tables lack.
     has_exact: bool,
     pub(super) has_contexts: bool,
-    /// All that 0.2.0 lacks: checksums, records, deletion marks and the owner.
+    /// All that 0.2.0 lacks: checksums, records, marks and the owner.
     pub(super) has_lives: bool,
 }
 
@@ -100,7 +107,8 @@ impl Schema {
                 && has("sessions", "record_json")
                 && has("sessions", "erasing")
                 && has("starcite_archive", "owner_json")
-                && has("starcite_deletions", "mark_json"),
+                && has("starcite_deletions", "mark_json")
+                && has("starcite_redactions", "mark_json"),
         })
     }
 

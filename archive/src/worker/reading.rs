@@ -89,7 +89,11 @@ impl Worker {
                 }
                 Ok(found)
             };
-            let found = self.attempts(ArchiveOperation::Read, read).await?;
+            let mut found = self.attempts(ArchiveOperation::Read, read).await?;
+            // A redaction may have emptied the cache meanwhile, and not reached the archive yet.
+            let redactions = self.redactions(life);
+            redactions.mask(&mut found);
+            redactions.mask(&mut lines);
             let found = self.cache_others(life, start, found);
             if let Some(found_first) = found.first().map(|line| line.seq) {
                 lines.truncate(lines.partition_point(|line| line.seq < found_first));

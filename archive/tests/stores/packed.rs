@@ -53,7 +53,7 @@ fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> Part {
     let record = Some((base.seq.0 + events.len() as u64).to_le_bytes().into());
     let (document, updated_at) = (SessionDocument::of(row, 0), row.updated_at);
     let state = State { document, context: None, record, updated_at };
-    Part { life: life(row), state, captured_at: updated_at, base, lines }
+    Part { life: life(row), state, captured_at: updated_at, base, lines, marks: None }
 }
 
 fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Point {

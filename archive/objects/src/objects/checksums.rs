@@ -22,6 +22,9 @@ pub(crate) struct Checksum {
     pub(crate) last: u64,
     #[serde(with = "hex")]
     digest: u64,
+    /// How many of the events are redacted.
+    #[serde(default, skip_serializing_if = "hex::is_zero")]
+    redacted: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -34,12 +37,29 @@ struct Document {
 impl Checksum {
     pub(crate) fn of(start: Seq, lines: &[Line]) -> Checksum {
         let last = lines.last().map_or(0, |line| line.seq.0);
-        Checksum { start: start.0, last, digest: digest::of_lines(lines) }
+        let redacted = lines.iter().filter(|line| line.is_redacted()).count() as u64;
+        Checksum { start: start.0, last, digest: digest::of_lines(lines), redacted }
     }
 
+    /// A redaction replaces the object before its checksum. Meanwhile the checksum says nothing.
     pub(crate) fn matches(&self, lines: &[Line]) -> bool {
+        let found = self.of_covered(lines);
+        found == *self || (found.last == self.last && self.redacted < found.redacted)
+    }
+
+    /// The checksum for an object whose `original` events were replaced. Damage stays evident.
+    pub(super) fn after_redaction(self, original: &[Line], lines: &[Line]) -> Checksum {
+        let new = self.of_covered(lines);
+        if self.matches(original) {
+            new
+        } else {
+            Checksum { redacted: new.redacted.max(self.redacted), ..self }
+        }
+    }
+
+    fn of_covered(&self, lines: &[Line]) -> Checksum {
         let covered = &lines[..lines.partition_point(|line| line.seq.0 <= self.last)];
-        Checksum::of(Seq(self.start), covered) == *self
+        Checksum::of(Seq(self.start), covered)
     }
 }
 

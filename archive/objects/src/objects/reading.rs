@@ -47,13 +47,11 @@ pub(super) async fn of_objects(
     let mut start = keys::object_start(first);
     loop {
         let found = object(start).await?;
-        let bytes: usize = found.iter().map(|line| line.json.len() + 1).sum();
-        let next = chunk::next(&found);
+        let is_wanted = |next: &Seq| *next <= last && *next <= keys::object_end(first);
+        let next = chunk::next(&found).filter(|next| is_wanted(next) && chunk::may_be_cut(&found));
         lines.extend(found);
-        match next.filter(|_| chunk::may_be_cut(bytes)) {
-            Some(next) if next <= last && next <= keys::object_end(first) => start = next,
-            Some(_) | None => return Ok(lines),
-        }
+        let Some(next) = next else { return Ok(lines) };
+        start = next;
     }
 }
 

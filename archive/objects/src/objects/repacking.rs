@@ -12,6 +12,7 @@ use crate::event::{self, Line};
 use crate::packed::folder::{self, Folder};
 use crate::packed::history::History;
 use crate::packed::part::{self, Part, State};
+use crate::packed::replacing;
 use crate::store::{Layout, Store, Trouble};
 use crate::{digest, keys};
 
@@ -64,6 +65,8 @@ impl<B: Bucket> Objects<B> {
         if !is_there {
             self.convert(&life, (first, last), state).await?;
         }
+        // A redaction may have missed the new objects.
+        replacing::replace(self.bucket(), &life).await?;
         // The deletion may have removed the old objects before the new ones were there.
         if self.is_deleted(&life).await? {
             return self.erase(&life).await.map(|()| 0);
@@ -136,7 +139,8 @@ impl<B: Bucket> Objects<B> {
             let state = if end == last { state.clone() } else { state.without_record() };
             // Any state that a server writes later counts as newer.
             let (life, captured_at) = (life.clone(), state.updated_at);
-            let part = Part { life, state, captured_at, base, lines: lines.clone() };
+            let part =
+                Part { life, state, captured_at, base, lines: lines.clone(), marks: Some(0) };
             folder::put(self.bucket(), &part.encode()).await?;
             if end == last {
                 return Ok(());

@@ -190,6 +190,12 @@ impl<B: Bucket> Objects<B> {
         let before = there.len();
         let known_last = there.last().map(|line| line.seq);
         let merged = chunk::merge(there, lines)?;
+        if let Some(last) = known_last
+            && self.was_cut_after(life, last, &merged).await?
+        {
+            self.open.borrow_mut().forget(life);
+            return Ok(Some(Taken { last, inserted: 0, full: true }));
+        }
         let fitting = chunk::fitting(&merged).max(before);
         let (kept, left) = merged.split_at(fitting.min(merged.len()));
         let (last, full) = (kept[kept.len() - 1].seq, !left.is_empty());
@@ -213,6 +219,20 @@ impl<B: Bucket> Objects<B> {
         let inserted = kept.len() - before;
         let put = self.put(life, start, kept, body, &only).await?;
         Ok(put.then_some(Taken { last, inserted, full }))
+    }
+
+    /// Whether the events after `last` have an object of their own, although they would fit since a
+    /// redaction.
+    async fn was_cut_after(
+        &self,
+        life: &NumberedLife,
+        last: Seq,
+        lines: &[Line],
+    ) -> Result<bool, Trouble> {
+        if last == keys::object_end(last) || !lines.iter().any(Line::is_redacted) {
+            return Ok(false);
+        }
+        Ok(self.bucket.get(&keys::events(life.session(), last.next())).await?.is_some())
     }
 
     /// Writes an event object; returns false if the condition did not hold.

@@ -16,8 +16,9 @@ use super::packs;
 use super::part::Frame;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
 use crate::deletion::DeletionMark;
-use crate::keys;
+use crate::redaction::{RedactionMark, Redactions};
 use crate::store::Trouble;
+use crate::{keys, marks};
 
 /// Sessions that are read together. At 30 ms a request that is 4,000 sessions a second.
 const SESSIONS_AT_ONCE: usize = 128;
@@ -42,9 +43,12 @@ pub struct Histories {
     pub next: Option<String>,
 }
 
-/// The keys of deletion marks, without their endings.
+/// What marks say of lives. The keys are those of deletion marks, without their endings.
 #[derive(Debug, Default)]
-pub struct Marked(BTreeSet<String>);
+pub struct Marked {
+    deleted: BTreeSet<String>,
+    redacted: BTreeMap<String, Redactions>,
+}
 
 impl Marked {
     /// The marks of one id, or all.
@@ -54,19 +58,37 @@ impl Marked {
             let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
             Some(life.strip_suffix("-kept").unwrap_or(life).to_owned())
         };
-        Ok(Marked(keys.iter().filter_map(life).collect()))
+        let deleted = keys.iter().filter_map(life).collect();
+        let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
+        let prefix = of.map_or(keys::REDACTIONS.to_owned(), keys::redactions_of_id);
+        for key in list_all(bucket, &prefix).await? {
+            if let Some((name, life, redaction)) = marks::redactions::parse_key(&key) {
+                let key = format!("{name}/{}", keys::life_of(life.0, life.1));
+                redacted.entry(key).or_default().0.push(redaction);
+            }
+        }
+        Ok(Marked { deleted, redacted })
     }
 
-    pub fn of(marks: &[DeletionMark]) -> Marked {
-        Marked(marks.iter().map(|mark| Marked::key(&mark.life)).collect())
+    pub fn of(deletions: &[DeletionMark], redactions: &[RedactionMark]) -> Marked {
+        let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
+        for mark in redactions {
+            redacted.entry(Marked::key(&mark.life)).or_default().0.push(mark.redaction);
+        }
+        Marked { deleted: deletions.iter().map(|mark| Marked::key(&mark.life)).collect(), redacted }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.deleted.is_empty() && self.redacted.is_empty()
     }
 
+    /// Whether a life has a deletion mark.
     pub fn contains(&self, life: &NumberedLife) -> bool {
-        self.0.contains(&Marked::key(life))
+        self.deleted.contains(&Marked::key(life))
+    }
+
+    pub fn redactions(&self, life: &NumberedLife) -> Redactions {
+        self.redacted.get(&Marked::key(life)).cloned().unwrap_or_default()
     }
 
     fn key(life: &NumberedLife) -> String {
@@ -75,7 +97,7 @@ impl Marked {
 
     fn has(&self, folder: &str, (created_at, generation): (Micros, u64)) -> bool {
         let name = &folder[keys::PACKED.len()..];
-        self.0.contains(&format!("{name}{}", keys::life_of(created_at, generation)))
+        self.deleted.contains(&format!("{name}{}", keys::life_of(created_at, generation)))
     }
 }
 
@@ -182,7 +204,11 @@ async fn living(
     };
     names.retain(|name| name.life() == life);
     parts.retain(|part| part.name.life() == life);
-    History::read(bucket, Folder::new(folder, names), &parts).await
+    let history = History::read(bucket, Folder::new(folder, names), &parts).await?;
+    Ok(history.map(|history| {
+        let redactions = marked.redactions(&history.life);
+        history.masked(redactions)
+    }))
 }
 
 /// The names in some whole folders, and where the next ones begin.

@@ -154,7 +154,7 @@ impl Copier {
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
         let (state, captured_at) = (State::of(&session), ends.now().1);
-        let part = Part { life, state, captured_at, base, lines };
+        let part = Part { life, state, captured_at, base, lines, marks: None };
         match ends.run(PackedJob::Encode(Box::new(part))).await? {
             PackedOutcome::Encoded(frame) => {
                 Some(Encoded { frame, tenant: session.row.creator.tenant_id, sizes })
@@ -266,13 +266,19 @@ impl Copier {
         }
         for _ in 0..OBJECTS_PER_TURN {
             let Some(lines) = read_with_overlap(ends, &session, base.seq).await else { break };
+            // Forks may still need the originals of a new redaction, which this object would hide.
+            // Meanwhile the session is unavailable.
+            let is_news = |line: &Line| line.is_redacted() && !session.redacted.contains(line.seq);
+            if lines.iter().any(is_news) && ends.session(life.session()).await.is_none() {
+                break;
+            }
             let is_last = lines.last().is_none_or(|line| line.seq == last);
             let state = State::of(&session);
             let state = if is_last { state } else { state.without_record() };
             // Events that a pack has were counted with it.
             let new = lines.iter().filter(|line| base.seq.max(packed) < line.seq);
             let sizes: Vec<usize> = new.map(|line| line.json.len()).collect();
-            let part = Part { life: life.clone(), state, captured_at, base, lines };
+            let part = Part { life: life.clone(), state, captured_at, base, lines, marks: None };
             let asked = ends.now().0;
             let put = ends.run(PackedJob::PutObject(Box::new(part))).await;
             if !sizes.is_empty() {

@@ -12,10 +12,10 @@ use model::ids::Seq;
 
 use super::name::Name;
 use super::part::{Frame, State};
-use crate::bucket::{Bucket, Only, delete_all, list_all};
+use crate::bucket::{Bucket, Object, Only, delete_all, list_all};
 use crate::event::Line;
 use crate::store::Trouble;
-use crate::{digest, keys};
+use crate::{chunk, digest, keys};
 
 #[derive(Debug, Clone)]
 pub struct Folder {
@@ -52,6 +52,10 @@ impl Folder {
         Ok(Folder::new(prefix, names))
     }
 
+    pub(super) fn names(&self) -> &[Name] {
+        &self.names
+    }
+
     pub(crate) fn newest(&self) -> Option<&Name> {
         self.names.last()
     }
@@ -78,15 +82,33 @@ impl Folder {
         chain
     }
 
-    /// Gets an object, and checks it before it is unpacked.
+    /// Gets an object, or the one that has replaced it since the listing.
     pub(crate) async fn get(
         &self,
         bucket: &impl Bucket,
         name: &Name,
     ) -> Result<(Frame, State), Trouble> {
+        let mut name = *name;
+        loop {
+            if let Some(found) = self.get_exactly(bucket, &name).await? {
+                return Ok(found);
+            }
+            let keys = list_all(bucket, &self.prefix).await?;
+            let names = keys.iter().filter_map(|key| Name::parse(&key[self.prefix.len()..]));
+            let newest = names.filter(|it| it.replaces(&name)).max_by_key(|it| it.marks);
+            let missing = || Trouble::Broken(format!("object {} is missing", self.key(&name)));
+            name = newest.ok_or_else(missing)?;
+        }
+    }
+
+    /// Gets an object, and checks it before it is unpacked.
+    pub(super) async fn get_exactly(
+        &self,
+        bucket: &impl Bucket,
+        name: &Name,
+    ) -> Result<Option<(Frame, State)>, Trouble> {
         let key = self.key(name);
-        let missing = || Trouble::Broken(format!("object {key} is missing"));
-        let body = bucket.get(&key).await?.ok_or_else(missing)?.body;
+        let Some(Object { body, .. }) = bucket.get(&key).await? else { return Ok(None) };
         if digest::of_bytes(&body) != name.hash {
             return Err(Trouble::damaged(&key, "its content does not match the hash in its name"));
         }
@@ -94,7 +116,7 @@ impl Folder {
         if frame.name != *name || keys::packed_folder(frame.life.session()) != self.prefix {
             return Err(Trouble::damaged(&key, "its content belongs to another name"));
         }
-        Ok((frame, state))
+        Ok(Some((frame, state)))
     }
 
     async fn get_lines(
@@ -178,6 +200,31 @@ impl Folder {
             agreeing.extend([name.end.digest, name.base]);
         }
         Ok(())
+    }
+
+    /// Compares the newest second copy of events with the chain. Two imports can give different
+    /// events the same times, and so the same digests. A damaged object proves no difference.
+    pub(super) async fn must_have_one_text(
+        &self,
+        bucket: &impl Bucket,
+        chain: &[Name],
+    ) -> Result<(), Trouble> {
+        let in_chain: BTreeSet<u64> = chain.iter().map(|name| name.hash).collect();
+        let is_copy = |name: &&Name| name.base != name.end.digest && !in_chain.contains(&name.hash);
+        let Some(copy) = self.names.iter().rfind(is_copy) else { return Ok(()) };
+        let Some(own) = chain.iter().find(|name| name.has(copy.end.seq)) else { return Ok(()) };
+        let mut copies = Vec::new();
+        for name in [own, copy] {
+            match self.get_lines(bucket, name).await {
+                Ok((_, lines)) => copies.push(lines),
+                Err(Trouble::Broken(_)) => return Ok(()),
+                Err(trouble) => return Err(trouble),
+            }
+        }
+        if chunk::agree(&copies[0], &copies[1]) {
+            return Ok(());
+        }
+        Err(branches(&self.key(own), &self.key(copy)))
     }
 
     /// Checks that the folder holds one history only.

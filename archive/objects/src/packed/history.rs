@@ -8,9 +8,10 @@ use super::folder::{Folder, branches};
 use super::name::Name;
 use super::part::{Frame, State};
 use crate::bucket::Bucket;
-use crate::digest;
 use crate::event::Line;
+use crate::redaction::Redactions;
 use crate::store::Trouble;
+use crate::{chunk, digest};
 
 #[derive(Debug)]
 pub struct History {
@@ -24,6 +25,7 @@ pub struct History {
     pub tail: Vec<Line>,
     folder: Folder,
     chain: Vec<Name>,
+    redactions: Redactions,
 }
 
 impl History {
@@ -41,6 +43,7 @@ impl History {
         let stored = head.map(|head| head.end).unwrap_or_default();
         let chain = folder.chain(stored.digest);
         folder.must_have_one_history(bucket).await?;
+        folder.must_have_one_text(bucket, &chain).await?;
         let mut parts: Vec<&Frame> = parts.iter().collect();
         parts.sort_by_key(|part| part.name.recency());
         let later = parts.partition_point(|part| part.name.end.seq < stored.seq);
@@ -58,8 +61,8 @@ impl History {
             let lines = part.lines().map_err(|why| Trouble::damaged("of a pack", &why))?;
             let common = end.seq.min(part.name.end.seq);
             let beyond = &tail[tail.partition_point(|line: &Line| line.seq <= common)..];
-            let own = end.digest.wrapping_sub(digest::of_lines(beyond));
-            if part.digest_at(&lines, common) != own {
+            let own = end.digest.wrapping_sub(digest::of_history(beyond));
+            if part.digest_at(&lines, common) != own || !chunk::agree(&tail, &lines) {
                 return Err(branches(&in_objects, &format!("the part {} of a pack", part.name)));
             }
             if end.seq < part.name.end.seq {
@@ -82,7 +85,15 @@ impl History {
             (None, None) => return Ok(None),
         };
         let (life, newest) = (frame.life, frame.name);
-        Ok(Some(History { life, state, newest, stored, tail, folder, chain }))
+        let redactions = Redactions::default();
+        Ok(Some(History { life, state, newest, stored, tail, folder, chain, redactions }))
+    }
+
+    /// Hides redacted text that its objects and packs may still have.
+    pub(super) fn masked(mut self, redactions: Redactions) -> History {
+        redactions.mask(&mut self.tail);
+        self.state.mask(self.newest.end.seq, &redactions);
+        History { redactions, ..self }
     }
 
     pub fn last(&self) -> Seq {
@@ -100,7 +111,9 @@ impl History {
         if self.stored.seq < seq {
             return Ok(self.tail.clone());
         }
-        self.folder.read_chain(bucket, &self.chain, seq).await
+        let mut lines = self.folder.read_chain(bucket, &self.chain, seq).await?;
+        self.redactions.mask(&mut lines);
+        Ok(lines)
     }
 
     /// The faults of the objects that reading its events does not touch.

@@ -5,9 +5,10 @@ use model::ids::{Micros, Seq};
 
 use super::name::Name;
 use super::part::{Frame, Part};
-use super::{folder, orphans, packs};
+use super::{folder, orphans, packs, replacing};
 use crate::Objects;
 use crate::bucket::Bucket;
+use crate::redaction::Redactions;
 use crate::store::{Store, Trouble};
 
 /// An idempotent operation.
@@ -23,7 +24,8 @@ pub enum PackedJob {
     /// Stores a part as an object of its session; answered by [`PackedOutcome::Stored`].
     PutObject(Box<Part>),
     RemovePack(String),
-    /// Erases a life if it has a mark; answered by [`PackedOutcome::IsDeleted`].
+    /// Erases a life if it has a mark, and else applies its redaction marks; answered by
+    /// [`PackedOutcome::IsDeleted`].
     EraseIfDeleted(NumberedLife),
     /// The same for a session that lives, such as one from an old backup. A mark is a conflict
     /// then.
@@ -74,33 +76,40 @@ impl PackedJob {
         }
     }
 
-    /// Runs the job. Nothing is written of a life for which `is_forgotten` holds.
+    /// Runs the job. Nothing is written of a life for which `is_forgotten` holds, and no text of
+    /// the events that `redacted` names.
     pub async fn run(
         &self,
         objects: &Objects<impl Bucket>,
         is_forgotten: impl Fn(&NumberedLife) -> bool,
+        redacted: impl Fn(&NumberedLife) -> Redactions,
     ) -> Result<PackedOutcome, Trouble> {
         let bucket = objects.bucket();
         Ok(match self {
             PackedJob::Encode(part) => PackedOutcome::Encoded(part.encode()),
             PackedJob::PutPack { frames, now } => {
                 let is_living = |frame: &&Frame| !is_forgotten(&frame.life);
-                let frames: Vec<Frame> = frames.iter().filter(is_living).cloned().collect();
+                let frames = frames.iter().filter(is_living);
+                let frames = frames.map(|frame| masked(frame.clone(), &redacted(&frame.life)));
+                let frames = frames.collect::<Result<Vec<Frame>, Trouble>>()?;
                 PackedOutcome::PackWritten(packs::put(bucket, &frames, *now).await?)
             }
             PackedJob::PutObject(part) if is_forgotten(&part.life) => {
                 PackedOutcome::IsDeleted(true)
             }
             PackedJob::PutObject(part) => {
-                let frame = part.encode();
+                let frame = masked(part.encode(), &redacted(&part.life))?;
                 folder::put(bucket, &frame).await?;
                 PackedOutcome::Stored(frame.name)
             }
             PackedJob::RemovePack(key) => bucket.delete(key).await.map(|()| PackedOutcome::Done)?,
             PackedJob::EraseIfDeleted(life) => {
+                let replaced = replacing::replace(bucket, life).await;
                 let is_deleted = objects.is_deleted(life).await?;
                 if is_deleted {
                     folder::erase(bucket, life).await?;
+                } else {
+                    replaced?;
                 }
                 PackedOutcome::IsDeleted(is_deleted)
             }
@@ -116,4 +125,14 @@ impl PackedJob {
             PackedJob::Confirm => PackedOutcome::Done,
         })
     }
+}
+
+/// A part without the text of redactions that came after its events were read.
+fn masked(frame: Frame, redactions: &Redactions) -> Result<Frame, Trouble> {
+    if redactions.after_state(frame.name.end.seq, frame.name.updated_at).is_empty() {
+        return Ok(frame);
+    }
+    let mut part = frame.part().map_err(Trouble::Broken)?;
+    part.mask(redactions);
+    Ok(part.encode())
 }

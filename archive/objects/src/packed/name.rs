@@ -8,7 +8,8 @@ use model::ids::{Micros, Seq};
 
 pub(crate) const EXTENSION: &str = ".ndjson.zst";
 
-/// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<captured_at>-<hash>`
+/// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<captured_at>-<hash>`,
+/// with `r<marks>` before the hash if it has that number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Name {
     pub created_at: Micros,
@@ -23,27 +24,40 @@ pub struct Name {
     /// The second orders changes that leave the first as it is.
     pub updated_at: Micros,
     pub captured_at: Micros,
+    /// How many redaction marks of the events up to `end` were applied to it. `None` if its events
+    /// were read with its state, so that it has the redactions up to `updated_at`.
+    pub marks: Option<u64>,
     /// The digest of the object's bytes.
     pub hash: u64,
 }
 
 impl Name {
     pub fn parse(name: &str) -> Option<Name> {
-        let mut fields = name.strip_suffix(EXTENSION)?.split('-');
+        let mut fields = name.strip_suffix(EXTENSION)?.split('-').peekable();
         let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
         let (created_at, generation) = (Micros(next(10)?), next(16)?);
         let (first, last, base) = (Seq(next(10)?), Seq(next(10)?), next(16)?);
         let end = Point { seq: last, digest: next(16)? };
         let (updated_at, captured_at) = (Micros(next(16)?), Micros(next(16)?));
-        let hash = next(16)?;
+        let marks = match fields.next_if(|field| field.starts_with('r')) {
+            Some(field) => Some(field[1..].parse().ok()?),
+            None => None,
+        };
+        let hash = u64::from_str_radix(fields.next()?, 16).ok()?;
         let is_sound = fields.next().is_none() && 1 <= first.0 && first.0 - 1 <= last.0;
-        let name = Name { created_at, generation, first, end, base, updated_at, captured_at, hash };
+        let name =
+            Name { created_at, generation, first, end, base, updated_at, captured_at, marks, hash };
         Some(name).filter(|_| is_sound)
     }
 
     /// Orders the states of one life, the newest last.
-    pub(crate) fn recency(&self) -> (Seq, Micros, Micros) {
-        (self.end.seq, self.updated_at, self.captured_at)
+    pub(crate) fn recency(&self) -> (Seq, Micros, Micros, Option<u64>) {
+        (self.end.seq, self.updated_at, self.captured_at, self.marks)
+    }
+
+    /// Whether a redaction has put this object in the place of another one.
+    pub(crate) fn replaces(&self, other: &Name) -> bool {
+        other.marks < self.marks && *other == Name { marks: other.marks, hash: other.hash, ..*self }
     }
 
     pub(crate) fn life(&self) -> (Micros, u64) {
@@ -57,9 +71,13 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { created_at, generation, first, end, base, updated_at, captured_at, hash } = self;
+        let Name { created_at, generation, first, end, base, updated_at, captured_at, marks, hash } =
+            self;
         write!(f, "{:016}-{generation:x}-{:012}-{:012}", created_at.0, first.0, end.seq.0)?;
         write!(f, "-{base:016x}-{:016x}-{:x}-{:x}", end.digest, updated_at.0, captured_at.0)?;
+        if let Some(marks) = marks {
+            write!(f, "-r{marks}")?;
+        }
         write!(f, "-{hash:016x}{EXTENSION}")
     }
 }

@@ -13,8 +13,8 @@ use model::limits::{ARCHIVE_ORPHAN_BYTES, ARCHIVE_PART_BYTES};
 use super::folder::{self, Folder};
 use super::history::History;
 use super::jobs::Adopted;
-use super::packs;
 use super::part::{Frame, Part};
+use super::{packs, replacing};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all};
 use crate::store::Trouble;
 use crate::{chunk, digest, marks};
@@ -73,6 +73,11 @@ async fn cover(bucket: &impl Bucket, life: &NumberedLife, parts: &[Frame]) -> Re
         }
         Err(trouble) => return Err(trouble),
     }
+    // A redaction or a deletion may have missed the new objects.
+    match replacing::replace(bucket, life).await {
+        Ok(()) | Err(Trouble::Broken(_)) => {}
+        Err(trouble) => return Err(trouble),
+    }
     if marks::is_erasable(bucket, life).await? {
         folder::erase(bucket, life).await?;
     }
@@ -88,7 +93,8 @@ async fn put_tail(bucket: &impl Bucket, history: History) -> Result<(), Trouble>
         let state = &history.state;
         let state = if later.is_empty() { state.clone() } else { state.without_record() };
         let (life, captured_at) = (history.life.clone(), history.newest.captured_at);
-        let part = Part { life, state, captured_at, base, lines: lines.to_vec() };
+        // The events may be from before a redaction that the state has.
+        let part = Part { life, state, captured_at, base, lines: lines.to_vec(), marks: Some(0) };
         folder::put(bucket, &part.encode()).await?;
         if later.is_empty() {
             return Ok(());

@@ -44,6 +44,8 @@ pub struct Part {
     pub base: Point,
     /// Consecutive events. They may begin before the end of `base`, and do not end before it.
     pub lines: Vec<Line>,
+    /// See [`Name::marks`].
+    pub marks: Option<u64>,
 }
 
 /// A part as it is stored.
@@ -69,6 +71,8 @@ struct Header {
     #[serde(with = "hex")]
     digest: u64,
     captured_at: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    marks: Option<u64>,
     state: SessionDocument,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     context: Option<ContextDocument>,
@@ -95,7 +99,7 @@ impl State {
 
 impl Part {
     pub fn encode(&self) -> Frame {
-        let Part { life, state, captured_at, base, lines } = self;
+        let Part { life, state, captured_at, base, lines, marks } = self;
         let end = digest::after(*base, &lines[lines.partition_point(|it| it.seq <= base.seq)..]);
         let first = lines.first().map_or(end.seq.next(), |line| line.seq);
         let part = Header {
@@ -104,6 +108,7 @@ impl Part {
             base: base.digest,
             digest: end.digest,
             captured_at: captured_at.to_string(),
+            marks: *marks,
             state: state.document.clone(),
             context: state.context.clone(),
             record: state.record.as_ref().map(|record| STANDARD.encode(record)),
@@ -137,6 +142,7 @@ impl Part {
             base: base.digest,
             updated_at: state.updated_at,
             captured_at: *captured_at,
+            marks: *marks,
             hash: digest::of_bytes(&bytes),
         };
         Frame { life: life.clone(), name, bytes: bytes.into() }
@@ -167,6 +173,7 @@ impl Frame {
             base: part.base,
             updated_at: row.updated_at,
             captured_at: part.captured_at.parse()?,
+            marks: part.marks,
             hash: digest::of_bytes(&bytes),
         };
         let life = NumberedLife::of(&row, 0).with_generation(name.generation);
@@ -214,7 +221,7 @@ impl Frame {
     /// The digest of its history up to an event that it has, or up to the one before its first.
     pub(crate) fn digest_at(&self, lines: &[Line], seq: Seq) -> u64 {
         let later = &lines[lines.partition_point(|line| line.seq <= seq)..];
-        self.name.end.digest.wrapping_sub(digest::of_lines(later))
+        self.name.end.digest.wrapping_sub(digest::of_history(later))
     }
 }
 

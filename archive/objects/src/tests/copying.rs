@@ -37,6 +37,7 @@ fn lacking(id: &str, tenant: &str, archived: u64, last: u64) -> UnarchivedRow {
         generation: 0,
         record: None,
         progress: None,
+        redacted: Default::default(),
     }
 }
 

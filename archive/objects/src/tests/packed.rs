@@ -10,6 +10,7 @@ use model::context::Kind;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
+use model::redaction::Redaction;
 
 use super::memory::{Memory, done, lines, session};
 use crate::comparing::first_to_keep;
@@ -19,8 +20,9 @@ use crate::packed::catalog::{Catalog, Marked};
 use crate::packed::copier::{Copier, Pace, PackedEnds};
 use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::packed::packs::PackWatch;
+use crate::redaction::{RecentRedactions, Redactions};
 use crate::store::{Layout, Store, Trouble};
-use crate::{Objects, keys};
+use crate::{Objects, keys, redacting};
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
@@ -40,6 +42,9 @@ struct Node {
     sessions: RefCell<BTreeMap<SessionId, Session>>,
     /// Seconds for which the node hangs before its next put.
     hang: Cell<u64>,
+    /// Microseconds by which its new events are later than those of other nodes.
+    delay: u64,
+    recent: RefCell<RecentRedactions>,
 }
 
 impl Node {
@@ -48,8 +53,8 @@ impl Node {
         done(objects.switch_to_packed()).unwrap();
         done(objects.identify(None)).unwrap();
         let copier = Copier::new(Pace::new(Duration::from_secs(5), Duration::from_secs(24 * HOUR)));
-        let (sessions, hang) = Default::default();
-        Node { bucket: bucket.clone(), objects, copier, sessions, hang }
+        let (sessions, hang, recent) = Default::default();
+        Node { bucket: bucket.clone(), objects, copier, sessions, hang, delay: 0, recent }
     }
 
     /// A new process with the same sessions.
@@ -61,7 +66,8 @@ impl Node {
         let ((life, row), mut sessions) = (session(id, 10), self.sessions.borrow_mut());
         let new = Session { row, events: Vec::new(), progress: None };
         let Session { row, events, .. } = sessions.entry(life.session().clone()).or_insert(new);
-        events.extend(lines(&life, row.last_seq.0 + 1, row.last_seq.0 + count, text));
+        let timed = NumberedLife::new(row.id.clone(), Micros(row.created_at.0 + self.delay), 0);
+        events.extend(lines(&timed, row.last_seq.0 + 1, row.last_seq.0 + count, text));
         row.last_seq.0 += count;
     }
 
@@ -80,6 +86,17 @@ impl Node {
         self.sessions.borrow_mut().remove(life(id).session());
         let what = Forget::Objects { archive: ArchiveId(7), deleted_at: self.now().1 };
         done(forget(&self.objects, &life(id), what)).unwrap();
+    }
+
+    /// Redacts events in the node's state alone.
+    fn redact(&self, id: &str, from: u64, to: u64) -> Redaction {
+        let redaction = Redaction { from: Seq(from), to: Seq(to), at: self.now().1 };
+        let mut sessions = self.sessions.borrow_mut();
+        let Session { row, events, .. } = sessions.get_mut(life(id).session()).unwrap();
+        Redactions(vec![redaction]).mask(events);
+        row.redacted.add(Seq(from), Seq(to));
+        row.updated_at = redaction.at;
+        redaction
     }
 
     fn may_evict(&self, id: &str) -> bool {
@@ -105,6 +122,7 @@ fn unarchived(session: &Session) -> UnarchivedRow {
         context: None,
         record: Some(session.row.last_seq.0.to_le_bytes().into()),
         progress: session.progress,
+        redacted: session.row.redacted.clone(),
     }
 }
 
@@ -141,7 +159,7 @@ impl PackedEnds for Node {
             self.bucket.now.update(|now| now + Duration::from_secs(self.hang.take()));
             self.delete("a");
         }
-        job.run(&self.objects, |_| false).await.ok()
+        job.run(&self.objects, |_| false, |life| self.recent.borrow().of(life)).await.ok()
     }
 
     fn count(&self, _: &str, _: &[usize], _: bool, _: Duration) {}
@@ -251,7 +269,7 @@ fn histories_that_diverge_are_each_read_and_never_evicted_or_restored() {
     let node = Node::on(&Memory::default());
     node.append("a", 10, "common");
     node.flush(2 * MINUTE);
-    let backup = node.copy();
+    let backup = Node { delay: 1_000, ..node.copy() };
     for (node, count, text) in [(&node, 9, "lost"), (&backup, 5, "other")] {
         node.append("a", count, text);
         node.flush(2 * MINUTE);
@@ -370,4 +388,106 @@ fn a_deleted_session_from_a_backup_is_not_archived_again() {
     backup.flush(2 * MINUTE);
     assert_eq!(backup.get("a").progress.unwrap().packed.seq, Seq(5));
     assert_eq!(node.bucket.with_text("secret"), [""; 0]);
+}
+
+#[test]
+fn histories_with_the_same_times_are_told_apart_by_their_text() {
+    for seconds in [5, 2 * MINUTE] {
+        let bucket = Memory::default();
+        let nodes = [Node::on(&bucket), Node::on(&bucket)];
+        for (node, text) in nodes.iter().zip(["one import", "another import"]) {
+            node.append("a", 5, text);
+            node.flush(seconds);
+        }
+        let (sessions, damage) = restore(&bucket);
+        assert!(sessions.is_empty() && damage[0].contains("two different histories"), "{damage:?}");
+        assert!(!nodes.iter().all(|node| node.may_evict("a")));
+    }
+}
+
+#[test]
+fn a_redaction_replaces_objects_under_their_readers_and_keeps_the_chain() {
+    let node = Node::on(&Memory::default());
+    for (count, text) in [(150, "before"), (3, "secret"), (20, "overlaps"), (200, "after")] {
+        node.append("a", count, text);
+        node.flush(2 * MINUTE);
+    }
+    let (reader, untouched) = (node.copy(), node.bucket.keys(keys::PACKED).remove(0));
+    assert!(reader.may_evict("a"));
+    for (from, to) in [(153, 153), (151, 152)] {
+        node.bucket.now.update(|now| now + Duration::from_secs(1));
+        done(redacting::redact(&node.objects, &life("a"), &[node.redact("a", from, to)])).unwrap();
+    }
+    assert_eq!(node.bucket.with_text("secret"), [""; 0]);
+    let objects = node.bucket.keys(keys::PACKED);
+    assert_eq!((objects.len(), &objects[0]), (4, &untouched));
+    assert!(reader.may_evict("a"));
+    assert_whole(&node);
+
+    node.append("a", 1, "later");
+    node.flush(2 * MINUTE);
+    node.bucket.requests.take();
+    done(redacting::sweep(&node.objects, node.now().1, None)).unwrap();
+    assert_eq!(node.bucket.requests.get().1, 0, "nothing is replaced twice");
+    assert_whole(&node);
+}
+
+#[test]
+fn only_damage_to_an_object_with_the_events_stops_a_redaction() {
+    let node = Node::on(&Memory::default());
+    for text in ["secret", "later"] {
+        node.append("a", 200, text);
+        node.flush(2 * MINUTE);
+    }
+    let (objects, redaction) = (node.bucket.keys(keys::PACKED), node.redact("a", 1, 200));
+    let redact = || done(redacting::redact(&node.objects, &life("a"), &[redaction]));
+    objects.iter().for_each(|key| node.bucket.flip(key, 30));
+    assert!(matches!(redact(), Err(Trouble::Broken(why)) if why.contains(&objects[0])));
+    node.bucket.flip(&objects[0], 30);
+    assert_eq!((redact(), node.bucket.with_text("secret")), (Ok(()), Vec::new()));
+}
+
+#[test]
+fn text_in_the_packs_of_a_lost_node_is_hidden_and_then_erased() {
+    for is_marked_first in [true, false] {
+        let lost = Node::on(&Memory::default());
+        lost.append("a", 5, "secret");
+        lost.flush(5);
+        let redaction = lost.redact("a", 1, 5);
+        lost.append("a", 1, "notice");
+        lost.flush(5);
+        let other = Node::on(&lost.bucket);
+        let mark = || done(redacting::redact(&other.objects, &life("a"), &[redaction])).unwrap();
+        if is_marked_first {
+            mark();
+            assert_whole(&lost);
+        }
+        other.flush(3 * HOUR);
+        if !is_marked_first {
+            mark();
+        }
+        assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
+        assert_whole(&lost);
+    }
+}
+
+#[test]
+fn a_late_writer_leaves_no_redacted_text() {
+    for is_member in [true, false] {
+        let node = Node::on(&Memory::default());
+        node.append("a", 5, "secret");
+        let late = node.copy();
+        let redaction = node.redact("a", 1, 5);
+        done(redacting::redact(&node.objects, &life("a"), &[redaction])).unwrap();
+        if is_member {
+            late.recent.borrow_mut().add(&life("a"), redaction, Duration::ZERO);
+        }
+        for seconds in [5, 2 * MINUTE] {
+            late.flush(seconds);
+            assert_eq!(node.bucket.with_text("secret").is_empty(), is_member);
+            assert_whole(&node);
+        }
+        done(redacting::sweep(&node.objects, node.now().1, None)).unwrap();
+        assert_eq!(node.bucket.with_text("secret"), [""; 0]);
+    }
 }

@@ -1,0 +1,106 @@
+//! Replaces the objects that hold redacted events. The digests of a history cover only what a
+//! redaction keeps, so a replacement takes the place of its original in the chain.
+
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+
+use super::folder::{self, Folder};
+use super::name::Name;
+use super::part::{Frame, Part, State};
+use crate::bucket::Bucket;
+use crate::redaction::Redactions;
+use crate::store::Trouble;
+use crate::{digest, marks};
+
+/// Applies all marks of a life to its objects. Names show which objects lack a mark, so a
+/// repetition costs two listings.
+pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+    let marks = marks::redactions::of_life(bucket, life).await?;
+    if marks.is_empty() {
+        return Ok(());
+    }
+    let (folder, mut damage) = (Folder::of_life(bucket, life).await?, None);
+    for name in folder.names().iter().filter(|name| lacks_mark(name, &marks)) {
+        match replace_object(bucket, &folder, name, &marks).await {
+            Ok(()) => {}
+            // Nothing can be read from it, and it never had the events.
+            Err(Trouble::Broken(_)) if !marks.touch(name.first, name.end.seq) => {}
+            // The text must leave the other objects all the same.
+            Err(trouble @ Trouble::Broken(_)) => damage = Some(trouble),
+            Err(trouble) => return Err(trouble),
+        }
+    }
+    damage.map_or(Ok(()), Err)
+}
+
+async fn replace_object(
+    bucket: &impl Bucket,
+    folder: &Folder,
+    name: &Name,
+    marks: &Redactions,
+) -> Result<(), Trouble> {
+    let key = folder.key(name);
+    // Another node has replaced it.
+    let Some((frame, _)) = folder.get_exactly(bucket, name).await? else { return Ok(()) };
+    let mut part = frame.part().map_err(|why| Trouble::damaged(&key, &why))?;
+    part.mask(marks);
+    part.marks = Some(count_up_to(marks, name.end.seq));
+    folder::put(bucket, &part.encode()).await?;
+    bucket.delete(&key).await
+}
+
+/// An object after the redacted events counts too, because of its record.
+fn lacks_mark(name: &Name, marks: &Redactions) -> bool {
+    let count = count_up_to(marks, name.end.seq);
+    match name.marks {
+        None => !marks.after_state(name.end.seq, name.updated_at).is_empty(),
+        // The marks of a life only grow, so their number tells them.
+        Some(applied) => applied < count,
+    }
+}
+
+fn count_up_to(marks: &Redactions, last: Seq) -> u64 {
+    marks.0.iter().filter(|it| it.from <= last).count() as u64
+}
+
+impl Part {
+    /// Replaces redacted events, and drops what an earlier state knows of them.
+    pub(super) fn mask(&mut self, redactions: &Redactions) {
+        redactions.mask(&mut self.lines);
+        self.state.mask(self.lines.last().map_or(self.base.seq, |line| line.seq), redactions);
+    }
+}
+
+impl State {
+    /// Drops what the state after event `last` knows of events that were redacted later.
+    pub(super) fn mask(&mut self, last: Seq, redactions: &Redactions) {
+        if !redactions.after_state(last, self.updated_at).is_empty() {
+            self.record = None;
+        }
+        if let Some(context) = &mut self.context {
+            context.mask(redactions);
+        }
+    }
+}
+
+impl Frame {
+    /// The part that was encoded.
+    pub(super) fn part(&self) -> Result<Part, String> {
+        let (lines, name) = (self.lines()?, self.name);
+        // The name has the digest of the base, but not its seq.
+        let mut base = name.end;
+        for line in lines.rchunks(1) {
+            if base.digest == name.base {
+                break;
+            }
+            let digest = base.digest.wrapping_sub(digest::of_history(line));
+            base = Point { seq: Seq(base.seq.0 - 1), digest };
+        }
+        if base.digest != name.base {
+            return Err("its events do not match its digest".to_owned());
+        }
+        let (life, state) = (self.life.clone(), self.state()?);
+        Ok(Part { life, state, captured_at: name.captured_at, base, lines, marks: name.marks })
+    }
+}

@@ -1,0 +1,169 @@
+//! The table `starcite_redactions`, and the replacement of redacted rows.
+
+use model::ending::NumberedLife;
+use model::ids::Seq;
+use objects::event::Line;
+use objects::record::RecordDocument;
+use objects::redaction::{RedactionMark, Redactions};
+use objects::store::Trouble;
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+
+use super::columns::{Columns, GIVEN, Parameter, key, life_key};
+use super::sessions::{DocumentColumn, Fence, UNCHANGED};
+use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races, parse_context};
+
+const INSERT: &str = "
+    insert into starcite_redactions (session_id, life, redaction, mark_json)
+    values ($1::text, $2::text, $3::text, $4::text) on conflict do nothing";
+
+impl Postgres {
+    pub(super) async fn insert_redaction(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(());
+        }
+        let RedactionMark { life, redaction } = mark;
+        let name = format!("{}-{}-{}", redaction.from, redaction.to, redaction.at.0);
+        let texts = [key(life.session()), life_key(life), name, mark.json()];
+        let parameters = texts.each_ref().map(|text| -> Parameter<'_> { (text, Type::TEXT) });
+        self.pool.execute(INSERT, &parameters).await.map(drop)
+    }
+
+    pub(super) async fn select_redactions(&self, id: &str) -> Result<Vec<RedactionMark>, Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(Vec::new());
+        }
+        let select = "select session_id, mark_json from starcite_redactions
+            where session_id = $1::text order by life";
+        self.pool.query(select, &[(&id, Type::TEXT)]).await?.iter().map(parse).collect()
+    }
+
+    /// A page of marks, and where the next page begins.
+    pub(super) async fn select_redaction_page(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok((Vec::new(), None));
+        }
+        let select = format!(
+            "select session_id, mark_json, redaction || ' ' || life || ' ' || session_id
+             from starcite_redactions
+             where ($3::text, $2::text, $1::text) < (session_id, life, redaction)
+             order by session_id, life, redaction limit {PAGE_ROWS}"
+        );
+        let mut fields = after.unwrap_or_default().splitn(3, ' ');
+        let cursor = [(); 3].map(|()| fields.next().unwrap_or_default());
+        let parameters = cursor.each_ref().map(|text| -> Parameter<'_> { (text, Type::TEXT) });
+        let rows = self.pool.query(&select, &parameters).await?;
+        let next = rows.get(usize::from(PAGE_ROWS) - 1).map(|row| row.get(2));
+        // One damaged mark must not hide the others. A read of its session reports it.
+        Ok((rows.iter().filter_map(|row| parse(row).ok()).collect(), next))
+    }
+
+    pub(super) async fn delete_redactions(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        let delete =
+            "delete from starcite_redactions where session_id = $1::text and life = $2::text";
+        self.pool.execute(delete, &Fence::new(life, None).and(&[])).await.map(drop)
+    }
+
+    pub(super) async fn replace_rows(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble> {
+        let replaced = async {
+            for redaction in &redactions.0 {
+                let mut next = Some(redaction.from);
+                while let Some(first) = next.filter(|first| *first <= redaction.to) {
+                    next = self.replace_batch(life, (first, redaction.to), redactions).await?;
+                }
+            }
+            self.replace_documents(life, redactions).await
+        };
+        match replaced.await {
+            // The archive has nothing of the life, or its deletion removes the rest.
+            Err(Trouble::Conflict(_)) => Ok(()),
+            replaced => replaced,
+        }
+    }
+
+    /// Replaces the first rows of a range. Returns the seq after them; `None` if it has no rows.
+    async fn replace_batch(
+        &self,
+        life: &NumberedLife,
+        (first, last): (Seq, Seq),
+        redactions: &Redactions,
+    ) -> Result<Option<Seq>, Trouble> {
+        let id = key(life.session());
+        for _ in 0..TRIES {
+            let there = self.select_session(&id).await?.filter(|it| it.document.is_of(life));
+            let fence = Fence::new(life, Some(there.ok_or(OTHER_LIFE)?));
+            let mut lines = self.select_events(&id, first, last).await?;
+            let next = lines.last().map(|line| line.seq.next());
+            lines.retain(|line| !line.is_redacted());
+            redactions.mask(&mut lines);
+            lines.retain(Line::is_redacted);
+            if lines.is_empty() || self.update_events(&fence, &lines).await? {
+                return Ok(next);
+            }
+        }
+        Err(lost_races("the redacted events of", &id))
+    }
+
+    /// Returns false if the session's row has changed.
+    async fn update_events(&self, fence: &Fence, lines: &[Line]) -> Result<bool, Trouble> {
+        let has_checksum = self.schema().await?.has_lives;
+        let checksum = if has_checksum { ", checksum = given.checksum" } else { "" };
+        let update = format!(
+            "with living as (select id from sessions where {UNCHANGED} for share),
+             updated as (
+                update events set type = given.type, payload = given.payload::jsonb,
+                    actor = given.actor, producer_id = null, producer_seq = null, source = null,
+                    metadata = given.metadata::jsonb, refs = given.refs::jsonb,
+                    idempotency_key = null, event_json = given.event_json{checksum}
+                from living, {GIVEN}
+                where events.session_id = $1::text and events.seq = given.seq)
+             select from living"
+        );
+        let columns = Columns::of(lines)?;
+        Ok(!self.pool.query(&update, &fence.and(&columns.all())).await?.is_empty())
+    }
+
+    /// A document that another writer has replaced meanwhile is newer, and stays.
+    async fn replace_documents(
+        &self,
+        life: &NumberedLife,
+        redactions: &Redactions,
+    ) -> Result<(), Trouble> {
+        let (id, schema) = (key(life.session()), self.schema().await?);
+        if schema.has_contexts
+            && let Some(old) = self.select_document(&id, DocumentColumn::Context).await?
+        {
+            let mut context = parse_context(life.session(), &old)?;
+            if context.is_of(&life.life) && context.mask(redactions) {
+                let is_old = |there: &str| Ok(there == old);
+                self.update_document(life, DocumentColumn::Context, &context.json(), is_old)
+                    .await?;
+            }
+        }
+        if schema.has_lives
+            && let Some(old) = self.select_document(&id, DocumentColumn::Record).await?
+        {
+            let damaged = |why| Trouble::Broken(format!("the record of {id} is damaged: {why}"));
+            let mut record = RecordDocument::parse(old.as_bytes()).map_err(damaged)?;
+            if record.is_of(life) && record.mask(redactions) {
+                let is_old = |there: &str| Ok(there == old);
+                self.update_document(life, DocumentColumn::Record, &record.json(), is_old).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The mark in a row that begins with `session_id` and `mark_json`.
+fn parse(row: &Row) -> Result<RedactionMark, Trouble> {
+    let (id, json): (&str, &str) = (row.get(0), row.get(1));
+    RedactionMark::parse(json.as_bytes())
+        .map_err(|why| Trouble::Broken(format!("a redaction mark of {id} is damaged: {why}")))
+}

@@ -1,0 +1,57 @@
+//! The archiver's steps in a redaction.
+
+use std::time::Duration;
+
+use model::ending::NumberedLife;
+use model::redaction::{Redaction, TextStep};
+use objects::redacting;
+use objects::redaction::Redactions;
+use objects::store::Trouble;
+
+use super::Worker;
+use crate::job::JobOutcome;
+use crate::retry;
+
+impl Worker {
+    /// Keeps the text out of later writes and of the cache, after the writes that have begun, and
+    /// then takes a step in the archive.
+    pub(super) async fn redact(
+        &self,
+        life: &NumberedLife,
+        redactions: &[Redaction],
+        step: TextStep,
+    ) -> Result<JobOutcome, Trouble> {
+        let asked = retry::clock();
+        let _turn = self.turn(life.session()).write().await;
+        redactions.iter().for_each(|it| self.redacted.borrow_mut().add(life, *it, asked));
+        let Some(archive) = step.archive() else {
+            drop(self.packing.write().await);
+            self.cache.borrow_mut().forget(life);
+            return Ok(JobOutcome::Forgotten);
+        };
+        self.check_archive(Some(archive)).await?;
+        if self.board.cluster().is_none() {
+            return Err(Trouble::Passing("the archive's owner is not known yet".to_owned()));
+        }
+        if let TextStep::All { waited_micros, .. } = step
+            && !self
+                .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
+                .await?
+        {
+            return Ok(JobOutcome::Unavailable("packs may still hold the text".to_owned()));
+        }
+        let done =
+            self.change(async |_| redacting::redact(&self.store, life, redactions).await).await;
+        // A step compares no events, so it says nothing about a conflict.
+        match &done {
+            Ok(()) => self.board.accepts(life),
+            Err(trouble) => self.report_conflict(life, Some(trouble)),
+        }
+        done.map(|()| JobOutcome::Forgotten)
+    }
+
+    /// The redactions of a life that this node has erased lately.
+    pub(super) fn redactions(&self, life: &NumberedLife) -> Redactions {
+        self.redacted.borrow().of(life)
+    }
+}
