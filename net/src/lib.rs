@@ -49,8 +49,8 @@ pub use http::meters::exposition::{Exposition, ExpositionError};
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
     ArchiveBacklog, ArchiveLookup, ArchiveOwnership, ArchiveState, ArchiveWatch, Bounds,
-    FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, Operator, OperatorConfig, Position,
-    PositionQuery, Startup,
+    FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, MarkedRange, Operator, OperatorConfig,
+    Position, PositionQuery, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;

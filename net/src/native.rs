@@ -12,6 +12,7 @@ pub(crate) mod lines;
 pub(crate) mod openapi;
 mod pipe;
 pub(crate) mod raw_tail;
+mod redact;
 pub(crate) mod routes;
 mod runs;
 mod session;

@@ -49,7 +49,7 @@ pub struct Entry {
     pub owners: Option<String>,
     pub expires_at: Option<String>,
     pub ttl_seconds: Option<u32>,
-    /// The parameters of an operator's command.
+    /// The parameters of an operator's command. `from` and `to` also are those of a redaction.
     pub node: Option<String>,
     pub group: Option<String>,
     pub from: Option<String>,

@@ -1,7 +1,8 @@
-//! Deletes a session, and the forks that keep its events.
+//! Deletes a session, and the forks that keep its events. [`redaction`] erases single events.
 
 mod bridge;
 pub mod keeping_forks;
+pub mod redaction;
 
 use http::Problem;
 use model::api;
@@ -112,18 +113,29 @@ async fn forks_to_delete(
     if reach == Reach::Connected {
         found.retain_connected(origin);
     }
-    for fork in &found.forks {
+    check_rights(client, &found.forks, found.has_more, "deleted")?;
+    Ok(found.forks)
+}
+
+/// Checks that the caller may erase text of these forks, and that the search has found all forks.
+fn check_rights<'a>(
+    client: &Client<'_>,
+    forks: impl IntoIterator<Item = &'a KeepingFork>,
+    has_more: bool,
+    verb: &str,
+) -> Result<(), Problem> {
+    for fork in forks {
         client.caller.may(Scope::Delete, Some(&fork.life.session))?;
         if !client.caller.reaches(&fork.creator) {
-            let cause = "one of its forks is not the caller's; nothing was deleted";
+            let cause = format_args!("one of its forks is not the caller's; nothing was {verb}");
             return Err(Problem::because(Code::ForbiddenSession, cause));
         }
     }
-    if found.has_more {
+    if has_more {
         let cause = format_args!("it has more than {FORKS_MAX} forks; delete some of them first");
         return Err(Problem::because(Code::InvalidParameter, cause));
     }
-    Ok(found.forks)
+    Ok(())
 }
 
 /// The session that a deletion is about. It may have expired or been deleted before its forks.

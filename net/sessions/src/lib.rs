@@ -3,9 +3,9 @@
 //! In reading order: [`route`] matches requests to an API's table; [`auth`] authenticates callers,
 //! and [`audit`] logs what they delete and what they are refused; [`client`] sends their requests
 //! to shards; [`input`] and [`json`] parse what they send, [`event`] and [`session`] validate it;
-//! [`append`], [`creation`] and [`deletion`] change sessions; [`events_page`] reads a page through
-//! a [`view`], [`follow`] reads live, and [`changes`] watches many sessions; [`render`] writes
-//! JSON.
+//! [`append`], [`creation`] and [`deletion`] change sessions; [`events_page`] reads
+//! a page through a [`view`], [`follow`] reads live, and [`changes`] watches many sessions;
+//! [`render`] writes JSON.
 //!
 //! # Invariants
 //! - `bytes-kept`: payload, metadata and refs are stored byte for byte as the client wrote them, or

@@ -196,14 +196,7 @@ pub fn deletion(
     if let Some(at) = erased_at {
         write(&mut out, format_args!(",\"erased_at\":\"{at}\""));
     } else {
-        let holder = |holder: &Holder| match holder {
-            Holder::Node(member) => {
-                let name = name(*member).unwrap_or_else(|| format!("{:016x}", member.0));
-                format!("node {name}")
-            }
-            Holder::Archive(archive) => format!("archive {archive}"),
-        };
-        let names: Vec<String> = waiting_for.iter().map(holder).collect();
+        let names: Vec<String> = waiting_for.iter().map(|it| holder(*it, &name)).collect();
         out.extend_from_slice(b",\"waiting_for\":");
         serde_json::to_writer(&mut out, &names).expect("texts can be written to memory");
     }
@@ -214,6 +207,16 @@ pub fn deletion(
     }
     out.push(b'}');
     out.into()
+}
+
+/// What may still hold erased text, as receipts name it.
+pub fn holder(holder: Holder, name: impl Fn(MemberId) -> Option<String>) -> String {
+    match holder {
+        Holder::Node(member) => {
+            format!("node {}", name(member).unwrap_or_else(|| format!("{:016x}", member.0)))
+        }
+        Holder::Archive(archive) => format!("archive {archive}"),
+    }
 }
 
 /// What the log has of a stream.

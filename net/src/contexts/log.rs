@@ -10,6 +10,7 @@ use model::context::{Kind, NewestPage};
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
+use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use sessions::{Client, unexpected};
@@ -159,6 +160,18 @@ pub(super) struct Stored<'a> {
     pub(super) payload: Payload<'a>,
     pub(super) metadata: &'a RawValue,
     pub(super) inserted_at: &'a str,
+    /// A redacted message has no parts, and does not tell how it changed the window.
+    #[serde(skip)]
+    pub(super) is_redacted: bool,
+}
+
+/// What stands for the members that a redacted message lacks.
+const REDACTED: &str = r#"{"seq":0,"payload":{"role":"redacted","parts":[],"token_count":0},
+        "metadata":{},"inserted_at":""}"#;
+
+#[derive(Deserialize)]
+struct Time<'a> {
+    inserted_at: &'a str,
 }
 
 /// The payload of a message's event: the message, and how it changed the window.
@@ -187,7 +200,17 @@ impl Stored<'_> {
     /// # Errors
     /// `InternalError` if it is not a message; only this server writes such events.
     pub(super) fn read(seq: Seq, json: &[u8]) -> Result<Stored<'_>, Problem> {
-        serde_json::from_slice(json).map_err(|error| {
+        let redacted = |Time { inserted_at }| {
+            let empty: Stored<'_> = serde_json::from_str(REDACTED).expect("it is a message");
+            // Each message has raised the version by one, so that is the least.
+            let payload = Payload { version: seq.0, ..empty.payload };
+            Stored { seq: seq.0, payload, inserted_at, is_redacted: true, ..empty }
+        };
+        let read = match is_redacted(json) {
+            true => serde_json::from_slice(json).map(redacted),
+            false => serde_json::from_slice(json),
+        };
+        read.map_err(|error| {
             tracing::error!(seq = seq.0, %error, "a stored message cannot be read");
             Code::InternalError.into()
         })
@@ -195,9 +218,10 @@ impl Stored<'_> {
 
     /// Writes it in the format of the REST API.
     pub(super) fn write(&self, out: &mut String) {
-        let Stored { seq, payload, metadata, inserted_at } = self;
+        let Stored { seq, payload, metadata, inserted_at, is_redacted } = self;
+        let kind = if *is_redacted { "\"type\":\"redacted\"," } else { "" };
         let Payload { role, parts, token_count, .. } = payload;
-        out.push_str(&format!("{{\"seq\":{seq},\"role\":{role},\"parts\":"));
+        out.push_str(&format!("{{\"seq\":{seq},{kind}\"role\":{role},\"parts\":"));
         out.push_str(parts.get());
         out.push_str(&format!(",\"token_count\":{token_count},\"metadata\":"));
         out.push_str(metadata.get());

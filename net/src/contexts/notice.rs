@@ -10,7 +10,7 @@ use super::log::{Payload, Stored};
 pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> {
     match (kind, notice) {
         (Kind::Context, Notice::Added(seq, json)) => {
-            let Ok(Stored { seq, payload, metadata, inserted_at }) =
+            let Ok(Stored { seq, payload, metadata, inserted_at, .. }) =
                 Stored::read(*seq, json.as_bytes())
             else {
                 return Vec::new();
@@ -115,6 +115,7 @@ impl ClientView {
     fn added(&mut self, added: &Stored<'_>) -> Vec<String> {
         let Stored { seq, payload, inserted_at, .. } = added;
         let Payload { role, parts, version, window_tokens, needs_compaction, .. } = payload;
+        let version = &if added.is_redacted { (self.read + 1).max(*version) } else { *version };
         let is_missed = self.version + 1 < *version;
         let missed = is_missed.then(|| compacted(version - 1, self.replaced(seq - 1)));
         if 0 < self.read && self.read + 1 < *version {
@@ -138,8 +139,9 @@ impl ClientView {
         // Events of older servers have no `compacted_from`; it was always the first message.
         let left = payload.compacted_to.map(|to| (payload.compacted_from.unwrap_or(1), to));
         let compaction = left.map(|left| compacted(*version, left));
-        let window = window(*version, *needs_compaction, *window_tokens);
-        missed.into_iter().chain(message).chain(compaction).chain([window]).collect()
+        let window =
+            (!added.is_redacted).then(|| window(*version, *needs_compaction, *window_tokens));
+        missed.into_iter().chain(message).chain(compaction).chain(window).collect()
     }
 
     /// A client has replaced the window after this message. Returns the range of messages that left

@@ -72,6 +72,8 @@ pub(crate) fn schemas() -> Named {
         Message {
             // `null` only in a window, for messages that a client has put there.
             "seq": or_null(integer(1)),
+            // `redacted`, for a message whose content was erased.
+            "type?": string(),
             "role": string(),
             "parts": list(&any_object()),
             "token_count": integer(0),

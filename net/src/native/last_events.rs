@@ -8,6 +8,7 @@ use futures_util::stream::{StreamExt, iter};
 use model::api::SessionRow;
 use model::ids::Seq;
 use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
+use sessions::deletion::redaction::is_notice;
 use sessions::view::RunEvent;
 use sessions::{AsksShards, Client, events_page};
 
@@ -47,9 +48,8 @@ async fn last_shown(shards: &impl AsksShards, row: &SessionRow) -> Option<Bytes>
     // Mostly the last event is one that is shown.
     for limit in [1, LOOKED_AT] {
         let page = events_page::newest(shards, &row.life(), None, limit).await.ok()?;
-        if let Some(event) =
-            page.events.iter().rev().find(|event| RunEvent::by_server(event).is_none())
-        {
+        let is_shown = |event: &&_| RunEvent::by_server(event).is_none() && !is_notice(event);
+        if let Some(event) = page.events.iter().rev().find(is_shown) {
             // A copy does not keep the whole page in memory.
             return Some(Bytes::copy_from_slice(&event.json));
         }

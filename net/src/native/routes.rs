@@ -40,6 +40,10 @@ sessions::routes! {
         "Delete a session and all its events";
     ReadDeletion GET "/v1/deletions/{id}" Delete DeletionRead
         "Read what became of a deleted session";
+    RedactEvents POST "/v1/sessions/{id}/redact" Delete SessionRedact
+        "Erase the content of some events";
+    ReadRedactions GET "/v1/redactions/{id}" Delete RedactionRead
+        "Read what became of a session's redacted events";
     StartRun POST "/v1/sessions/{id}/runs" Append RunChange
         "Begin a run: one worker writes one answer";
     ReadRun GET "/v1/sessions/{id}/runs/current" Read SessionRead "Read the active run";
@@ -93,6 +97,12 @@ pub(super) async fn handle(
         O::ReadRun => Box::pin(runs::current(client, route.session()?)).await,
         O::FollowRun => Box::pin(runs::follow(client, route.session()?, &request)).await,
         O::ReadDeletion => Box::pin(delete::read(client, route.session()?, operator)).await,
+        O::RedactEvents => {
+            Box::pin(super::redact::redact(client, route.session()?, operator, *request)).await
+        }
+        O::ReadRedactions => {
+            Box::pin(super::redact::read(client, route.session()?, operator)).await
+        }
         O::IssueToken => Box::pin(token::issue(client, *request)).await,
     }
 }
@@ -130,6 +140,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
     use Operation as O;
     const REPEATED: &str = "What an earlier request with this `idempotency_key` created";
     const NO_RUN: &str = "No run is active, or not this one";
+    const FORKS: &str = "Whether the events are redacted in all forks that have them";
     const UPGRADED: &str =
         "The connection is a WebSocket from now on; each frame holds events as JSON";
     const PAYLOADS: &str = "`payload` for payloads alone; with server-sent events only";
@@ -227,6 +238,16 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             .parameters(deletion_parameters())
             .errors(&[Code::InvalidParameter, Code::ClusterUpgrading]),
         O::ReadDeletion => Details::json("Deletion").errors(&[Code::ClusterUpgrading]),
+        O::RedactEvents => Details::json("Redactions")
+            .body("SeqRange")
+            .parameters([life(), parameter("forks", FORKS, &sessions::openapi::boolean())])
+            .errors(&[
+                Code::InvalidParameter,
+                Code::ResumeInvalidated,
+                Code::SessionImporting,
+                Code::ClusterUpgrading,
+            ]),
+        O::ReadRedactions => Details::json("Redactions").errors(&[Code::ClusterUpgrading]),
         O::StartRun => {
             Details::json("RunStarted").created().also(200, REPEATED).body("RunInput").errors(&[
                 Code::InvalidParameter,

@@ -8,13 +8,13 @@ use model::api::SessionRow;
 use model::ask::Query;
 use model::command::{Command, Patch, TitleChange};
 use model::error::{Code, Refusal};
-use model::ids::SessionId;
+use model::ids::{Seq, SessionId};
 use model::limits::BATCH_EVENTS_MAX;
 use serde_json::{Value, json};
 use sessions::append::append_batch;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::creation::new_session;
-use sessions::deletion::delete_session;
+use sessions::deletion::{delete_session, redaction};
 use sessions::json::{Fields, JsonFields, elements};
 use sessions::{Client, Input, Scope, audit, event, session};
 
@@ -162,9 +162,9 @@ impl Conversation<'_> {
         let after = match after {
             None => None,
             Some(id) => {
-                let item = items.find(id, Among::All).await?;
+                let seq = items.seq_of(id, &row.redacted).await?;
                 let rule = "the id of an item of this conversation";
-                Some(item.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?.seq)
+                Some(seq.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?)
             }
         };
         let (items, has_more) = items.list(order, after, limit.into()).await?;
@@ -202,10 +202,29 @@ impl Conversation<'_> {
             ..Entry::new(Action::ItemDelete, Some(self.session.as_str()))
         };
         let change = entry.begin(Actor::of(self.client));
-        // In a later session with this id, the seq would name another item.
-        let appended = append_batch(self.client, events, Some(row.created_at)).await;
-        change.end(audit::outcome(&appended));
-        appended.map(|_| shown(&row))
+        let deleted = async {
+            // A retry does not find an item that is hidden already, so the redaction comes first.
+            let is_redacted = self.redact(&row, item.seq).await?;
+            // In a later session with this id, the seq would name another item.
+            match append_batch(self.client, events, Some(row.created_at)).await {
+                Err(problem) if is_redacted && problem.code() == Code::SessionClosed => Ok(()),
+                appended => appended.map(drop),
+            }
+        };
+        let deleted = deleted.await;
+        change.end(audit::outcome(&deleted));
+        deleted.map(|()| shown(&row))
+    }
+
+    /// Redacts an item if the caller may, and all nodes can. Returns whether it did.
+    async fn redact(&self, row: &SessionRow, seq: Seq) -> Result<bool, Problem> {
+        if !self.client.caller.has(Scope::Delete) {
+            return Ok(false);
+        }
+        match redaction::redact(self.client, &row.life(), (seq, seq), None).await {
+            Err(problem) if problem.code() == Code::ClusterUpgrading => Ok(false),
+            redacted => redacted.map(|_| true),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use model::api::{Event, SessionRow};
 use model::ids::Seq;
 use model::life::Life;
+use model::redaction::Ranges;
 
 use super::item::Meaning;
 
@@ -37,7 +38,9 @@ impl ItemIndexes {
         let kept = self.kept.borrow().get(&row.life()).map(|(index, _)| Rc::clone(index));
         // A session that was restored can be shorter than it was.
         let kept = kept.filter(|index| index.borrow().covered.end <= row.last_seq.next());
-        kept.unwrap_or_else(|| Rc::new(RefCell::new(Index::after(row.last_seq))))
+        let index = kept.unwrap_or_else(|| Rc::new(RefCell::new(Index::after(row.last_seq))));
+        index.borrow_mut().remove_redacted(&row.redacted);
+        index
     }
 
     /// Keeps an index for later requests. If there is no room, the others are dropped.
@@ -67,7 +70,10 @@ pub(super) struct Index {
     /// Deleted items that lie before the covered range.
     deleted_earlier: BTreeSet<Seq>,
     /// The covered items that have an id of the client's, deleted or not, by the hash of that id.
+    /// Deletions are among them, since only they have the id of a redacted item.
     by_id: BTreeSet<(u64, Seq)>,
+    /// How many events of the session were redacted when the index last removed them.
+    redacted_events: u64,
 }
 
 impl Index {
@@ -77,6 +83,16 @@ impl Index {
             remaining: BTreeSet::new(),
             deleted_earlier: BTreeSet::new(),
             by_id: BTreeSet::new(),
+            redacted_events: 0,
+        }
+    }
+
+    /// A redacted event is no item. Later reads show that themselves.
+    fn remove_redacted(&mut self, redacted: &Ranges) {
+        if self.redacted_events != redacted.events() {
+            self.redacted_events = redacted.events();
+            self.remaining.retain(|seq| !redacted.contains(*seq));
+            self.by_id.retain(|(_, seq)| !redacted.contains(*seq));
         }
     }
 
@@ -88,7 +104,7 @@ impl Index {
         &self.remaining
     }
 
-    /// The covered items that may have this id of the client's, the oldest first.
+    /// The covered events that may have this id of the client's, the oldest first.
     pub(super) fn with_id(&self, id: &str) -> impl DoubleEndedIterator<Item = Seq> + use<'_> {
         let hash = hash(id);
         self.by_id.range((hash, Seq(0))..=(hash, Seq(u64::MAX))).map(|(_, seq)| *seq)
@@ -110,13 +126,15 @@ impl Index {
                 self.remaining.extend((!is_deleted).then_some(event.seq));
                 self.by_id.extend(own_id.map(|id| (hash(&id), event.seq)));
             }
-            Meaning::Deletion(item) if item < self.covered.start => {
-                self.deleted_earlier.insert(item);
+            Meaning::Deletion(item, id) if item < event.seq => {
+                if item < self.covered.start {
+                    self.deleted_earlier.insert(item);
+                } else {
+                    self.remaining.remove(&item);
+                }
+                self.by_id.extend(id.map(|id| (hash(&id), event.seq)));
             }
-            Meaning::Deletion(item) if item < event.seq => {
-                self.remaining.remove(&item);
-            }
-            Meaning::Deletion(_) | Meaning::Other => {}
+            Meaning::Deletion(..) | Meaning::Other => {}
         }
     }
 

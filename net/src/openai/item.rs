@@ -54,8 +54,8 @@ pub(super) enum Meaning<'a> {
     Item {
         own_id: Option<Cow<'a, str>>,
     },
-    /// It hides the item with this seq.
-    Deletion(Seq),
+    /// It hides the item with this seq and this id.
+    Deletion(Seq, Option<Cow<'a, str>>),
     Other,
 }
 
@@ -66,15 +66,13 @@ impl Meaning<'_> {
         let Some(payload) = fields.payload.filter(|payload| is_object(payload)) else {
             return Meaning::Other;
         };
+        let id = || JsonFields::read(payload).and_then(|payload| string(payload.id?).ok()?);
         match kind.as_deref() {
-            Some(ITEM) => {
-                let id = JsonFields::read(payload).and_then(|payload| string(payload.id?).ok()?);
-                Meaning::Item { own_id: id.filter(|id| !id.is_empty()) }
-            }
+            Some(ITEM) => Meaning::Item { own_id: id().filter(|id| !id.is_empty()) },
             Some(ITEM_DELETED) => {
                 let seq = JsonFields::read(payload).and_then(|it| integer(it.seq?).ok()?);
                 let seq = seq.and_then(|seq| u64::try_from(seq).ok());
-                seq.map_or(Meaning::Other, |seq| Meaning::Deletion(Seq(seq)))
+                seq.map_or(Meaning::Other, |seq| Meaning::Deletion(Seq(seq), id()))
             }
             _ => Meaning::Other,
         }

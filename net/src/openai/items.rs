@@ -10,12 +10,13 @@ use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
+use model::redaction::Ranges;
 use sessions::events_page::{PageRequest, Place};
 use sessions::{Client, View};
 
 use super::ItemIndexes;
 use super::index::Index;
-use super::item::{Item, seq_in};
+use super::item::{Item, Meaning, seq_in};
 
 /// Events that a request first adds to the beginning of an index. Each further read takes twice as
 /// many, up to a page.
@@ -127,6 +128,31 @@ impl<'a> Items<'a> {
                 None => self.cover_earlier().await?,
             }
         }
+    }
+
+    /// The seq after which a list continues. A client may have deleted the item with the id, and so
+    /// redacted it.
+    pub(super) async fn seq_of(
+        &mut self,
+        id: &str,
+        redacted: &Ranges,
+    ) -> Result<Option<Seq>, Problem> {
+        if let Some(seq) = seq_in(id).filter(|seq| redacted.contains(*seq)) {
+            return Ok(Some(seq));
+        }
+        if let Some(item) = self.find(id, Among::All).await? {
+            return Ok(Some(item.seq));
+        }
+        let candidates: Vec<Seq> = self.index.borrow().with_id(id).rev().collect();
+        for seq in candidates {
+            let events = self.read_from(seq, seq).await?;
+            if let Meaning::Deletion(item, Some(deleted)) = Meaning::of(&events[0])
+                && deleted == id
+            {
+                return Ok(Some(item));
+            }
+        }
+        Ok(None)
     }
 
     /// The first remaining items from a seq on.

@@ -21,7 +21,7 @@ use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
 use super::Operator;
-pub use archive_lookup::{ArchiveLookup, MarkedLife};
+pub use archive_lookup::{ArchiveLookup, MarkedLife, MarkedRange};
 pub use position::{FoundSession, Position, PositionQuery};
 
 /// The most sessions in one request for their positions, or in one batch of parts.

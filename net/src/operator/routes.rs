@@ -47,6 +47,8 @@ sessions::routes! {
     ImportPositions POST "/ops/import/positions" Operator OpsImport
         "Tell how much the cluster has of some sessions";
     ImportMarks GET "/ops/import/marks" Operator OpsImport "List the archive's deletion marks";
+    ImportRedactions GET "/ops/import/redactions" Operator OpsImport
+        "List the archive's redaction marks";
     Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
@@ -164,6 +166,7 @@ async fn handle(
         Operation::ImportBatch => import::batch(connection, operator, request).await?,
         Operation::ImportPositions => import::positions(connection, operator, request).await?,
         Operation::ImportMarks => import::marks(operator).await?,
+        Operation::ImportRedactions => import::redactions(operator).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,
     };
     let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));

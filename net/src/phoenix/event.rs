@@ -10,6 +10,8 @@ use sessions::json::{JsonFields, all};
 /// The producer id of an event that was appended without a producer. The event's own seq stands in
 /// for its `producer_seq`.
 const NO_PRODUCER: &str = "none";
+/// Stands in for the actor of a redacted event.
+const NO_ACTOR: &str = "\"actor\":\"none\",";
 
 /// Adds an event to a list in a frame. Returns the number of bytes of the event that are not in the
 /// frame.
@@ -21,7 +23,8 @@ pub(super) fn push(event: Event, is_first: bool, frame: &mut Frame) -> u64 {
         Some(_) => String::new(),
         None => format!("\"producer_id\":\"{NO_PRODUCER}\",\"producer_seq\":{seq},"),
     };
-    let head = format!("{comma}{{\"cursor\":{seq},{producer}");
+    let actor = if members.actor.is_none() { NO_ACTOR } else { "" };
+    let head = format!("{comma}{{\"cursor\":{seq},{producer}{actor}");
     let optional = [members.source, members.metadata, members.refs];
     if optional.contains(&Some("null")) {
         frame.push(Bytes::from(head + &without_nulls(&json)));

@@ -10,10 +10,12 @@ use http::body::unmarked;
 use model::api::Event;
 use model::error::Code;
 use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
+use model::redaction::is_redacted;
 use model::run::RUN_TYPES;
 use model::stream::JSON;
 use serde_json::Value;
 use sessions::Identity;
+use sessions::deletion::redaction::is_notice;
 use sessions::json::scan::{Scanner, scan};
 use sessions::json::{JsonFields, error, is_object, string};
 use sessions::view::RunEvent;
@@ -124,7 +126,7 @@ fn escapes(bytes: &[u8]) -> usize {
     bytes.iter().filter(|byte| **byte < b' ' && !matches!(byte, b'\n' | b'\r' | b'\t')).count()
 }
 
-/// The message that an event holds; `None` for an event about the session.
+/// The message that an event holds; `None` for an event about the session, and for a redacted one.
 pub(crate) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
     let text = std::str::from_utf8(&event.json).expect("an event is JSON");
     let fields = JsonFields::read(text).unwrap_or_default();
@@ -139,6 +141,7 @@ pub(crate) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
         None if fields.kind == Some(ITEM_DELETED) || RunEvent::by_server(event).is_some() => {
             return None;
         }
+        None if is_redacted(&event.json) || is_notice(event) => return None,
         Some("\"value\"") => inner("value").map_or(whole, |value| Cow::Borrowed(value.as_bytes())),
         Some("\"text\"") => {
             inner("text").and_then(string).map_or(whole, |text| Cow::Owned(text.into_bytes()))

@@ -140,7 +140,11 @@ impl Stream<'_> {
         if is_end {
             headers.insert(UP_TO_DATE, TRUE);
         }
-        let tag = format!("\"{}-{from}-{last}-{closed}\"", row.created_at.0);
+        let redacted = match row.redacted.within(from.next(), last).events() {
+            0 => String::new(),
+            count => format!("-{count}"),
+        };
+        let tag = format!("\"{}-{from}-{last}-{closed}{redacted}\"", row.created_at.0);
         headers.insert(ETAG, header(&tag));
         let audience = if self.client.shared.needs_credentials() {
             // A browser's own cache must not give one user's response to the next user.

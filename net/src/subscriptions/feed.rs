@@ -78,6 +78,8 @@ pub(super) enum PartKind {
     Deleted,
     /// The session is new, or its title or metadata has changed.
     Session,
+    /// More of its events are redacted. The row says so, since a closed session gets no event.
+    Redacted,
     /// The `count` events of the wanted types in `(after, last]`.
     Events {
         after: u64,
@@ -93,6 +95,13 @@ pub(super) struct Position {
     pub(super) seq: u64,
     #[serde(rename = "v")]
     pub(super) version: u64,
+    /// How many events are redacted.
+    #[serde(rename = "r", default, skip_serializing_if = "is_zero")]
+    pub(super) redacted: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// A change of a position. It applies only if the position is still `from`, so that a repetition or
@@ -151,7 +160,7 @@ impl Feed {
     pub(super) fn acknowledge(&mut self, through: Cursor) -> bool {
         let is_in_batch = match self.parts.get(through.part).map(|part| part.kind) {
             Some(PartKind::Events { last, .. }) => through.seq <= last,
-            Some(PartKind::Deleted | PartKind::Session) => through.seq == 0,
+            Some(PartKind::Deleted | PartKind::Session | PartKind::Redacted) => through.seq == 0,
             None => through == Cursor { part: self.parts.len(), seq: 0 },
         };
         if is_in_batch {

@@ -66,13 +66,15 @@ pub(crate) fn document() -> Value {
             "sessions?": list(&any_object()),
         }
         Change {
-            "kind": one_of(&["session", "event", "deleted"]),
+            "kind": one_of(&["session", "event", "redacted", "deleted"]),
             "key": text(),
             "session_id": text(),
             "created_at": time(),
             "cursor": text(),
             "event?": any_object(),
+            "ranges?": list(&reference("SeqRange")),
         }
+        SeqRange { "from": integer(1), "to": integer(1) }
         Report {
             "wake_id": text(),
             "generation": integer(1),

@@ -2,6 +2,7 @@
 
 pub(crate) mod delete;
 pub(crate) mod pipe;
+pub(crate) mod redact;
 pub(crate) mod remote;
 pub(crate) mod run;
 pub(crate) mod tail;

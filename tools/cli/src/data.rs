@@ -7,3 +7,4 @@ pub(crate) mod export;
 pub(crate) mod export_format;
 pub(crate) mod import;
 pub(crate) mod inspect;
+pub(crate) mod redactions;

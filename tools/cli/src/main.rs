@@ -4,9 +4,9 @@
 //!
 //! ```text
 //! server     serve, dev, demo, doctor; `server::serve` starts a server
-//! data       inspect, backup, export, import, archive, deletions
+//! data       inspect, backup, export, import, archive, deletions, redactions
 //! operate    ops, rpc, status
-//! client     create, append, run, tail, delete
+//! client     create, append, run, tail, delete, redact
 //! settings   a server's variables and flags
 //! base       input, output, failures
 //! ```
@@ -29,8 +29,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use mimalloc::MiMalloc;
 
 use crate::base::failure::Failure;
-use crate::client::{delete, remote, run, tail};
-use crate::data::{archive, backup, deletions, export, import, inspect};
+use crate::client::{delete, redact, remote, run, tail};
+use crate::data::{archive, backup, deletions, export, import, inspect, redactions};
 use crate::operate::{ops, status};
 use crate::server::{demo, doctor, serve};
 
@@ -66,6 +66,10 @@ enum Command {
     Delete(delete::Delete),
     /// Print the deleted sessions that a stopped node or a backup remembers, for `delete --from`.
     Deletions(deletions::Deletions),
+    /// Erase the content of some events of a session.
+    Redact(redact::Redact),
+    /// Print the redacted events of a stopped node or a backup, for `redact --file`.
+    Redactions(redactions::Redactions),
     /// Show the state of the cluster: a line for each node, a verdict, and an exit status.
     Status(status::Status),
     /// Query and operate a running server and its cluster.
@@ -105,6 +109,8 @@ impl Command {
             Command::Tail(tail) => tail.run(),
             Command::Delete(delete) => delete.run(),
             Command::Deletions(deletions) => deletions.run(),
+            Command::Redact(redact) => redact.run(),
+            Command::Redactions(redactions) => redactions.run(),
             Command::Status(status) => status.run(),
             Command::Ops(ops) => ops.run(),
             Command::Rpc(rpc) => rpc.run(),

@@ -15,7 +15,7 @@ use model::ask::Query;
 use model::command::Principal;
 use model::ending::Deletion;
 use model::error::Code;
-use model::ids::{Micros, SessionId};
+use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
@@ -32,7 +32,37 @@ pub struct KeepingFork {
     pub creator: Principal,
     /// The session that it is a fork of; `None` for a fork of a stream.
     origin: Option<Life>,
+    pub(crate) parent: Option<Parent>,
     has_expired: bool,
+}
+
+/// The session that a fork of any kind has its first events from.
+#[derive(Debug)]
+pub(crate) struct Parent {
+    pub(crate) session: SessionId,
+    /// A stream names its parent by the id alone, so it only knows that the parent is older.
+    created_at: RangeInclusive<Micros>,
+    /// The last event that has some of the parent's text.
+    pub(crate) shared_seq: Seq,
+}
+
+impl Parent {
+    pub(crate) fn of(row: &SessionRow) -> Option<Parent> {
+        let of_stream = row.stream.as_ref().and_then(|stream| stream.fork.as_ref());
+        if let Some(fork) = of_stream {
+            let (session, created_at) =
+                (fork.ancestors.first()?.clone(), Micros(0)..=row.created_at);
+            let shared_seq = if fork.part == 0 { fork.seq } else { fork.seq.next() };
+            return Some(Parent { session, created_at, shared_seq });
+        }
+        let origin = row.forked_from.as_ref()?;
+        let (session, created_at) = (origin.session.clone(), origin.created_at..=origin.created_at);
+        Some(Parent { session, created_at, shared_seq: origin.seq })
+    }
+
+    pub(crate) fn is(&self, life: &Life) -> bool {
+        self.session == life.session && self.created_at.contains(&life.created_at)
+    }
 }
 
 #[derive(Debug)]
@@ -243,9 +273,16 @@ impl Search<'_> {
             return;
         }
         self.enqueue(life.clone(), sharers);
+        let parent = Parent::of(&row);
         let origin = row.forked_from.map(|origin| origin.life());
         let has_expired = row.expires_at.is_some_and(|at| at <= now());
-        self.found.forks.push(KeepingFork { life, creator: row.creator, origin, has_expired });
+        self.found.forks.push(KeepingFork {
+            life,
+            creator: row.creator,
+            origin,
+            parent,
+            has_expired,
+        });
     }
 
     fn enqueue(&mut self, life: Life, sharers: Sharers) {

@@ -32,6 +32,8 @@ actions! {
     SessionSetExpiry "session.set_expiry";
     SessionDelete "session.delete";
     DeletionRead "deletion.read";
+    SessionRedact "session.redact";
+    RedactionRead "redaction.read";
     ItemDelete "item.delete";
     RunChange "run.change";
     RunStop "run.stop";
@@ -66,6 +68,7 @@ impl Action {
                 | A::SessionList
                 | A::SessionRead
                 | A::DeletionRead
+                | A::RedactionRead
                 | A::ChangesFollow
                 | A::ContextRead
                 | A::SubscriptionRead

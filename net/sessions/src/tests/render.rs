@@ -31,6 +31,7 @@ fn row(id: &str) -> SessionRow {
         forked_from: None,
         ttl_seconds: None,
         stream: None,
+        redacted: Default::default(),
     }
 }
 

@@ -119,6 +119,16 @@ pub(crate) fn all() -> Named {
             "waiting_for?": list(&text()),
             "kept_by?": list(&text()),
         }
+        SeqRange { "from": integer(1), "to": integer(1) }
+        Redactions {
+            "id": text(),
+            "created_at": time(),
+            "ranges": list(&reference("SeqRange")),
+            "redacted_at?": time(),
+            "erased_at?": time(),
+            "waiting_for?": list(&text()),
+            "kept_by?": list(&text()),
+        }
 
         EventInput {
             "type": text(),
@@ -163,14 +173,15 @@ pub(crate) fn all() -> Named {
             "first_seq?": integer(1),
             "type": text(),
             "payload": any_object(),
-            "actor": text(),
+            // A redacted event has only its seq, its type, its payload and its time.
+            "actor?": text(),
             "producer_id?": text(),
             "producer_seq?": integer(1),
             "encoding?": json!({"enum": ["value", "text", "base64", "json"]}),
             "tenant_id?": text(),
             "source?": text(),
-            "metadata": any_object(),
-            "refs": any_object(),
+            "metadata?": any_object(),
+            "refs?": any_object(),
             "idempotency_key?": or_null(text()),
             "inserted_at": time(),
         }

@@ -25,9 +25,21 @@ pub trait ArchiveLookup: fmt::Debug + Send + Sync {
 
     /// The lives that have a deletion mark.
     fn marked_lives(&self) -> Result<Vec<MarkedLife>, String>;
+
+    fn marked_ranges(&self) -> Result<Vec<MarkedRange>, String>;
 }
 
-/// A life that has a deletion mark in an archive.
+/// Events that have a redaction mark in an archive.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct MarkedRange {
+    pub life: MarkedLife,
+    pub from: u64,
+    pub to: u64,
+    /// In wall-clock microseconds.
+    pub redacted_at: u64,
+}
+
+/// A life that has a mark in an archive.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MarkedLife {
     pub session: String,

@@ -63,6 +63,13 @@ pub(crate) async fn marks(operator: &Operator) -> Result<Value, Problem> {
     Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
 }
 
+/// The redaction marks in the node's archive.
+pub(crate) async fn redactions(operator: &Operator) -> Result<Value, Problem> {
+    let Some(archive) = &operator.archive_lookup else { return Ok(json!([])) };
+    let marks = look_up(archive, |archive| archive.marked_ranges()).await;
+    Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
+}
+
 fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {
     let mut parts = Vec::new();
     while !body.is_empty() {

@@ -9,7 +9,7 @@ use http::Problem;
 use model::api::{Event, SessionRow};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sessions::creation::inserted_at;
 use sessions::events_page::{PageRequest, Place};
 use sessions::{View, render};
@@ -85,6 +85,12 @@ async fn changes_of(
         (_, None) => Vec::new(),
         (PartKind::Session, Some(row)) => {
             vec![change(part, ("session", &format!("/{}", row.version)), end, "")]
+        }
+        (PartKind::Redacted, Some(row)) => {
+            let ranges = row.redacted.iter().map(|(from, to)| json!({"from": from.0, "to": to.0}));
+            let member = format!(",\"ranges\":{}", ranges.collect::<Value>());
+            let name = format!("/{}", row.redacted.events());
+            vec![change(part, ("redacted", &name), end, &member)]
         }
         (PartKind::Events { after, last, count }, Some(row)) => {
             let events = events(store, view, row, (after.max(acked), last), count).await?;

@@ -65,12 +65,13 @@ impl Driver {
                     outcome => outcome?,
                 },
             };
-            let version = if row.updated_at <= start { row.version } else { 0 };
+            let (version, redacted) =
+                if row.updated_at <= start { (row.version, row.redacted.events()) } else { (0, 0) };
             updates.push(Update {
                 session: row.id.as_str().into(),
                 created_at: row.created_at.0,
                 from: Position::default(),
-                to: Some(Position { seq: seq.0, version }),
+                to: Some(Position { seq: seq.0, version, redacted }),
             });
         }
         tracker.positions.update(&updates).await?;
@@ -99,6 +100,7 @@ impl Driver {
 }
 
 fn is_delivered(row: &SessionRow, lives: Option<Lives>) -> bool {
-    let end = Position { seq: row.last_seq.0, version: row.version };
+    let redacted = row.redacted.events();
+    let end = Position { seq: row.last_seq.0, version: row.version, redacted };
     lives.is_some_and(|lives| lives.into_iter().eq([(row.created_at.0, end)]))
 }

@@ -179,10 +179,14 @@ impl Driver {
         if from.version != row.version {
             finding.parts.push(part(PartKind::Session));
         }
+        let redacted = row.redacted.events();
+        if from.redacted != redacted && 0 < redacted {
+            finding.parts.push(part(PartKind::Redacted));
+        }
         // A restore from an archive can leave a session shorter than its position.
         let delivered = if from.seq <= row.last_seq.0 { from.seq } else { 0 };
         let after = if settings.inherited { delivered } else { delivered.max(inherited(row)) };
-        let mut to = Position { seq: after, version: row.version };
+        let mut to = Position { seq: after, version: row.version, redacted };
         if after < row.last_seq.0 {
             let (place, view) = (Place::After(Seq(after)), settings.view());
             let page = PageRequest { life: row.life(), place, limit, view };

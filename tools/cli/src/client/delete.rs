@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use clap::Args;
 use model::error::{Code, Fatal};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::base::failure::Failure;
@@ -57,7 +58,7 @@ impl Delete {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.server)?;
         let targets = match &self.from {
-            Some(file) => read(file)?,
+            Some(file) => read(file, "a JSON object with an id")?,
             None if self.metadata.is_empty() => self.named(&client)?,
             None => self.found(&client)?,
         };
@@ -144,7 +145,8 @@ impl Delete {
     }
 }
 
-fn read(file: &str) -> Result<Vec<Target>, Failure> {
+/// Reads a file with one JSON value on each line.
+pub(super) fn read<T: DeserializeOwned>(file: &str, what: &str) -> Result<Vec<T>, Failure> {
     let cannot = |why: &dyn std::fmt::Display| {
         Failure::new(Fatal::Configuration, format!("cannot read {file}: {why}"))
     };
@@ -155,8 +157,7 @@ fn read(file: &str) -> Result<Vec<Target>, Failure> {
     let text = text.map_err(|error| cannot(&error))?;
     let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let target = |(line, number): (&str, usize)| {
-        serde_json::from_str(line)
-            .map_err(|_| cannot(&format!("line {number} is not a JSON object with an id")))
+        serde_json::from_str(line).map_err(|_| cannot(&format!("line {number} is not {what}")))
     };
     lines.map(target).collect()
 }

@@ -7,6 +7,7 @@ mod later;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use archive::Redactions;
 use clap::Args;
 use model::ids::{Seq, ShardId};
 use model::intent::is_private;
@@ -45,6 +46,12 @@ impl Export {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
         let archive = configured_archive(self.archive);
+        let redacted = Redactions::by_life(archive.as_ref().map_or_else(Vec::new, |given| {
+            given.browser.all_redactions().unwrap_or_else(|why| {
+                output::note(&format!("cannot read the archive's redaction marks: {why}"));
+                Vec::new()
+            })
+        }));
         let is_all = self.sessions.is_empty();
         let mut missing: BTreeSet<String> = self.sessions.into_iter().collect();
         let mut out = Printer {
@@ -59,13 +66,14 @@ impl Export {
             let mut shard = dir.shard(ShardId(number));
             for groups in shard.parts()? {
                 let sessions = &shard.sessions(groups)?;
-                let mut from = Directory { shard: &mut shard, sessions, archive: archive.as_ref() };
+                let (shard, archive, redacted) = (&mut shard, archive.as_ref(), &redacted);
+                let mut from = Directory { shard, sessions, archive, redacted };
                 let wanted = sessions.iter().filter(|session| {
                     let id = session.id.as_str();
                     !is_private(id) && (is_all || missing.remove(id))
                 });
                 for some in wanted.collect::<Vec<_>>().chunks(SESSIONS_AHEAD) {
-                    for (session, archived) in some.iter().zip(look_up(archive.as_ref(), some)) {
+                    for (session, archived) in some.iter().zip(look_up(archive, some)) {
                         out.session(&mut from, session, archived)?;
                     }
                 }
@@ -132,13 +140,16 @@ impl Printer {
         let note = |text: &str| output::note(&escaped(&format!("session {} {text}", session.id)));
         let alone =
             |why: String| note(&format!("is exported without the archive's later changes: {why}"));
-        let own = SessionState {
+        let mut own = SessionState {
             rest: session.state(),
             extras: session.extras(),
             ttl_from: session.ttl_from(),
             on_lost: session.on_lost(),
             record: session.record(),
         };
+        if let Some(redactions) = from.redacted.get(&session.life()) {
+            own.mask(redactions);
+        }
         let archived = archived.map_err(alone).ok().flatten();
         let own_last = session.last_seq();
         let shared_seq = archived.as_ref().map_or(Seq(0), |it| it.last.min(own_last));

@@ -38,7 +38,7 @@ pub(crate) use event::reordered;
 pub(crate) use given_archive::{GivenArchive, archive_lookup, configured_archive};
 pub(crate) use recorded::Recorded;
 pub(crate) use replay::Replay;
-pub(crate) use state::{SessionState, empty_part, now};
+pub(crate) use state::{SessionState, empty_part, mask_tables, now};
 pub(crate) use tokens::{opened, tokens};
 
 use digests::{Digest, changed, digest, hex};

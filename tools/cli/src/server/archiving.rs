@@ -12,6 +12,7 @@
 mod calls;
 mod conflicts;
 mod packing;
+mod redactions;
 mod sweeping;
 
 use std::cell::{Cell, RefCell};
@@ -98,6 +99,7 @@ impl Archiving {
             rt::spawn_local(conflicts::dismiss_ended(gateway.clone(), archiver.clone()));
             rt::spawn_local(tell_upgrade(gateway.clone(), archiver.clone(), cluster));
             rt::spawn_local(sweeping::run(gateway.clone(), archiver.clone(), erase_within));
+            rt::spawn_local(redactions::run(gateway.clone(), archiver.clone(), erase_within));
             let pace = Pace::new(interval, erase_within);
             rt::spawn_local(packing::run(gateway.clone(), archiver.clone(), budget.clone(), pace));
         }

@@ -82,12 +82,13 @@ fn a_conversation_is_a_session_and_an_item_an_event() {
         std::slice::from_ref(&first)
     );
 
-    // A deleted item is gone for these clients; the log keeps it.
+    // A deleted item is gone for these clients, and its event is redacted.
     let path = format!("{items}/{}", first.as_str().unwrap());
     api.call(&Request::new("DELETE", &path)).expect(200);
     assert_eq!(ids("order=asc"), ["cmp_1"]);
     assert_eq!(api.call(&Request::new("DELETE", &path)).status, 404);
-    assert_eq!(api.events(id).len(), 3);
+    let types = Value::from_iter(api.events(id).iter().map(|event| event["type"].clone()));
+    assert_eq!(types, json!(["redacted", "item", "events.redacted", "item.deleted"]));
 }
 
 #[test]

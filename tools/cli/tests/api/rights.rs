@@ -87,6 +87,8 @@ fn operations(id: &str) -> Vec<(&'static str, Attempt)> {
         ("use", send("PATCH", &session, json!({"remove_metadata": ["a"]}))),
         ("expire", send("PATCH", &session, json!({"remove_metadata": ["a"], "ttl_seconds": 600}))),
         ("erase", http("DELETE", &session)),
+        ("erase", send("POST", &format!("{session}/redact"), json!({"from": 1, "to": 1}))),
+        ("erase", http("GET", &format!("/v1/redactions/{id}"))),
         ("create", send("POST", "/v1/sessions", json!({"id": id}))),
         ("new", send("POST", "/v1/sessions", json!({"ttl_seconds": 600}))),
         ("fork", send("POST", "/v1/sessions", fork)),

@@ -46,7 +46,7 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     page.await_true(&format!("({LAST}).endsWith('(stopped)')"));
 
     // An edited message begins another chat with what was said before.
-    page.value("[...document.querySelectorAll('.user button')].at(-1).click()");
+    page.value("[...document.querySelectorAll('[aria-label^=Edit]')].at(-1).click()");
     write(&mut page, "Other");
     page.await_true(&format!("({LAST}).includes('Other\u{201d}. I am')"));
     assert_eq!(page.value("document.querySelectorAll('#messages > li').length"), 4);
@@ -71,6 +71,33 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
         let left = api.get("/v1/sessions").expect(200);
         left["sessions"].as_array().map(Vec::len) == Some(1)
     });
+}
+
+#[test]
+fn a_removed_question_leaves_every_tab_with_its_answer() {
+    const SHOWN: &str = "[...document.querySelectorAll('#messages > li')].map(it => it.className)";
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/", demo.port));
+    for text in ["my-key", "Other"] {
+        write(&mut page, text);
+        page.await_true(&format!("({LAST}).includes('{text}\u{201d}. I am')"));
+        page.value("document.querySelector('#stop').click()");
+    }
+    let address = page.value("location.href");
+    let mut second = Browser::open(address.as_str().expect("a text"));
+    second.await_true(&format!("{SHOWN}.length === 4"));
+    page.value("document.querySelector('[aria-label^=Remove]').click()");
+    let is_removed = format!(
+        "{SHOWN}.join() === 'removed,user,answer' && !document.body.textContent.includes('my-key')"
+    );
+    second.await_true(&is_removed);
+    page.await_true(&is_removed);
+    page.reload();
+    page.await_true(&is_removed);
+    page.picture("demo-removed");
+    let chat = address.as_str().and_then(|it| it.split('#').nth(1)).expect("it names the chat");
+    assert!(!json!(api.events(chat)).to_string().contains("my-key"));
 }
 
 #[test]

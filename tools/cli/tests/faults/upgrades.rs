@@ -2,11 +2,15 @@
 
 use std::path::Path;
 
+use serde_json::json;
+
 use crate::chats::Chats;
 use crate::doubling::double;
 use crate::fleet::{Fleet, NAMES};
 use crate::ground::rest;
 use crate::harness::cluster::GROUPS;
+use crate::harness::http::Request;
+use crate::harness::session::Api;
 use crate::harness::wait::until;
 use crate::repacking::{PACKED, check_plain, chunks, has_plain_log, write_chunk};
 use crate::stage::Stage;
@@ -64,6 +68,7 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     upgrade(&mut stage, 0, |_, _| {});
     upgrade(&mut stage, CRAMPED, |_, _| {});
     // The new nodes are a quorum now. They must still write only what the release reads.
+    check_redaction_waits(&stage.fleet.nodes[0].api());
     double(&mut stage, GROUPS);
     write_chunk(&stage.fleet, CRAMPED);
     let name = NAMES[CRAMPED];
@@ -100,4 +105,25 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     });
     chats.finish();
     stage.finish();
+}
+
+/// Nothing can be redacted beside a node of the release, and a deleted item is only hidden.
+fn check_redaction_waits(api: &Api) {
+    let (id, item) = ("with-items", json!({"id": "a", "text": "hidden"}));
+    let items = format!("/openai/v1/conversations/{id}/items");
+    let is_done = |request: Request, statuses: &[u16]| {
+        api.try_call(&request).is_ok_and(|response| statuses.contains(&response.status))
+    };
+    let create = || Request::post("/v1/sessions").json(&json!({"id": id}));
+    until("it is created", || is_done(create(), &[201, 409]));
+    let event = json!({"type": "item", "payload": item, "idempotency_key": "a"});
+    let append = || Request::post(&format!("/v1/sessions/{id}/append")).json(&event);
+    until("it has an item", || is_done(append(), &[201]));
+    until("a redaction is refused", || {
+        let response = api.post(&format!("/v1/sessions/{id}/redact"), &json!({"from": 1, "to": 1}));
+        assert_eq!(response.status, 503);
+        response.text().contains("cluster_upgrading")
+    });
+    until("it is hidden", || is_done(Request::new("DELETE", &format!("{items}/a")), &[200, 404]));
+    assert_eq!(api.events(id)[0]["payload"], item);
 }

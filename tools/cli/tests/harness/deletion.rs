@@ -1,9 +1,9 @@
-//! Deletes sessions, and searches files for what is left of them.
+//! Deletes sessions, redacts events, and searches files for what is left of them.
 
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::harness::http::Request;
 use crate::harness::session::Api;
@@ -32,6 +32,24 @@ impl Api {
     pub(crate) fn await_erased(&self, session: &str) -> Value {
         until("nothing is left", || self.receipt(session).get("erased_at").is_some());
         self.receipt(session)
+    }
+
+    #[track_caller]
+    pub(crate) fn redact(&self, session: &str, from: u64, to: u64) -> Value {
+        self.post(&format!("/v1/sessions/{session}/redact"), &json!({"from": from, "to": to}))
+            .expect(200)
+    }
+
+    /// Waits until nothing is left of a session's redacted events, and returns the receipt.
+    #[track_caller]
+    pub(crate) fn await_redacted(&self, session: &str) -> Value {
+        let mut receipt = Value::Null;
+        until("nothing is left of the redacted events", || {
+            let response = self.get(&format!("/v1/redactions/{session}"));
+            receipt = if response.status == 503 { Value::Null } else { response.expect(200) };
+            receipt.get("erased_at").is_some()
+        });
+        receipt
     }
 }
 

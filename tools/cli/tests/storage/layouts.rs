@@ -3,6 +3,7 @@
 mod deleting;
 mod evicting;
 mod owners;
+mod redacting;
 mod released;
 mod stores;
 mod switching;

@@ -7,6 +7,7 @@ mod checking;
 mod deleted;
 mod metadata;
 mod records;
+mod redacted;
 mod runs;
 mod values;
 

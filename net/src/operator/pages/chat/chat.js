@@ -21,7 +21,8 @@ async function show(signal) {
   const session = view.session ?? (await chat.get({ signal }))
   view.session = session
   const options = { cursor: view.cursor, createdAt: session.created_at, join: "text", signal }
-  for await (const event of chat.follow({ types: ["message", "token", "run.*"], ...options })) {
+  const types = ["message", "token", "run.*", "redacted", "events.redacted"]
+  for await (const event of chat.follow({ types, ...options })) {
     if (signal.aborted) return
     keepAtEnd()
     render(event)
@@ -31,22 +32,41 @@ async function show(signal) {
 
 function render(event) {
   const { type, payload, seq } = event
+  if (type === "events.redacted") return showRemoved(payload.from, payload.to)
+  // A redacted event has no actor.
+  if (!event.actor) return messages.lastChild?.className === "removed" || add("removed", seq)
   if (type === "message") {
-    const question = add("user")
+    const question = add("user", seq)
     question.dataset.seq = seq
     question.append(payload.text)
     question.append(button("✎", "Edit and send again", () => edit(payload.text, seq)))
+    question.append(button("×", "Remove with its answer", () => redact(question, payload.text)))
   }
-  if (type === "token") (view.answer ??= new Markdown(add("answer"))).write(payload.text)
+  if (type === "token") (view.answer ??= new Markdown(add("answer", seq))).write(payload.text)
   if (!isRunEvent(event)) return
-  if (type === "run.started") view.answer = new Markdown(add("answer"))
+  if (type === "run.started") view.answer = new Markdown(add("answer", seq))
   if (type === "run.ended") view.answer?.end(payload.status === "done" ? "" : `(${payload.status})`)
   // A run that a fork cuts through has ended, although it has no `run.ended` event.
   find("stop").hidden = type === "run.ended" || seq <= (view.session.forked_from?.seq ?? 0)
 }
 
-function add(className) {
-  return messages.appendChild(Object.assign(document.createElement("li"), { className }))
+function add(className, seq) {
+  return messages.appendChild(Object.assign(document.createElement("li"), { className, seq }))
+}
+
+/** Erases a question and its answer from this chat and its forks, on the server's disks too. */
+async function redact(question, text) {
+  const next = [...messages.querySelectorAll(".user")].find(({ seq }) => question.seq < seq)
+  if (!next) await chat.stop()
+  const { title, last_seq } = await chat.get()
+  await chat.redact(question.seq, next ? next.seq - 1 : last_seq, { forks: true })
+  if (title === text.slice(0, 60)) await chat.update({ title: "Untitled" })
+}
+
+function showRemoved(from, to) {
+  const [first, ...rest] = [...messages.children].filter(({ seq }) => from <= seq && seq <= to)
+  rest.forEach(item => item.remove())
+  first?.replaceWith(add("removed", first.seq))
 }
 
 const isAtEnd = () => messages.scrollHeight - messages.scrollTop - messages.clientHeight < 4

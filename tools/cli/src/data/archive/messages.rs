@@ -8,6 +8,7 @@ use model::context::{Config, Kind, Message, PartTypes, Policy};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
 use model::limits::{PART_TYPE_BYTES_MAX, WINDOW_ENTRIES_MAX};
+use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use shard::ContextReplay;
@@ -106,6 +107,11 @@ impl Messages {
     pub(crate) fn add(&mut self, seq: Seq, json: &str) -> Result<(), String> {
         match self {
             Messages::State(at, _) if seq <= *at => Ok(()),
+            Messages::State(_, replay) if is_redacted(json.as_bytes()) => {
+                replay.skip_redacted();
+                Ok(())
+            }
+            Messages::Reconstructed(_) if is_redacted(json.as_bytes()) => Ok(()),
             Messages::State(_, replay) => {
                 let (message, payload) = read(seq, json)?;
                 replay.push(seq, &message, payload.version);

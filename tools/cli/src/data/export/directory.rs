@@ -1,10 +1,14 @@
 //! Reads the events that a data directory has of a session, or has left to an archive.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
+use archive::Redactions;
 use model::ending::NumberedLife;
 use model::error::Fatal;
 use model::ids::{ArchiveId, Micros, Seq};
+use model::life::Life;
+use model::redaction::redact;
 use node::storage::offline::OfflineShard;
 use shard::offline::{StoredSession, StoredSessions};
 
@@ -35,11 +39,30 @@ pub(super) struct Directory<'a> {
     pub(super) shard: &'a mut OfflineShard,
     pub(super) sessions: &'a StoredSessions,
     pub(super) archive: Option<&'a GivenArchive>,
+    /// The archive's marks. The directory may be older.
+    pub(super) redacted: &'a BTreeMap<Life, Redactions>,
 }
 
 impl Directory<'_> {
-    /// Reads all events of a session, each as one line. `archived` is the session in the archive.
+    /// Reads all events of a session as readers see them, each as one line. `archived` is the
+    /// session in the archive.
     pub(super) fn events(
+        &mut self,
+        session: &StoredSession<'_>,
+        archived: Option<&ArchivedSession<'_>>,
+        each: &mut Each<'_>,
+    ) -> Result<(), Unreadable> {
+        let marks = self.redacted.get(&session.life());
+        self.stored_events(session, archived, &mut |seq, json| {
+            if session.redacted().contains(seq) {
+                return each(seq, &String::from_utf8_lossy(&redact(seq, json.as_bytes())));
+            }
+            each(seq, marks.and_then(|marks| marks.masked(seq, json)).as_deref().unwrap_or(json))
+        })
+    }
+
+    /// The same as they are stored. Erasure may not have reached the redacted ones.
+    fn stored_events(
         &mut self,
         session: &StoredSession<'_>,
         archived: Option<&ArchivedSession<'_>>,
@@ -115,7 +138,10 @@ impl Directory<'_> {
         if let Some(archived) = archived.filter(|_| is_own) {
             return read(archived);
         }
-        for holder in [source, session] {
+        // A fork keeps the text that its origin has redacted since the backup.
+        let marks = self.redacted.get(&source.life());
+        let is_redacted = marks.is_some_and(|marks| marks.touch(first, last));
+        for holder in if is_redacted { [session, source] } else { [source, session] } {
             if let Some(archived) = find(given, &life_of(holder)).map_err(|why| lacks(&why))? {
                 return read(&archived);
             }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use archive::Browser;
+use archive::{Browser, RedactionMark};
 use model::config::{Adapter, ArchiveSettings};
 use model::ids::{ArchiveId, Seq};
 use model::life::Life;
-use net::{ArchiveLookup, MarkedLife};
+use net::{ArchiveLookup, MarkedLife, MarkedRange};
 
 use super::archived_end;
 use crate::base::output;
@@ -60,5 +60,15 @@ impl ArchiveLookup for Lookup {
     fn marked_lives(&self) -> Result<Vec<MarkedLife>, String> {
         let marks = Browser::new(&self.0)?.all_deletions()?;
         Ok(marks.iter().map(|mark| MarkedLife::of(&mark.life)).collect())
+    }
+
+    fn marked_ranges(&self) -> Result<Vec<MarkedRange>, String> {
+        let range = |RedactionMark { life, redaction }| MarkedRange {
+            life: MarkedLife::of(&life),
+            from: redaction.from.0,
+            to: redaction.to.0,
+            redacted_at: redaction.at.0,
+        };
+        Ok(Browser::new(&self.0)?.all_redactions()?.into_iter().map(range).collect())
     }
 }

@@ -2,9 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use archive::Redactions;
 use model::expiry::Expiry;
 use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
+use model::redaction::ANY_CONTENT;
 use model::run::RunId;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
@@ -73,10 +75,31 @@ impl SessionState {
         (self.extras.expiry, self.ttl_from) = (later.extras.expiry, later.ttl_from.max(own));
     }
 
+    /// Drops what it knows of events that were redacted later.
+    pub(crate) fn mask(&mut self, redactions: &Redactions) {
+        let later = redactions.after_state(self.last_seq(), Micros(self.made().updated_at));
+        if !later.is_empty() {
+            self.record = None;
+            mask_tables(&mut self.rest, &later);
+        }
+    }
+
     fn ttl_micros(&self) -> Option<u64> {
         match self.extras.expiry? {
             Expiry::After(seconds) => Some(u64::from(seconds) * MICROS_PER_SECOND),
             Expiry::At(_) => None,
+        }
+    }
+}
+
+/// Removes redacted messages from the window, and the fingerprints that would confirm a guess.
+pub(crate) fn mask_tables(part: &mut Import, redactions: &Redactions) {
+    if let Some(window) = &mut part.window {
+        redactions.mask_window(&mut window.entries);
+    }
+    for known in part.producers.iter_mut().chain(&mut part.keys).chain(&mut part.batches) {
+        if redactions.touch(Seq(known.seq), Seq(known.seq)) {
+            known.fingerprint = ANY_CONTENT;
         }
     }
 }

@@ -1,11 +1,14 @@
-//! The deletion marks of archives. A new cluster remembers no deletions, so only these marks keep a
-//! backup from bringing deleted sessions back.
+//! The marks of archives. A new cluster remembers no deletions and no redactions, so only these
+//! marks keep a backup from bringing deleted sessions and redacted text back.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::OnceLock;
 
+use archive::Redactions;
+use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
-use net::MarkedLife;
+use model::redaction::Redaction;
+use net::{MarkedLife, MarkedRange};
 
 use super::Target;
 use crate::base::failure::Failure;
@@ -18,7 +21,13 @@ pub(crate) struct Marks<'a> {
     given: Option<&'a GivenArchive>,
     /// Whether the sessions come from `given`, which offers no marked life.
     is_source: bool,
-    lives: OnceLock<Result<HashSet<MarkedLife>, Failure>>,
+    lives: OnceLock<Result<Lives, Failure>>,
+}
+
+#[derive(Debug, Default)]
+struct Lives {
+    deleted: HashSet<MarkedLife>,
+    redacted: BTreeMap<Life, Redactions>,
 }
 
 impl<'a> Marks<'a> {
@@ -33,8 +42,17 @@ impl<'a> Marks<'a> {
     /// # Errors
     /// If the server takes no requests.
     pub(super) fn has(&self, target: &Target, life: &MarkedLife) -> Result<bool, Failure> {
-        let lives = self.lives.get_or_init(|| self.read(target));
-        Ok(lives.as_ref().map_err(Failure::clone)?.contains(life))
+        Ok(self.lives(target)?.deleted.contains(life))
+    }
+
+    /// # Errors
+    /// If the server takes no requests.
+    pub(super) fn redactions(&self, target: &Target, life: &Life) -> Result<Redactions, Failure> {
+        Ok(self.lives(target)?.redacted.get(life).cloned().unwrap_or_default())
+    }
+
+    fn lives(&self, target: &Target) -> Result<&Lives, Failure> {
+        self.lives.get_or_init(|| self.read(target)).as_ref().map_err(Failure::clone)
     }
 
     /// The generation with which a marked life returns. If it has returned before, the archive has
@@ -53,17 +71,21 @@ impl<'a> Marks<'a> {
     }
 
     /// An archive that is lost must not block the way back from a backup.
-    fn read(&self, target: &Target) -> Result<HashSet<MarkedLife>, Failure> {
+    fn read(&self, target: &Target) -> Result<Lives, Failure> {
         let unread = |place: &str, why: &str| {
             output::note(&format!(
-                "cannot read the deletion marks of the archive ({place}), so deleted sessions may \
-                 return: {why}"
+                "cannot read the marks of the archive ({place}), so deleted sessions \
+                 and redacted events may return: {why}"
             ));
         };
-        let mut lives = HashSet::new();
+        let mut lives = Lives::default();
         if let Some(given) = self.given.filter(|_| !self.is_source) {
-            match given.browser.all_deletions() {
-                Ok(marks) => lives.extend(marks.iter().map(|mark| MarkedLife::of(&mark.life))),
+            let browser = &given.browser;
+            match browser.all_deletions().and_then(|it| Ok((it, browser.all_redactions()?))) {
+                Ok((deletions, redactions)) => {
+                    lives.deleted.extend(deletions.iter().map(|mark| MarkedLife::of(&mark.life)));
+                    lives.redacted = Redactions::by_life(redactions);
+                }
                 Err(why) => unread(&given.place, &why),
             }
         }
@@ -71,11 +93,23 @@ impl<'a> Marks<'a> {
         if let Some(other) = other
             && target.is_upgraded()?
         {
-            match target.marked_lives() {
-                Ok(marked) => lives.extend(marked),
+            match target.marked_lives().and_then(|it| Ok((it, target.marked_ranges()?))) {
+                Ok((deleted, ranges)) => {
+                    lives.deleted.extend(deleted);
+                    ranges.into_iter().for_each(|range| lives.add(range));
+                }
                 Err(why) => unread(&other.place, &why.to_string()),
             }
         }
         Ok(lives)
+    }
+}
+
+impl Lives {
+    fn add(&mut self, MarkedRange { life, from, to, redacted_at }: MarkedRange) {
+        let Some(session) = SessionId::new(life.session) else { return };
+        let life = Life { session, created_at: Micros(life.created_at) };
+        let redaction = Redaction { from: Seq(from), to: Seq(to), at: Micros(redacted_at) };
+        self.redacted.entry(life).or_default().0.push(redaction);
     }
 }

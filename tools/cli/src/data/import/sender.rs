@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use archive::Redactions;
 use model::archived::Attach;
 use model::history::CutRun;
 use model::ids::{Micros, Seq, SessionId};
@@ -40,6 +41,8 @@ struct Current {
     /// Parts that end before this event are not sent: the server has their seqs. Histories that
     /// have parted never meet again, so the comparison of this event covers the earlier ones.
     known_seq: Seq,
+    /// Those that archives have marks of. The source may be older.
+    redactions: Redactions,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -70,13 +73,14 @@ impl<'a> Sender<'a> {
     ///
     /// # Errors
     /// If the server cannot take it.
-    pub(crate) fn send(&mut self, part: Part) -> Result<bool, Failure> {
+    pub(crate) fn send(&mut self, mut part: Part) -> Result<bool, Failure> {
         if part.is_first {
             self.begin(&part)?;
         }
         if self.current.is_left_out {
             return Ok(false);
         }
+        part.mask(&self.current.redactions);
         let Part { created_at, mut restored, record, cut_run, .. } = part;
         let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
         self.progress.add(0, restored.part.events.len() as u64);
@@ -168,6 +172,8 @@ impl<'a> Sender<'a> {
             self.current.generation = self.marks.next_generation(&life)?;
         }
         self.current.is_left_out = false;
+        let life = Life { session: session.clone(), created_at };
+        self.current.redactions = self.marks.redactions(self.target, &life)?;
         if part.restored.part.next() <= part.unchanged_seq.0 {
             let found = self.target.find(session, created_at)?;
             self.current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));

@@ -1,12 +1,15 @@
 //! Splits a session into parts, small enough for one request and one log record, however long the
 //! session is.
 
+use archive::Redactions;
 use model::history::{
     CutRun, Import, ImportedDedupe, ImportedWindow, RestoredPart, RunEvent, WindowEntry,
 };
 use model::ids::{Micros, Seq};
 
-use crate::data::export_format::{PIECE_BYTES, PIECE_EVENTS, SessionState, empty_part};
+use crate::data::export_format::{
+    PIECE_BYTES, PIECE_EVENTS, SessionState, empty_part, mask_tables,
+};
 
 /// Bytes of a part, unless a single event is longer. The digests of an export cover parts of the
 /// same size, so each part is verified before it is sent.
@@ -31,6 +34,21 @@ pub(crate) struct Part {
 impl Part {
     pub(crate) fn followed_by(self, record: Option<Box<[u8]>>) -> Part {
         Part { record, ..self }
+    }
+
+    /// Replaces redacted events, and drops what an older state knows of them.
+    pub(super) fn mask(&mut self, redactions: &Redactions) {
+        let RestoredPart { part, updated_at, .. } = &mut self.restored;
+        for (seq, json) in (part.first..).map(Seq).zip(&mut part.events) {
+            if let Some(redacted) = redactions.masked(seq, json) {
+                *json = redacted.into();
+            }
+        }
+        let later = redactions.after_state(Seq(part.next() - 1), *updated_at);
+        if !later.is_empty() {
+            self.record = None;
+            mask_tables(part, &later);
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::{Micros, SessionId};
-use net::{FoundSession, MarkedLife, Position, PositionQuery};
+use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
 
 use super::ServerArchive;
 use crate::base::failure::Failure;
@@ -87,6 +87,11 @@ impl Target {
     /// The deletion marks in the server's archive, or why it cannot list them.
     pub(super) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Failure> {
         Ok(self.request(Console::marked_lives)?)
+    }
+
+    /// The same for its redaction marks.
+    pub(super) fn marked_ranges(&self) -> Result<Vec<MarkedRange>, Failure> {
+        Ok(self.request(Console::marked_ranges)?)
     }
 
     /// For a cluster that [is upgraded](Target::is_upgraded).

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use model::command::Command;
 use model::config::Secret;
-use net::{ClientTls, MarkedLife, Position, PositionQuery};
+use net::{ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::Agent;
@@ -299,6 +299,10 @@ impl Console {
     /// The lives that have a deletion mark in the server's archive.
     pub(crate) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Trouble> {
         list(self.ask("GET", "/ops/import/marks")?)
+    }
+
+    pub(crate) fn marked_ranges(&self) -> Result<Vec<MarkedRange>, Trouble> {
+        list(self.ask("GET", "/ops/import/redactions")?)
     }
 
     fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {

@@ -1,4 +1,5 @@
-//! Sweeps the archive for what hung or removed nodes have written of deleted sessions.
+//! Sweeps the archive for what hung or removed nodes have written of deleted sessions and redacted
+//! events.
 
 use std::time::{Duration, Instant};
 

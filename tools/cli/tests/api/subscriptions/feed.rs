@@ -86,6 +86,36 @@ fn a_feed_that_starts_now_reports_what_happens_to_old_chats() {
 }
 
 #[test]
+fn redactions_arrive_whatever_the_types_are() {
+    let mut server = Server::start_with(&[]);
+    let api = server.api();
+    let redact = |id: &str, seq: u64| {
+        let target = format!("/v1/sessions/{id}/redact");
+        until("it is redacted", || {
+            api.post(&target, &json!({"from": seq, "to": seq})).status == 200
+        });
+    };
+    ["closed", "open"].iter().for_each(|id| chat(&api, id, &["message"; 3]));
+    api.post("/v1/sessions/closed/close", &json!({})).expect(200);
+    let mut worker = Worker::create(server.api(), "f", json!({"types": ["message"]}));
+    worker.changes_through(&["event closed 3", "event open 3"]);
+    worker.settle();
+    ["closed", "open"].iter().for_each(|id| redact(id, 1));
+    let both = ["redacted closed 1-1", "redacted open 1-1"];
+    assert_eq!(worker.changes_through(&both), both);
+
+    // While a batch waits, only a notification knows of the next redaction. The restart loses it.
+    say(&api, "open", &["message"]);
+    await_batch(&api, "f");
+    redact("closed", 3);
+    server.kill();
+    server.run();
+    worker.api = server.api();
+    let both = ["redacted closed 1-1 3-3", "event open 5"];
+    assert_eq!(worker.changes_through(&both), both);
+}
+
+#[test]
 fn imported_chats_arrive_in_spite_of_their_old_times() {
     let mut source = Server::start_with(&[]);
     chat(&source.api(), "old", &["message", "message"]);

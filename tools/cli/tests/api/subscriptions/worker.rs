@@ -103,6 +103,11 @@ impl Worker {
                     self.chats.remove(id);
                     String::new()
                 }
+                "redacted" => {
+                    let ranges = change["ranges"].as_array().into_iter().flatten();
+                    let ranges = ranges.map(|range| format!(" {}-{}", range["from"], range["to"]));
+                    ranges.collect::<Vec<String>>().concat()
+                }
                 "session" => {
                     let mut rows = batch["sessions"].as_array().into_iter().flatten();
                     chat.title = rows.find(|row| row["id"] == id).expect("a row")["title"].clone();

@@ -124,6 +124,9 @@ fn users_search_their_own_chats() {
     finds("ada", "moon", "ses_sea 2 The [moon].\n");
     finds("bob", "dusk", "");
     finds("ada", "dusk", "ses_sky 6 And at [dusk]?\n");
+    server.api().post("/v1/sessions/ses_sky/redact", &json!({"from": 3, "to": 6})).expect(200);
+    finds("ada", "dusk", "");
+    finds("ada", "scatters", "");
 
     let api = server.api();
     create(&api, "ses_ui", "ada");

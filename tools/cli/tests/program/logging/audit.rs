@@ -99,6 +99,7 @@ fn deletions_and_issued_tokens_are_logged_at_every_level() {
                 "credential": "jwt", "principal": "service:api", "tenant": "acme", "client": "127.0.0.1",
                 "session": "chat", "created_at": origin["created_at"], "deleted_with": null,
             }),
+            json!({"action": "session.redact", "session": id, "from": "1", "to": "1"}),
             json!({"action": "item.delete", "session": id, "item": "msg_1", "outcome": "ok"}),
             json!({"action": "session.delete", "session": id}),
             json!({"action": "subscription.delete", "subscription": "feed", "outcome": "ok"}),

@@ -8,12 +8,13 @@ use serde_json::Value;
 
 use super::{Archive, append, await_evicted, in_both_layouts, read};
 use crate::harness::archive::CRAMPED;
-use crate::harness::deletion::AT_ONCE;
+use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
 in_both_layouts! {
     it_is_read_continued_and_erased
+    its_events_are_redacted
 }
 
 const LIVING: [&str; 3] = ["long", "short", "fork"];
@@ -92,4 +93,24 @@ fn it_is_repacked_and_then_erased() {
     api.delete("doomed");
     api.await_erased("doomed");
     assert!(!archive.has_text("of doomed"));
+}
+
+fn its_events_are_redacted(layout: &str) {
+    let (archive, mut server) = unpacked(layout);
+    server.run();
+    let api = server.api();
+    let last = read(&api, "doomed").len() as u64;
+    assert!(archive.has_text("text of doomed"));
+    api.redact("doomed", 1, last);
+    api.await_redacted("doomed");
+    assert!(!archive.has_text("text of doomed") && !has_text(server.data(), "text of doomed"));
+    if layout == "packed" {
+        until("all sessions are repacked", || archive.command(&["repack"]).status.success());
+    }
+    let events = read(&api, "doomed");
+    archive.await_events("doomed", &events);
+    archive.says(&["verify"]);
+    let restored = archive.restored();
+    check(&restored, &server, &LIVING);
+    assert!(restored.api().events("doomed") == events);
 }

@@ -1,0 +1,142 @@
+//! Redacts events of a session and of its forks, and reports where their text still is.
+
+mod relatives;
+
+use http::Problem;
+use model::api::{Event, Reply};
+use model::ask::{Ask, Query};
+use model::error::Code;
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
+use model::redaction::{EVENTS_REDACTED, NOTICE_MARK, Ranges, Receipt, Redact};
+use model::run::RunAuthor;
+
+use crate::audit::{self, Action, Actor, Entry};
+use crate::client::{AsksShards, Client, unexpected};
+use crate::creation::holder;
+use crate::deletion::{check_rights, keeping_forks};
+use crate::json::JsonFields;
+
+/// A session's receipt, and what other sessions have of the same events.
+#[derive(Debug)]
+pub struct Report {
+    pub receipt: Box<Receipt>,
+    /// Sessions that still show some of the text.
+    pub kept_by: Vec<SessionId>,
+    /// Sessions that have redacted it too, and have not erased their copies yet.
+    pub erasing: Vec<SessionId>,
+}
+
+/// Whether the server wrote an event to tell readers of a redaction. Other events cost no parsing.
+pub fn is_notice(event: &Event) -> bool {
+    // The type follows the seq.
+    const HEAD_BYTES: usize = 64;
+    let head = &event.json[..HEAD_BYTES.min(event.json.len())];
+    let metadata = || JsonFields::read(&event.json)?.metadata;
+    head.windows(EVENTS_REDACTED.len()).any(|part| part == EVENTS_REDACTED.as_bytes())
+        && metadata().is_some_and(|metadata| metadata.ends_with(NOTICE_MARK))
+}
+
+/// The receipt of a session. With `created_at`, only of the session that was created then.
+///
+/// # Errors
+/// The shard's refusal, here and below.
+pub async fn receipt(
+    client: &impl AsksShards,
+    session: SessionId,
+    created_at: Option<Micros>,
+) -> Result<Box<Receipt>, Problem> {
+    as_receipt(client.ask(Ask { created_at, ..Query::Redactions(session).into() }).await?)
+}
+
+/// Redacts the events `from` to `to` of one session, for any API. `with` is the session that the
+/// request names, if this one is redacted as its fork.
+pub async fn redact(
+    client: &Client<'_>,
+    life: &Life,
+    (from, to): (Seq, Seq),
+    with: Option<&SessionId>,
+) -> Result<Box<Receipt>, Problem> {
+    let identity = &client.caller.identity;
+    let notice = Some(RunAuthor {
+        actor: identity.actor_json.clone(),
+        tenant: identity.tenant_json.clone(),
+        metadata: identity.bare_metadata.clone(),
+    });
+    let entry = Entry {
+        created_at: Some(life.created_at.to_string()),
+        fork_of: with.map(SessionId::to_string),
+        from: Some(from.to_string()),
+        to: Some(to.to_string()),
+        ..Entry::new(Action::SessionRedact, Some(life.session.as_str()))
+    };
+    let mut change = entry.begin(Actor::of(client));
+    let command = Redact { session: life.session.clone(), from, to, notice, at: 0 };
+    let receipt = client.ask(life.ask(command)).await.and_then(as_receipt);
+    if let Ok(receipt) = &receipt {
+        change.entry.tenant = Some(receipt.creator.tenant_id.to_string());
+    }
+    change.end(audit::outcome(&receipt));
+    receipt
+}
+
+/// Redacts events in all forks that have them from a session. The session itself must follow: its
+/// forks then need no copy of the text.
+///
+/// # Errors
+/// `ForbiddenSession` if the caller does not reach one of the forks.
+pub async fn redact_forks(
+    client: &Client<'_>,
+    life: &Life,
+    (from, to): (Seq, Seq),
+) -> Result<(), Problem> {
+    // A context has no row, and no forks.
+    let Some(row) = holder(client, &life.session).await? else { return Ok(()) };
+    if row.last_seq < to {
+        let (value, rule) = (to.to_string(), format!("at most {}, the last seq", row.last_seq));
+        return Err(Problem::field(Code::InvalidParameter, "to", Some(&value), &rule));
+    }
+    let gateway = &client.shared.gateway;
+    let found = keeping_forks::find(gateway, life.clone()).await?;
+    let forks = relatives::forks(gateway, life, &found.forks, &Ranges::of(from, to)).await?;
+    let affected = forks.iter().map(|(fork, _)| *fork);
+    check_rights(client, affected, found.has_more, "redacted")?;
+    for (fork, common) in forks.iter().rev() {
+        match redact(client, &fork.life, (from, common.last()), Some(&life.session)).await {
+            // It was deleted meanwhile, or has expired. The report names an expired one.
+            Err(problem) if relatives::has_ended(&problem) => {}
+            redacted => drop(redacted?),
+        }
+    }
+    Ok(())
+}
+
+/// Completes a receipt with the forks and the origins of its session.
+pub async fn report(client: &Client<'_>, receipt: Box<Receipt>) -> Result<Report, Problem> {
+    let mut report = Report { receipt, kept_by: Vec::new(), erasing: Vec::new() };
+    let Receipt { session, created_at, ranges, .. } = &*report.receipt;
+    if ranges.is_empty() {
+        return Ok(report);
+    }
+    let life = Life { session: session.clone(), created_at: *created_at };
+    let gateway = &client.shared.gateway;
+    let found = keeping_forks::find(gateway, life.clone()).await?;
+    let forks = relatives::forks(gateway, &life, &found.forks, ranges).await?;
+    let forks = forks.into_iter().map(|(fork, common)| (fork.life.clone(), common));
+    for (other, common) in relatives::origins(client, &life, ranges).await?.into_iter().chain(forks)
+    {
+        match relatives::holding(gateway, &other, &common).await? {
+            relatives::Holding::Text => report.kept_by.push(other.session),
+            relatives::Holding::Bytes => report.erasing.push(other.session),
+            relatives::Holding::Nothing => {}
+        }
+    }
+    Ok(report)
+}
+
+fn as_receipt(reply: Reply) -> Result<Box<Receipt>, Problem> {
+    match reply {
+        Reply::Redactions(receipt) => Ok(receipt),
+        _ => Err(unexpected()),
+    }
+}

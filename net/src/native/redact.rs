@@ -1,0 +1,93 @@
+//! Handlers for redacting events, and for the receipt.
+
+use bytes::Bytes;
+use http::{Handled, Problem, Request, reply};
+use hyper::StatusCode;
+use model::error::Code;
+use model::ids::{Seq, SessionId};
+use model::life::Life;
+use model::redaction::Receipt;
+use serde_json::{Value, json};
+use sessions::deletion::redaction::{self, Report};
+use sessions::json::Fields;
+use sessions::{Client, Input, input, render, session};
+
+use crate::operator::Operator;
+
+pub(super) async fn redact(
+    client: &Client<'_>,
+    session: SessionId,
+    operator: Option<&Operator>,
+    request: Request,
+) -> Handled {
+    let params = input::query(&request)?;
+    let created_at = session::created_at(&params)?;
+    let has_forks = match params.get("forks").map(|value| (value, value.as_str())) {
+        None | Some((_, Some("false"))) => false,
+        Some((_, Some("true"))) => true,
+        Some((value, _)) => {
+            let (value, rule) = (value.to_string(), "`true` or `false`");
+            return Err(Problem::field(Code::InvalidParameter, "forks", Some(&value), rule));
+        }
+    };
+    let input = Input::read(client.connection, request).await?;
+    let fields = Fields::parse(input.body())?;
+    if fields.has("forks") {
+        // Ignoring it would leave text that the client believes gone.
+        return Err(Problem::because(Code::InvalidParameter, "`forks` belongs in the query"));
+    }
+    let from = seq(&fields, "from", Seq(1))?;
+    let range = (from, seq(&fields, "to", from)?);
+    // This also checks that the caller reaches the session, before any of its forks changes.
+    let known = redaction::receipt(client, session, created_at).await?;
+    let life = Life { session: known.session, created_at: known.created_at };
+    if has_forks {
+        redaction::redact_forks(client, &life, range).await?;
+    }
+    respond(client, redaction::redact(client, &life, range, None).await?, operator).await
+}
+
+pub(super) async fn read(
+    client: &Client<'_>,
+    session: SessionId,
+    operator: Option<&Operator>,
+) -> Handled {
+    respond(client, redaction::receipt(client, session, None).await?, operator).await
+}
+
+fn seq(fields: &Fields<'_>, name: &str, least: Seq) -> Result<Seq, Problem> {
+    let given = fields.get(name);
+    let seq = given.and_then(|json| u64::try_from(sessions::json::integer(json).ok()??).ok());
+    seq.map(Seq).filter(|seq| least <= *seq).ok_or_else(|| {
+        let rule = format!("the seq of an event, at least {least}");
+        Problem::field(Code::InvalidParameter, name, given, &rule)
+    })
+}
+
+async fn respond(
+    client: &Client<'_>,
+    receipt: Box<Receipt>,
+    operator: Option<&Operator>,
+) -> Handled {
+    let Report { receipt, kept_by, erasing } = redaction::report(client, receipt).await?;
+    let name = |member| Some(operator?.member_name(&client.shared.gateway, member));
+    let holders = receipt.waiting_for.iter().map(|holder| render::holder(*holder, name));
+    let waiting_for = holders.chain(erasing.iter().map(|id| format!("session {id}")));
+    let ranges = receipt.ranges.iter().map(|(from, to)| json!({"from": from.0, "to": to.0}));
+    let mut body = json!({
+        "id": receipt.session.as_str(),
+        "created_at": receipt.created_at.to_string(),
+        "ranges": Value::from_iter(ranges),
+    });
+    if let Some(at) = receipt.redacted_at {
+        body["redacted_at"] = at.to_string().into();
+        match receipt.erased_at.filter(|_| erasing.is_empty()) {
+            Some(at) => body["erased_at"] = at.to_string().into(),
+            None => body["waiting_for"] = waiting_for.collect(),
+        }
+    }
+    if !kept_by.is_empty() {
+        body["kept_by"] = kept_by.iter().map(SessionId::as_str).collect();
+    }
+    Ok(reply::json(StatusCode::OK, Bytes::from(body.to_string())))
+}
