@@ -7,6 +7,7 @@ at the given URL says of itself.
 from __future__ import annotations
 
 import json
+import keyword
 import re
 import subprocess
 import sys
@@ -45,6 +46,8 @@ SCHEMAS: dict[str, set[str]] = {
     "EventPage": set(),
     "Receipt": set(),
     "Deleted": set(),
+    "SeqRange": set(),
+    "Redactions": set(),
     "IssuedToken": set(),
     "TokenRequest": set(),
     "SessionInput": {"id", "fork", "idempotency_key"},
@@ -100,6 +103,9 @@ def types(server: str) -> str:
 
 
 def typed_dict(name: str, bases: str, fields: dict[str, Any]) -> str:
+    if any(map(keyword.iskeyword, fields)):
+        members = ", ".join(f'"{field}": {type_of(fields[field])}' for field in fields)
+        return f'{name} = TypedDict("{name}", {{{members}}})\n\n'
     return f"class {name}({bases}):\n" + "".join(f"    {field}: {type_of(fields[field])}\n" for field in fields) + "\n"
 
 

@@ -4,6 +4,7 @@
  * An `ai.message` event puts a message at a position, and removes all later messages. That one rule
  * covers questions, edits and regenerated answers, and it can be applied from the end backwards.
  * An answer is a run: a partial message, the chunks that extend it, and then the whole message.
+ * A redacted message is left out.
  *
  * @import { UIMessage, UIMessageChunk } from "ai"
  * @import { Event, Session } from "./starcite.js"
@@ -13,7 +14,8 @@ import { StarciteError, isRunEvent } from "./starcite.js"
 
 export const MESSAGE_TYPE = "ai.message"
 export const CHUNK_TYPE = "ai.chunk"
-const SELECTION = { types: [MESSAGE_TYPE, CHUNK_TYPE, "run.ended"], join: "delta" }
+const REDACTION_TYPE = "events.redacted"
+const SELECTION = { types: [MESSAGE_TYPE, CHUNK_TYPE, "run.ended", REDACTION_TYPE], join: "delta" }
 const PAGE_EVENTS_MAX = 1000
 
 /**
@@ -41,6 +43,8 @@ export class Transcript {
   /** @type {string | undefined} */ #createdAt
   /** Whether the session has no events before the first entry, whatever its position. */
   #isAtStart = false
+  /** Counts the redactions that it has applied. */
+  #redactions = 0
   #session
 
   /** @param {Session} session */
@@ -88,8 +92,21 @@ export class Transcript {
   /** Reads up to `count` more messages. @param {number} count @param {AbortSignal} [signal] */
   async loadOlder(count, signal) {
     if (!this.hasOlder) return
-    /** @type {Entry[]} */ const older = []
     const first = this.entries[0]
+    const redactions = this.#redactions
+    const older = await this.#readBefore(first, count, signal)
+    // An edit or another call may have replaced the start of the transcript in the meantime.
+    if (this.entries[0]?.position !== first.position || this.#redactions !== redactions) return
+    this.#isAtStart = older.length < count
+    this.entries = [...older, ...this.entries]
+  }
+
+  /**
+   * @param {{ position: number, seq: number }} first
+   * @param {number} count @param {AbortSignal} [signal]
+   */
+  async #readBefore(first, count, signal) {
+    /** @type {Entry[]} */ const older = []
     let position = first.position
     let before = /** @type {number | null} */ (first.seq)
     while (older.length < count && 0 < position && before !== null) {
@@ -106,10 +123,17 @@ export class Transcript {
       }
       before = page.previous_cursor
     }
-    // An edit or another call may have replaced the start of the transcript in the meantime.
-    if (this.entries[0].position !== first.position) return
+    return older.reverse()
+  }
+
+  /** Reads the loaded messages again after a redaction. An answer in progress continues. */
+  async #reload() {
+    this.#redactions++
+    const kept = this.activeAnswer ? this.entries.slice(-1) : []
+    const count = Math.max(1, this.entries.length - kept.length)
+    const older = await this.#readBefore(kept[0] ?? { position: Infinity, seq: this.cursor }, count)
     this.#isAtStart = older.length < count
-    this.entries = [...older.reverse(), ...this.entries]
+    this.entries = [...older, ...kept]
   }
 
   /** Applies the events that the session has now. @param {AbortSignal} [signal] */
@@ -121,7 +145,8 @@ export class Transcript {
   async *follow(signal) {
     const options = { ...SELECTION, cursor: this.cursor, createdAt: this.#createdAt, signal }
     for await (const event of this.#session.follow(options)) {
-      const isChange = event.type === MESSAGE_TYPE || this.activeAnswer !== undefined
+      const isChange =
+        [MESSAGE_TYPE, REDACTION_TYPE].includes(event.type) || this.activeAnswer !== undefined
       await this.#apply(event)
       if (isChange) yield event.type
     }
@@ -133,6 +158,7 @@ export class Transcript {
     this.cursor = event.seq
     if (event.type === CHUNK_TYPE) this.activeAnswer?.chunks.push(event.payload)
     else if (event.type === MESSAGE_TYPE) await this.#put(this.#entryOf(event))
+    else if (event.type === REDACTION_TYPE) await this.#reload()
     else if (isRunEvent(event)) await this.#endAnswer(event.payload)
   }
 

@@ -12,18 +12,18 @@ export interface components {
             worker?: string;
         };
         Event: {
-            actor: string;
+            actor?: string;
             /** @enum {unknown} */
             encoding?: "value" | "text" | "base64" | "json";
             first_seq?: number;
             idempotency_key?: string | null;
             /** Format: date-time */
             inserted_at: string;
-            metadata: components["schemas"]["JsonObject"];
+            metadata?: components["schemas"]["JsonObject"];
             payload: components["schemas"]["JsonObject"];
             producer_id?: string;
             producer_seq?: number;
-            refs: components["schemas"]["JsonObject"];
+            refs?: components["schemas"]["JsonObject"];
             seq: number;
             source?: string;
             tenant_id?: string;
@@ -58,6 +58,22 @@ export interface components {
             deduped: boolean;
             last_seq: number;
             seq: number;
+        };
+        Redactions: {
+            /** Format: date-time */
+            created_at: string;
+            /** Format: date-time */
+            erased_at?: string;
+            id: string;
+            kept_by?: string[];
+            ranges: components["schemas"]["SeqRange"][];
+            /** Format: date-time */
+            redacted_at?: string;
+            waiting_for?: string[];
+        };
+        SeqRange: {
+            from: number;
+            to: number;
         };
         Session: {
             archived: boolean;
@@ -96,5 +112,7 @@ export type EventPage = components['schemas']['EventPage'];
 export type IssuedToken = components['schemas']['IssuedToken'];
 export type Principal = components['schemas']['Principal'];
 export type Receipt = components['schemas']['Receipt'];
+export type Redactions = components['schemas']['Redactions'];
+export type SeqRange = components['schemas']['SeqRange'];
 export type Session = components['schemas']['Session'];
 export type ForkOrigin = components['schemas']['ForkOrigin'];

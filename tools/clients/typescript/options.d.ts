@@ -59,6 +59,13 @@ export interface DeleteOptions extends Cancel {
   forks?: boolean
 }
 
+export interface RedactOptions extends Cancel {
+  /** Whether the events are redacted in all forks that have them. */
+  forks?: boolean
+  /** The `created_at` of the session that the seqs belong to; the present session if absent. */
+  createdAt?: string
+}
+
 /** All but `worker` and `signal` are settings of the feed, which cannot change once it exists. */
 export interface FeedOptions extends Cancel {
   /** Only events of these types; `*` at the end stands for any rest. Other kinds of changes always come. */

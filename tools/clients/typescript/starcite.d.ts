@@ -25,6 +25,7 @@
  * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
  *   | { kind: "session", session: SessionRecord }
  *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
+ *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
  *   | { kind: "deleted" }
  * )} FeedChange
  */
@@ -57,6 +58,13 @@ export type FeedChange<Payload = JsonObject> = {
     kind: "event";
     session: SessionRecord;
     event: Event<Payload>;
+} | {
+    kind: "redacted";
+    session: SessionRecord;
+    ranges: {
+        from: number;
+        to: number;
+    }[];
 } | {
     kind: "deleted";
 });
@@ -159,6 +167,12 @@ export declare class Session extends Writer {
     close(options?: options.Cancel): Promise<SessionRecord>;
     /** Deletes it with its events. @param {options.DeleteOptions} [options] */
     delete({ forks, signal }?: options.DeleteOptions): Promise<void>;
+    /**
+     * Erases the content of the events `from` to `to`, and returns the session's receipt.
+     * @param {number} from @param {number} [to] @param {options.RedactOptions} [options]
+     * @returns {Promise<import("./api.js").Redactions>}
+     */
+    redact(from: number, to?: number, { forks, createdAt, signal }?: options.RedactOptions): Promise<import("./api.js").Redactions>;
     /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
     fork({ seq, ...options }?: options.ForkOptions): Promise<Session>;
     /**

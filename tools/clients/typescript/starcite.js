@@ -26,6 +26,7 @@
  * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
  *   | { kind: "session", session: SessionRecord }
  *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
+ *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
  *   | { kind: "deleted" }
  * )} FeedChange
  */
@@ -74,10 +75,13 @@ export class StarciteError extends Error {
  * of the same type, which means nothing for the run.
  * @param {Pick<Event, "type" | "metadata">} event
  */
-export function isRunEvent({ type, metadata }) {
+export function isRunEvent({ type, metadata = {} }) {
   const hasType = ["run.started", "run.stop_requested", "run.ended"].includes(type)
   return hasType && "starcite_run" in metadata && !("starcite_client" in metadata)
 }
+
+/** A redacted event has no metadata. @param {Event<any>} event */
+const isInRun = ({ metadata = {} }) => "starcite_run" in metadata
 
 /** A server, or a cluster. */
 export class Starcite {
@@ -377,6 +381,17 @@ export class Session extends Writer {
     await this._request("DELETE", "", { query: { forks, created_at }, signal })
   }
 
+  /**
+   * Erases the content of the events `from` to `to`, and returns the session's receipt.
+   * @param {number} from @param {number} [to] @param {options.RedactOptions} [options]
+   * @returns {Promise<import("./api.js").Redactions>}
+   */
+  async redact(from, to = from, { forks, createdAt, signal } = {}) {
+    // A retry must not reach a later session with the same id.
+    const query = { forks, created_at: createdAt ?? (await this.#record(signal)).created_at }
+    return this._request("POST", "/redact", { body: { from, to }, query, signal })
+  }
+
   /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
   fork({ seq, ...options } = {}) {
     return create(this._connection, { ...options, fork: { session: this.id, seq } })
@@ -552,7 +567,7 @@ export class Session extends Writer {
   async *answer({ since, ...options } = {}) {
     const { run, last_seq, created_at } = await this.#getLife(options)
     const shown = { ...options, createdAt: created_at }
-    const isPart = (/** @type {Event<any>} */ event) => "starcite_run" in event.metadata && !isRunEvent(event)
+    const isPart = (/** @type {Event<any>} */ event) => isInRun(event) && !isRunEvent(event)
     // Every run before this seq has ended. One that a fork cut through has no event that says so.
     const end = run?.seq ?? last_seq
     const cursor = since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
@@ -576,7 +591,7 @@ export class Session extends Writer {
    */
   async #firstRunAfter(since, { createdAt, signal }) {
     for await (const event of this.#readForwards({ cursor: since, limit: PAGE_EVENTS_MAX, createdAt, signal })) {
-      if (!("starcite_run" in event.metadata)) continue
+      if (!isInRun(event)) continue
       if (isRunEvent(event) && event.type === "run.started") return event.seq
       for (let before = /** @type {number | null} */ (event.seq); before !== null; ) {
         const page = await this.#page({ before, types: ["run.started"], limit: 1, createdAt, signal })

@@ -493,6 +493,16 @@ class AsyncSession:
         wanted = parameters(created_at=created_at, forks="true" if forks else None)
         return cast(t.Deleted, await self._ask("DELETE", query=wanted))
 
+    async def redact(
+        self, first: int, last: int | None = None, *, forks: bool = False, created_at: str | None = None
+    ) -> t.Redactions:
+        """Erases the content of the events `first` to `last`, and returns the session's receipt."""
+        # A retry must not reach a later session with the same id.
+        created_at = created_at or (await self.get())["created_at"]
+        wanted = parameters(created_at=created_at, forks="true" if forks else None)
+        body = {"from": first, "to": first if last is None else last}
+        return cast(t.Redactions, await self._ask("POST", "redact", body=body, query=wanted))
+
     async def fork(
         self, seq: int | None = None, *, id: str | None = None, **fields: Unpack[t.SessionInput]
     ) -> AsyncSession:
@@ -672,7 +682,7 @@ class AsyncSession:
             for event in page["events"]:
                 if is_run_event(event) and event["type"] == "run.started":
                     return event["seq"]
-                if "starcite_run" in event["metadata"]:
+                if "starcite_run" in event.get("metadata", {}):
                     return await self._run_started_before(event["seq"], created_at) or since
             cursor = page["next_cursor"]
         return None

@@ -142,12 +142,13 @@ def is_run_event(event: Event) -> bool:
     """Whether the server wrote this event to begin, stop or end a run. Any client can append an event of the same
     type, which means nothing for the run."""
     has_type = event["type"] in ("run.started", "run.stop_requested", "run.ended")
-    return has_type and "starcite_run" in event["metadata"] and "starcite_client" not in event["metadata"]
+    metadata = event.get("metadata", {})
+    return has_type and "starcite_run" in metadata and "starcite_client" not in metadata
 
 
 def is_part_of_answer(event: Event) -> bool:
     """Whether a worker wrote this event in its run."""
-    return "starcite_run" in event["metadata"] and not is_run_event(event)
+    return "starcite_run" in event.get("metadata", {}) and not is_run_event(event)
 
 
 class Tries:

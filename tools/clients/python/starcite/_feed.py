@@ -39,11 +39,18 @@ class EventChange(_Change):
     event: Event
 
 
+class RedactedChange(_Change):
+    kind: Literal["redacted"]
+    session: Session
+    #: All redacted events of the session, each range with `from` and `to`.
+    ranges: list[dict[str, int]]
+
+
 class DeletedChange(_Change):
     kind: Literal["deleted"]
 
 
-FeedChange = Union[SessionChange, EventChange, DeletedChange]
+FeedChange = Union[SessionChange, EventChange, RedactedChange, DeletedChange]
 
 
 def feed_path(name: str) -> str:

@@ -485,6 +485,16 @@ class Session:
         wanted = parameters(created_at=created_at, forks="true" if forks else None)
         return cast(t.Deleted, self._ask("DELETE", query=wanted))
 
+    def redact(
+        self, first: int, last: int | None = None, *, forks: bool = False, created_at: str | None = None
+    ) -> t.Redactions:
+        """Erases the content of the events `first` to `last`, and returns the session's receipt."""
+        # A retry must not reach a later session with the same id.
+        created_at = created_at or (self.get())["created_at"]
+        wanted = parameters(created_at=created_at, forks="true" if forks else None)
+        body = {"from": first, "to": first if last is None else last}
+        return cast(t.Redactions, self._ask("POST", "redact", body=body, query=wanted))
+
     def fork(self, seq: int | None = None, *, id: str | None = None, **fields: Unpack[t.SessionInput]) -> Session:
         """Makes a session that begins with the events of this one up to `seq`, or with all."""
         return self._client._create(id, {**fields, "fork": {"session": self.id, "seq": seq}})
@@ -662,7 +672,7 @@ class Session:
             for event in page["events"]:
                 if is_run_event(event) and event["type"] == "run.started":
                     return event["seq"]
-                if "starcite_run" in event["metadata"]:
+                if "starcite_run" in event.get("metadata", {}):
                     return self._run_started_before(event["seq"], created_at) or since
             cursor = page["next_cursor"]
         return None

@@ -37,21 +37,21 @@ class ForkOrigin(TypedDict):
 
 
 class _Event(TypedDict):
-    actor: str
     inserted_at: str
-    metadata: dict[str, Any]
     payload: dict[str, Any]
-    refs: dict[str, Any]
     seq: int
     type: str
 
 
 class Event(_Event, total=False):
+    actor: str
     encoding: Literal["value", "text", "base64", "json"]
     first_seq: int
     idempotency_key: Optional[str]
+    metadata: dict[str, Any]
     producer_id: str
     producer_seq: int
+    refs: dict[str, Any]
     source: str
     tenant_id: str
 
@@ -99,6 +99,22 @@ class Receipt(TypedDict):
 class Deleted(TypedDict):
     deleted_at: str
     id: str
+
+
+SeqRange = TypedDict("SeqRange", {"from": int, "to": int})
+
+
+class _Redactions(TypedDict):
+    created_at: str
+    id: str
+    ranges: list[SeqRange]
+
+
+class Redactions(_Redactions, total=False):
+    erased_at: str
+    kept_by: list[str]
+    redacted_at: str
+    waiting_for: list[str]
 
 
 class IssuedToken(TypedDict):

@@ -133,6 +133,19 @@ def test_a_fork_begins_with_the_events_of_another_session(chat: Session) -> None
         fork.get()
 
 
+def test_events_are_redacted_and_readers_pass_them(chat: Session) -> None:
+    for text in "abc":
+        chat.append("message", {"text": text})
+    fork = chat.fork()
+    receipt = chat.redact(1)
+    assert (receipt["ranges"], receipt["kept_by"]) == ([{"from": 1, "to": 1}], [fork.id])
+    assert "kept_by" not in chat.redact(1, 2, forks=True)
+    assert [event["type"] for event in fork.events()["events"]][:3] == ["redacted", "redacted", "message"]
+    assert list(chat.answer(since=0)) == []
+    with pytest.raises(StarciteError, match="resume_invalidated"):
+        chat.redact(3, created_at="2020-01-01T00:00:00Z")
+
+
 def test_a_run_writes_an_answer(chat: Session) -> None:
     assert list(chat.answer()) == []
     with chat.run("agent-1", ttl_seconds=10) as run:

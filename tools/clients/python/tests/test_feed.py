@@ -40,6 +40,17 @@ def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite) -> 
     feed.close()
 
 
+def test_a_feed_reports_a_redaction(starcite: Starcite) -> None:
+    chat = chat_of(starcite, 2)
+    feed = starcite.feed(chat.id, pattern=chat.id, types="note")
+    assert brief(next(feed)) == "First"
+    chat.redact(1, 2)
+    change = next(feed)
+    assert change["kind"] == "redacted"
+    assert change["ranges"] == [{"from": 1, "to": 2}]
+    feed.close()
+
+
 def test_a_feed_waits_out_a_restart(server: Server, connect: Connect) -> None:
     chat = chat_of(connect(server.url), 1)
     feed = connect(server.url, retry_seconds=0).feed("f", lease_seconds=600)

@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { createUIMessageStream } from "ai"
 import { Transcript } from "../ai-transcript.js"
-import { respond } from "../ai.js"
+import { redactMessage, respond } from "../ai.js"
 import { Starcite } from "../starcite.js"
 import { numbers, serve } from "./server.js"
 
@@ -150,4 +150,32 @@ test("invalid requests are rejected with their cause, and change no message", as
 
   const { seq } = await starcite.session(id).append("ai.message", { text: "b" })
   await assert.rejects(load(id), { code: "invalid_event", message: new RegExp(`Event ${seq} `) })
+})
+
+test("a redacted message leaves the chat with its versions, also for a live reader", async () => {
+  const session = starcite.session("redacted")
+  const ask = (id, text, answer) => post({ id: "redacted", messages: [question(id, text)] }, words(answer))
+  await ask("a", "First", "One")
+  await ask("b", "Secret 1", "Secret 2")
+  await ask("c", "Secret 3", "Secret 4")
+  await session.append("note", { text: "The app's own" })
+  await ask("b", "Secret 5", "Secret 6")
+  await ask("d", "Last", "Three")
+  const live = await load("redacted")
+  const answerId = live.messages[3].id
+
+  await redactMessage(session, "b")
+  const receipt = await redactMessage(session, answerId)
+  assert.ok(0 < receipt.ranges.length && receipt.redacted_at)
+  const rest = ["First", "One", "Last", "Three"]
+  await live.catchUp()
+  assert.deepEqual([textsOf(live.messages), await stored("redacted")], [rest, rest])
+  const events = JSON.stringify((await session.events({ limit: 1000 })).events)
+  assert.ok(!events.includes("Secret") && events.includes("The app's own"), events)
+  await assert.rejects(redactMessage(session, "b"), { code: "not_found" })
+
+  for (const { id } of live.messages) await redactMessage(session, id)
+  await live.catchUp()
+  assert.deepEqual([live.messages, await stored("redacted")], [[], []])
+  assert.deepEqual(textsOf((await ask("e", "Again", "Four")).messages), ["Again"])
 })

@@ -34,6 +34,19 @@ test("a session from its beginning to its end", async () => {
   })
 })
 
+test("events are redacted, and readers pass them", async () => {
+  const chat = await starcite.create()
+  for (const text of "abc") await chat.append("message", { text })
+  const fork = await chat.fork()
+  const { ranges, kept_by } = await chat.redact(1)
+  assert.deepEqual([ranges, kept_by], [[{ from: 1, to: 1 }], [fork.id]])
+  assert.equal((await chat.redact(1, 2, { forks: true })).kept_by, undefined)
+  const { events } = await fork.events({ limit: 3 })
+  assert.deepEqual(events.map(({ type }) => type), ["redacted", "redacted", "message"])
+  assert.deepEqual(await take(chat.answer({ since: 0 })), [])
+  await assert.rejects(chat.redact(3, 3, { createdAt: "2020-01-01T00:00:00Z" }), { code: "resume_invalidated" })
+})
+
 test("a session that expires", async () => {
   const chat = await starcite.create({ ttlSeconds: 60 })
   assert.match((await chat.get()).expires_at, /^20/)

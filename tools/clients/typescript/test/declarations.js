@@ -14,9 +14,9 @@ export const root = fileURLToPath(new URL("..", import.meta.url))
 export const tsc = join(root, "node_modules/typescript7/bin/tsc")
 const modules = [
   ...["starcite", "resumable-stream", "assistant-ui", "mcp", "claude-agent-sdk", "langgraph"],
-  ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages"],
+  ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages", "ai-redaction"],
 ]
-const schemasWanted = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Session"]
+const schemasWanted = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Redactions", "Session"]
 
 /** The types of what the server at this address sends. */
 export async function apiTypes(url) {
