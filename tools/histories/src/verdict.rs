@@ -52,6 +52,7 @@ kinds! {
     ContextDiffers "a context or conversation does not show the changes that were acknowledged",
     ImportDiffers "an imported or moved session does not show what was acknowledged",
     LivesMixed "an event or a request has reached another life of its id",
+    RedactionDiffers "a session shows a redacted event, or hides another one",
     // Tails.
     TailGap "a tail missed an event",
     TailRepeat "a tail received an event again",
