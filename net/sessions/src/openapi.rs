@@ -82,6 +82,12 @@ impl Details {
         Details::media(media, &string())
     }
 
+    /// An operation that responds with 200 and server-sent events. The schema has no type: some
+    /// readers of OpenAPI 3.1 apply it to the whole body, and others to each parsed event.
+    pub fn events() -> Details {
+        Details::media("text/event-stream", &json!({"description": "Server-sent events"}))
+    }
+
     pub fn media(media: &str, schema: &Value) -> Details {
         Details { content: Some(content(media, schema)), ..Details::empty(200) }
     }

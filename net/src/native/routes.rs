@@ -179,7 +179,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                 Code::ArchiveReadUnavailable,
                 Code::EventGapDetected,
             ]),
-        O::FollowSession => Details::text("text/event-stream")
+        O::FollowSession => Details::events()
             .also(101, UPGRADED)
             .parameters([
                 after(),
@@ -258,7 +258,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             ])
         }
         O::ReadRun => Details::json("ActiveRun").also(204, NO_RUN),
-        O::FollowRun => Details::text("text/event-stream")
+        O::FollowRun => Details::events()
             .also(204, NO_RUN)
             .parameters([
                 seq("since", "Sends the runs first that ended after this seq", 0),
@@ -283,7 +283,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             .parameters([run(false)])
             .body("RunEndInput")
             .errors(&[Code::InvalidParameter, Code::RunEnded]),
-        O::FollowChanges => Details::text("text/event-stream").errors(&[Code::ClusterUpgrading]),
+        O::FollowChanges => Details::events().errors(&[Code::ClusterUpgrading]),
         O::IssueToken => Details::json("IssuedToken").body("TokenRequest").errors(&[
             Code::InvalidIssueRequest,
             Code::ForbiddenTenant,
