@@ -179,8 +179,12 @@ impl Store for AnyStore {
         dispatch!(self, store => store.replace_redacted(life, redactions).await)
     }
 
-    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
-        dispatch!(self, store => store.set_owner(note).await)
+    async fn replace_owner(
+        &self,
+        found: Option<OwnerNote>,
+        note: OwnerNote,
+    ) -> Result<(), Trouble> {
+        dispatch!(self, store => store.replace_owner(found, note).await)
     }
 
     async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {

@@ -226,10 +226,20 @@ impl Store for Postgres {
         self.replace_rows(life, redactions).await
     }
 
-    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
-        if self.schema().await?.has_lives {
-            let update = "update starcite_archive set owner_json = $1::text";
-            self.pool.execute(update, &[(&note.json(), Type::TEXT)]).await?;
+    async fn replace_owner(
+        &self,
+        found: Option<OwnerNote>,
+        note: OwnerNote,
+    ) -> Result<(), Trouble> {
+        if !self.schema().await?.has_lives {
+            return Ok(());
+        }
+        let rows = self.pool.query("select owner_json from starcite_archive", &[]).await?;
+        let json: Option<&str> = rows.first().and_then(|row| row.get(0));
+        if json.and_then(|json| OwnerNote::parse(json.as_bytes()).ok()) == found {
+            let update = "update starcite_archive set owner_json = $1::text \
+                          where owner_json is not distinct from $2::text";
+            self.pool.execute(update, &[(&note.json(), Type::TEXT), (&json, Type::TEXT)]).await?;
         }
         Ok(())
     }

@@ -305,8 +305,12 @@ impl<B: Bucket> Store for Objects<B> {
         packed::replacing::replace(self.bucket(), life).await.and(in_v1)
     }
 
-    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble> {
-        identity::set_owner(self.bucket(), note).await
+    async fn replace_owner(
+        &self,
+        found: Option<OwnerNote>,
+        note: OwnerNote,
+    ) -> Result<(), Trouble> {
+        identity::replace_owner(self.bucket(), found, note).await
     }
 
     async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::hex;
+use crate::store::{Store, Trouble};
 
 /// What an archive stores about its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,9 +75,34 @@ impl Claim {
         self.ownership
     }
 
-    /// The state after a check that began at `now` and found a note, and the note to write. The new
-    /// state holds only if that write succeeds. `own` has a fresh number in `claim`.
-    pub fn after(
+    /// Reads the note, and writes what the note requires. `own` has a fresh number in `claim`.
+    ///
+    /// # Errors
+    /// Also while this cluster cannot remove a claim: the claimant may take the archive over, so
+    /// such a check must not renew the right to write.
+    pub async fn check(
+        self,
+        store: &impl Store,
+        own: OwnerNote,
+        clock: impl Fn() -> Duration,
+    ) -> Result<Claim, Trouble> {
+        let found = store.owner().await?;
+        let (claim, note) = self.after(own, found, clock());
+        let Some(note) = note else { return Ok(claim) };
+        let written = store.replace_owner(found, note).await;
+        if claim.ownership != Ownership::Owner {
+            return written.map(|()| claim);
+        }
+        // The owner's other nodes write the same note, and some stores throttle that.
+        match store.owner().await? {
+            Some(now) if (now.cluster, now.claim) == (own.cluster, 0) => Ok(claim),
+            None => written.map(|()| claim),
+            Some(_) => Err(Trouble::Passing("another cluster claims the archive".to_owned())),
+        }
+    }
+
+    /// The state after a read that ended at `now` and found a note, and the note to write.
+    pub(crate) fn after(
         self,
         own: OwnerNote,
         found: Option<OwnerNote>,
@@ -105,4 +131,19 @@ impl Claim {
             _ => (state(Ownership::Rejected { owner }, None), None),
         }
     }
+}
+
+/// Gives the archive to a cluster, whether its owner runs or not. Returns false if another write
+/// came first.
+///
+/// # Errors
+/// If the store is unavailable.
+pub async fn give_to(store: &impl Store, cluster: u64) -> Result<bool, Trouble> {
+    let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
+    let found = store.owner().await.ok().flatten();
+    match store.replace_owner(found, OwnerNote { cluster, check_ms, claim: 0 }).await {
+        Ok(()) | Err(Trouble::Throttled(_)) => {}
+        Err(trouble) => return Err(trouble),
+    }
+    Ok(store.owner().await?.is_none_or(|note| note.cluster == cluster))
 }

@@ -98,8 +98,10 @@ pub trait Store {
         redactions: &Redactions,
     ) -> Result<(), Trouble>;
 
-    /// Replaces the note about the owner, unconditionally.
-    async fn set_owner(&self, note: OwnerNote) -> Result<(), Trouble>;
+    /// Replaces the note about the owner, unless the note is no longer `found`. A damaged note
+    /// counts as none.
+    async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote)
+    -> Result<(), Trouble>;
 
     /// The note about the owner, if there is one. This method and the following ones write nothing,
     /// and work with archives of earlier versions.

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
 use objects::deletion::DeletionMark;
-use objects::ownership::{CHECK_MAX, OwnerNote};
+use objects::ownership;
 use objects::store::{Layout, Listed, Store, Trouble};
 
 use super::Repacked;
@@ -51,14 +51,8 @@ pub(super) async fn finish_repacking(reader: &Reader) -> Result<bool, Trouble> {
 }
 
 pub(super) async fn give_to(reader: &Reader, cluster: u64) -> Result<(), Trouble> {
-    let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
-    // A write that meets another one has no effect.
     for failed in 1..=8 {
-        match reader.store.set_owner(OwnerNote { cluster, check_ms, claim: 0 }).await {
-            Ok(()) | Err(Trouble::Throttled(_)) => {}
-            Err(trouble) => return Err(trouble),
-        }
-        if reader.store.owner().await?.is_none_or(|note| note.cluster == cluster) {
+        if ownership::give_to(&reader.store, cluster).await? {
             return Ok(());
         }
         crate::retry::pause(failed).await;

@@ -92,21 +92,14 @@ impl Worker {
         {
             return Ok(claim.ownership());
         }
-        let (began, now) = (Instant::now(), retry::clock());
-        let read = async |archive| Ok((archive, self.store.owner().await?));
-        let (archive, found) = self.attempts(ArchiveOperation::Owner, read).await?;
-        let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
+        let began = Instant::now();
         let check_ms = u64::try_from(self.check_pause.as_millis()).expect("it is some seconds");
-        let own = OwnerNote { cluster, check_ms, claim: retry::random().max(1) };
-        let (claim, note) = claim.unwrap_or_default().after(own, found, now);
-        if let Some(note) = note {
-            let write = async |_| self.store.set_owner(note).await;
-            match self.attempts(ArchiveOperation::Write, write).await {
-                // The owner's other nodes answer the same claim, and some stores throttle that.
-                Err(_) if found.is_some_and(|found| found.cluster == cluster) => {}
-                written => written?,
-            }
-        }
+        let check = async |archive| {
+            let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
+            let own = OwnerNote { cluster, check_ms, claim: retry::random().max(1) };
+            Ok((archive, claim.unwrap_or_default().check(&self.store, own, retry::clock).await?))
+        };
+        let (archive, claim) = self.attempts(ArchiveOperation::Owner, check).await?;
         *known = Some((archive, claim, began));
         self.board.set_ownership(claim.ownership());
         Ok(claim.ownership())

@@ -135,12 +135,21 @@ pub(super) async fn owner(
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
-pub(super) async fn set_owner(bucket: &impl Bucket, note: OwnerNote) -> Result<(), Trouble> {
-    let changed = async |label: Label| match label.layout {
-        Layout::V1 => {
-            bucket.put(keys::OWNER, note.json().into(), &Only::Always).await.map(|_| None)
+pub(super) async fn replace_owner(
+    bucket: &impl Bucket,
+    found: Option<OwnerNote>,
+    note: OwnerNote,
+) -> Result<(), Trouble> {
+    let changed = async |label: Label| {
+        if label.layout != Layout::V1 {
+            return Ok((label.owner == found).then_some(Label { owner: Some(note), ..label }));
         }
-        Layout::Mixed | Layout::Packed => Ok(Some(Label { owner: Some(note), ..label })),
+        let object = bucket.get(keys::OWNER).await?;
+        if object.as_ref().and_then(|object| OwnerNote::parse(&object.body).ok()) == found {
+            let only = object.map_or(Only::IfAbsent, |object| Only::IfUnchanged(object.tag));
+            put_if(bucket, keys::OWNER, note.json().into(), &only).await?;
+        }
+        Ok(None)
     };
     change(bucket, changed).await
 }
