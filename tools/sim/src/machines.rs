@@ -7,4 +7,5 @@ pub(crate) mod disk;
 pub(crate) mod files;
 pub(crate) mod network;
 pub(crate) mod node;
+pub(crate) mod rival;
 pub(crate) mod tasks;

@@ -69,6 +69,8 @@ pub(crate) struct Options {
     pub(crate) upgrade: Option<u64>,
     /// Whether an archive gets the layout `packed` with the upgrade.
     pub(crate) is_packed: bool,
+    /// Whether a second cluster competes for the archive, and a third restores a packed archive.
+    pub(crate) drill: bool,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -158,6 +160,7 @@ impl Options {
         let mut dice = Dice::new(seed, Concern::Upgrade);
         options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
         options.is_packed = dice.permille(600);
+        options.drill = Dice::new(seed, Concern::Drill).permille(500);
         options
     }
 
@@ -223,6 +226,7 @@ impl Options {
             ("upgrade", |options| options.upgrade = None),
             ("packed", |options| options.is_packed = false),
             ("redactions", |options| options.redactions = false),
+            ("drill", |options| options.drill = false),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -311,6 +315,7 @@ impl Options {
             doublings: 0,
             upgrade: None,
             is_packed: false,
+            drill: false,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -365,7 +370,7 @@ impl Options {
             "archive" if value == "on" => self.archive(),
             "packed" if value == "on" => self.is_packed = true,
             "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse" | "upgrade" | "packed" | "redactions"
+            | "reuse" | "upgrade" | "packed" | "redactions" | "drill"
                 if value == "none" =>
             {
                 self.leave_out(name)
@@ -375,6 +380,7 @@ impl Options {
             "imports" if value == "on" => self.imports = true,
             "reuse" if value == "on" => self.reuse = true,
             "redactions" if value == "on" => self.redactions = true,
+            "drill" if value == "on" => self.drill = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,

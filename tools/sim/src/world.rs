@@ -4,6 +4,7 @@ mod archiving;
 mod client_traffic;
 mod deletions;
 mod doubling;
+mod drill;
 mod erasure_audit;
 pub(crate) mod event;
 mod health;
@@ -11,6 +12,7 @@ mod links;
 mod operations;
 mod orders;
 mod processes;
+mod restore_audit;
 pub(crate) mod run;
 mod script_traffic;
 pub(crate) mod stage;
@@ -103,6 +105,7 @@ pub(crate) struct World {
     pub(crate) heard: Option<Reply>,
     /// The object store of the archive, if there is one.
     pub(crate) archive_store: ArchiveStore,
+    pub(crate) drill: Option<drill::Drill>,
     pub(crate) stage: Option<Box<Stage>>,
     /// The nodes by their names, ascending.
     places: Vec<(NameTag, usize)>,
@@ -199,6 +202,7 @@ impl World {
                 options.archive.as_ref().is_none_or(|archive| archive.keeps_conditions),
                 dice(Concern::Archive),
             ),
+            drill: None,
             stage: None,
             places,
             effects: Vec::new(),
@@ -259,6 +263,9 @@ impl World {
             Event::Operation(operation) => self.operation(&operation),
             Event::FaultEnd(end) => self.end_fault(end),
             Event::Intent { node } => self.tell_intent(node),
+            Event::Task { node: drill::RIVAL, number, answer, .. } => {
+                self.resume_rival(Some((number, answer)));
+            }
             Event::Task { node, life, number, answer } => {
                 self.task((node, life), number, answer);
             }

@@ -51,6 +51,9 @@ pub enum Concern {
     Script(usize),
     /// When the nodes learn that all of them speak the newest protocol.
     Upgrade,
+    /// Whether a second cluster uses the archive, and what that cluster does.
+    Drill,
+    Rival,
     /// What `features=all` adds.
     Features,
     /// The options of a scene, and its requests and faults.
@@ -88,6 +91,8 @@ impl From<Concern> for Salt {
             Concern::Script(script) => (23, script),
             Concern::Features => (24, 0),
             Concern::Upgrade => (25, 0),
+            Concern::Drill => (26, 0),
+            Concern::Rival => (27, 0),
             Concern::Scene => (30, 0),
             Concern::Load => (31, 0),
             Concern::Doublings => (32, 0),

@@ -116,6 +116,11 @@ impl ArchiveStore {
         (self.is_unavailable, self.losses, self.micros_max) = (false, 0, MICROS_MAX);
     }
 
+    /// Takes the objects of another cluster's store.
+    pub(crate) fn copy_from(&mut self, other: &ArchiveStore) {
+        (self.stores, self.newest) = (vec![other.stores[0].clone()], other.newest);
+    }
+
     /// Whether the first store is in place.
     pub(crate) fn is_first(&self) -> bool {
         self.open == 0

@@ -2,6 +2,7 @@
 //! reads events that have left the disks. The shipped code decides what is copied, how it is
 //! stored, and what counts as equal.
 
+pub(crate) mod owning;
 pub(crate) mod packing;
 
 use std::cell::{Cell, RefCell};
@@ -32,6 +33,7 @@ use shard::effect::{
     ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, EvictionOrder,
 };
 
+use crate::base::dice::Dice;
 use crate::base::marks;
 use crate::base::queue::{MILLI, SECOND};
 use crate::machines::archive_store::{Asked, Given};
@@ -40,7 +42,7 @@ use crate::machines::tasks::{Desk, Word};
 /// Tries for one job.
 const TRIES: u32 = 5;
 /// Microseconds for which the archive's identity is trusted without a new check.
-const RECHECK: u64 = 200 * MILLI;
+pub(crate) const RECHECK: u64 = 200 * MILLI;
 /// Maximum number of sessions for one query.
 const SESSIONS: u32 = 8;
 /// Lives of reused ids that are read again, and the microseconds between two such reads.
@@ -77,6 +79,8 @@ pub(crate) struct Archiver {
     packs: RefCell<Option<PackWatch>>,
     /// The last marks that it had replicated for a packed archive.
     promised: RefCell<VecDeque<(NumberedLife, Seq)>>,
+    /// `None` unless the run has a second cluster.
+    owning: Option<owning::Owning>,
 }
 
 /// The turn of one job of a session.
@@ -90,10 +94,10 @@ impl Drop for Turn<'_> {
 
 /// The connection to the store.
 #[derive(Debug)]
-struct Way {
-    desk: Desk,
+pub(crate) struct Way {
+    pub(crate) desk: Desk,
     /// Seeded when the process starts.
-    randoms: RefCell<crate::base::dice::Dice>,
+    pub(crate) randoms: RefCell<Dice>,
 }
 
 impl Bucket for Way {
@@ -136,7 +140,8 @@ impl Archiver {
         desk: Desk,
         placement: Placement,
         doublings: u8,
-        randoms: crate::base::dice::Dice,
+        randoms: Dice,
+        owning: Option<owning::Owning>,
     ) -> Rc<Archiver> {
         let way = Way { desk: desk.clone(), randoms: RefCell::new(randoms) };
         let objects = Objects::new(way, 4);
@@ -159,6 +164,7 @@ impl Archiver {
             packing,
             packs: RefCell::new(Some(PackWatch::default())),
             promised,
+            owning,
         })
     }
 
@@ -177,7 +183,7 @@ impl Archiver {
             if self.is_upgraded.get() {
                 let now = self.desk.now().1;
                 let sweep = async |_| redacting::sweep(&self.objects, now, after.as_deref()).await;
-                let next = self.attempts(sweep).await;
+                let next = self.change(sweep).await;
                 after = next.unwrap_or_default();
             }
         }
@@ -189,6 +195,7 @@ impl Archiver {
             self.is_fresh.set(false);
             // An error is reported by the next job that needs the archive.
             let _found = self.identity().await;
+            let _owned = self.ownership(RECHECK / 2).await;
             self.desk.rest(RECHECK).await;
         }
     }
@@ -350,8 +357,7 @@ impl Archiver {
         {
             return Ok(false);
         }
-        self.attempts(async |_| forgetting::forget(&self.objects, life, what.clone()).await)
-            .await?;
+        self.change(async |_| forgetting::forget(&self.objects, life, what.clone()).await).await?;
         Ok(true)
     }
 
@@ -365,10 +371,11 @@ impl Archiver {
         if self.deleted.borrow().contains(life) {
             return None;
         }
-        match self.attempts(&write).await {
+        match self.change(&write).await {
             Err(Trouble::Conflict(_)) if self.is_upgraded.get() => {
-                forgetting::erase_marked(&self.objects, life.session()).await.ok()?;
-                self.attempts(&write).await.ok()
+                let erase = async |_| forgetting::erase_marked(&self.objects, life.session()).await;
+                self.change(erase).await.ok()?;
+                self.change(&write).await.ok()
             }
             written => written.ok(),
         }
@@ -383,7 +390,8 @@ impl Archiver {
             let compare =
                 async |_| comparing::first_to_keep(&self.objects, &life, stored, &lines).await;
             let kept = self.attempts(compare).await?;
-            self.must_have_been(archive).await.map(|()| kept)
+            self.must_have_been(archive).await?;
+            self.must_own().await.map(|()| kept)
         };
         let outcome = match compared.await {
             Ok(None) => Compared::Same,

@@ -139,10 +139,10 @@ regressions! {
     an_erasure_touches_no_group_that_does_not_exist "2100038 contexts=none",
     /// A learner had its addition and its removal in its log, and knew neither to be committed. It
     /// asked no leader, so it kept the group's entries for ever.
-    a_learner_that_applied_nothing_learns_of_its_removal "4300112 features=all",
+    a_learner_that_applied_nothing_learns_of_its_removal "4300112 features=all drill=none",
     /// A client retried after 1,113 other keys, which is more than a session promises to remember.
-    writers_retry_within_the_keys_that_a_session_remembers "4310102 features=all",
+    writers_retry_within_the_keys_that_a_session_remembers "4310102 features=all drill=none",
     /// Each batch of an eviction read all overlapping objects of its sessions. The eviction took
     /// more than a minute, and the erasure pass waited for it.
-    an_eviction_holds_up_no_erasure "879414604",
+    an_eviction_holds_up_no_erasure "879414604 drill=none",
 }

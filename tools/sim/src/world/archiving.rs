@@ -20,6 +20,7 @@ use crate::base::count::{Fault, Reached};
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
 use crate::faults::nemesis::ArchiveFault;
+use crate::machines::archiver::owning::Owning;
 use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL, packing};
 use crate::machines::node::Caller;
 use crate::machines::tasks::{TaskReply, TaskRequest, Tasks, Word};
@@ -30,7 +31,7 @@ use crate::world::event::{Event, FaultEnd};
 /// The client number of all archivers.
 pub(crate) const ARCHIVER: usize = usize::MAX - 1;
 /// Microseconds that the archivers may take, after all faults have ended, to copy the rest.
-const TIMEOUT: u64 = 60 * SECOND;
+pub(super) const TIMEOUT: u64 = 60 * SECOND;
 
 impl World {
     /// Starts the archiver of a process.
@@ -38,10 +39,10 @@ impl World {
         let Some(archiving) = self.options.archive.clone() else { return };
         let placement: Placement = self.placement(node);
         let randoms = Dice::new(self.archive_store.bits(), Concern::Archive);
+        let owning = self.drill.as_ref().map(|drill| Owning::new(Rc::clone(&drill.contest)));
         let Some(process) = &mut self.nodes[node].process else { return };
-        let tasks = &mut process.tasks;
-        let archiver =
-            Archiver::new(tasks.desk().clone(), placement, self.options.doublings, randoms);
+        let (tasks, doublings) = (&mut process.tasks, self.options.doublings);
+        let archiver = Archiver::new(tasks.desk().clone(), placement, doublings, randoms, owning);
         tasks.begin(Rc::clone(&archiver).watch());
         tasks.begin(Rc::clone(&archiver).read_earlier_lives());
         tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
@@ -104,6 +105,7 @@ impl World {
 
     /// Runs the tasks of a node as far as they can go, and starts what they request.
     fn go_on(&mut self, node: usize) {
+        self.update_contest();
         let clocks = self.nodes[node].clock.now(self.now());
         let Some(process) = &mut self.nodes[node].process else { return };
         let (requests, words) = Tasks::go_on(&mut process.tasks, clocks);
@@ -170,8 +172,10 @@ impl World {
         let Some(Archiving { keeps_conditions, .. }) = self.options.archive else { return };
         // A store without conditional writes lets late requests overwrite anything, even the
         // archive's id, so it is never exchanged. Nor is a packed archive: its writers check the id
-        // once for many puts, and miss a store that leaves and returns between two checks.
-        if fault == ArchiveFault::Exchanged && (!keeps_conditions || self.options.is_packed) {
+        // once for many puts, and miss a store that leaves and returns between two checks. A drill
+        // is about one archive.
+        let must_stay = !keeps_conditions || self.options.is_packed || self.options.drill;
+        if fault == ArchiveFault::Exchanged && must_stay {
             return;
         }
         match fault {
@@ -205,7 +209,14 @@ impl World {
                 let whole = last / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS;
                 let is_packed = self.first_layout() != Layout::V1;
                 let owed = if keeps_conditions || is_packed { last } else { whole };
-                match self.restored(session) {
+                let restored = self.restored(session);
+                if let Some(seq) = self.diverged_at(session) {
+                    if !self.names_both_histories((seq, last), &restored) {
+                        lacks.push((session, seq, last));
+                    }
+                    continue;
+                }
+                match restored {
                     Ok(events) => {
                         let same = events.iter().zip(log).take_while(|(one, other)| one == other);
                         let same = same.count() as u64;
@@ -298,18 +309,18 @@ impl World {
         text
     }
 
-    fn first_archive(&self) -> ArchiveId {
+    pub(super) fn first_archive(&self) -> ArchiveId {
         let id = at_once(Objects::new(self.archive_store.frozen(), 1).id());
         id.ok().flatten().unwrap_or(ArchiveId(0))
     }
 
-    fn first_layout(&self) -> Layout {
+    pub(super) fn first_layout(&self) -> Layout {
         at_once(Objects::new(self.archive_store.frozen(), 1).layout()).unwrap_or(Layout::V1)
     }
 }
 
 /// The result of work that never waits.
-fn at_once<T>(work: impl Future<Output = T>) -> T {
+pub(super) fn at_once<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
         Poll::Pending => unreachable!("a frozen store answers at once"),

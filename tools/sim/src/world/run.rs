@@ -91,10 +91,8 @@ impl fmt::Display for Report {
 pub(crate) fn run(options: Options, trace: bool) -> Report {
     let mut world = found(options);
     world.trace = trace;
-    for node in 0..world.nodes.len() {
-        world.queue.plan(Time(0), Event::Start { node });
-    }
-    world.queue.plan(Time(MILLI), Event::Dial);
+    world.begin_drill();
+    world.start_nodes();
     for client in 0..world.clients.len() {
         let at = Time(world.turns.below(world.options.arrival));
         world.queue.plan(at, Event::Wake { client });
@@ -132,6 +130,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.audit_scripts();
     world.audit_deletions();
     world.audit_erasure();
+    world.audit_restore();
     world.report(&logs, recovery)
 }
 
@@ -205,6 +204,11 @@ fn client(options: &Options, id: usize) -> Client {
 }
 
 impl World {
+    pub(super) fn start_nodes(&mut self) {
+        (0..self.nodes.len()).for_each(|node| self.queue.plan(Time(0), Event::Start { node }));
+        self.queue.plan(Time(MILLI), Event::Dial);
+    }
+
     /// Plans the faults of the safety phase, and returns its duration.
     fn plan_faults(&mut self) -> u64 {
         let Some(scenario) = self.options.scenario else {
@@ -437,7 +441,7 @@ impl World {
     }
 
     /// The groups with a leader, and the sessions that all shards list, in order.
-    fn list_all(&mut self) -> (Vec<GroupId>, Vec<SessionId>) {
+    pub(super) fn list_all(&mut self) -> (Vec<GroupId>, Vec<SessionId>) {
         let (mut groups, mut shown) = (Vec::new(), Vec::new());
         for node in 0..self.nodes.len() {
             for _ in 0..self.nodes[node].shards {
@@ -526,6 +530,7 @@ impl World {
         (0..self.nodes.len()).for_each(|node| self.count_evictions(node));
         let mut counters = self.counters.clone();
         counters.add(&self.ground.counters);
+        self.drill.iter().for_each(|drill| counters.add(&drill.contest.counters.borrow()));
         counters.reach_times(Reached::LeaderChanged, self.checker.terms_led());
         counters.reach_times(Reached::EntriesReplaced, self.checker.replaced);
         Report {

@@ -49,8 +49,7 @@ impl Archiver {
                 copier.write_packs(&node).await;
             } else if self.is_upgraded.get() {
                 // The next turn tries again.
-                let _switched =
-                    self.attempts(async |_| self.objects.switch_to_packed().await).await;
+                let _switched = self.change(async |_| self.objects.switch_to_packed().await).await;
                 self.desk.rest(RECHECK).await;
             }
         }
@@ -164,7 +163,7 @@ impl PackedEnds for Node<'_> {
             }
             PackedJob::PutPack { frames, .. } => {
                 archiver.packing.set(archiver.packing.get() + 1);
-                let outcome = archiver.attempts(run).await.ok();
+                let outcome = archiver.change(run).await.ok();
                 archiver.packing.set(archiver.packing.get() - 1);
                 let written =
                     frames.iter().filter(|it| outcome.is_some() && !is_forgotten(&it.life));
@@ -175,7 +174,7 @@ impl PackedEnds for Node<'_> {
             }
             PackedJob::PutObject(part) => {
                 let _turn = archiver.turn(part.life.session()).await;
-                let outcome = archiver.attempts(run).await.ok()?;
+                let outcome = archiver.change(run).await.ok()?;
                 if let Some(first) = part.lines.first() {
                     archiver.note_written(self.archive, part.life.clone(), first);
                 }
@@ -184,7 +183,7 @@ impl PackedEnds for Node<'_> {
             PackedJob::RemovePack(_)
             | PackedJob::CheckLiving(_)
             | PackedJob::EraseIfDeleted(_)
-            | PackedJob::Adopt { .. } => archiver.attempts(run).await.ok(),
+            | PackedJob::Adopt { .. } => archiver.change(run).await.ok(),
         }
     }
 
