@@ -102,147 +102,46 @@ impl AnyStore {
     }
 }
 
+/// Implements methods by those of the store that is configured.
+macro_rules! delegate {
+    ($($method:ident($($name:ident: $kind:ty),*) -> $value:ty;)*) => {$(
+        async fn $method(&self, $($name: $kind),*) -> Result<$value, Trouble> {
+            dispatch!(self, store => store.$method($($name),*).await)
+        }
+    )*};
+}
+
 impl Store for AnyStore {
     fn upgrade(&self) {
         dispatch!(self, store => store.upgrade());
     }
 
-    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
-        dispatch!(self, store => store.identify(known).await)
-    }
-
-    async fn write(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        lines: &[Line],
-    ) -> Result<Stored, Trouble> {
-        dispatch!(self, store => store.write(life, row, lines).await)
-    }
-
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_session(life, row).await)
-    }
-
-    async fn write_context(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        state: &ContextState,
-    ) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_context(life, row, state).await)
-    }
-
-    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble> {
-        dispatch!(self, store => store.write_record(record).await)
-    }
-
-    async fn read(
-        &self,
-        life: &NumberedLife,
-        stored: Option<Point>,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
-        dispatch!(self, store => store.read(life, stored, first, last).await)
-    }
-
-    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble> {
-        dispatch!(self, store => store.mark_deleted(mark).await)
-    }
-
-    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble> {
-        dispatch!(self, store => store.is_deleted(life).await)
-    }
-
-    async fn is_undisputed(&self, life: &NumberedLife) -> Result<bool, Trouble> {
-        dispatch!(self, store => store.is_undisputed(life).await)
-    }
-
-    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
-        dispatch!(self, store => store.erase(life).await)
-    }
-
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
-        dispatch!(self, store => store.sweep(now, after).await)
-    }
-
-    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
-        dispatch!(self, store => store.mark_redacted(mark).await)
-    }
-
-    async fn replace_redacted(
-        &self,
-        life: &NumberedLife,
-        redactions: &Redactions,
-    ) -> Result<(), Trouble> {
-        dispatch!(self, store => store.replace_redacted(life, redactions).await)
-    }
-
-    async fn replace_owner(
-        &self,
-        found: Option<OwnerNote>,
-        note: OwnerNote,
-    ) -> Result<(), Trouble> {
-        dispatch!(self, store => store.replace_owner(found, note).await)
-    }
-
-    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
-        dispatch!(self, store => store.owner().await)
-    }
-
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
-        dispatch!(self, store => store.id().await)
-    }
-
-    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble> {
-        dispatch!(self, store => store.deletions(session).await)
-    }
-
-    async fn all_deletions(
-        &self,
-        after: Option<&str>,
-    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble> {
-        dispatch!(self, store => store.all_deletions(after).await)
-    }
-
-    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
-        dispatch!(self, store => store.redactions(session).await)
-    }
-
-    async fn all_redactions(
-        &self,
-        after: Option<&str>,
-    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
-        dispatch!(self, store => store.all_redactions(after).await)
-    }
-
-    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
-        dispatch!(self, store => store.session(session).await)
-    }
-
-    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
-        dispatch!(self, store => store.context(session).await)
-    }
-
-    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble> {
-        dispatch!(self, store => store.record(session).await)
-    }
-
-    async fn browse(
-        &self,
-        session: &SessionId,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
-        dispatch!(self, store => store.browse(session, first, last).await)
-    }
-
-    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble> {
-        dispatch!(self, store => store.sessions(after).await)
-    }
-
-    async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
-        dispatch!(self, store => store.bounds(session).await)
+    delegate! {
+        identify(known: Option<Identity>) -> Identity;
+        write(life: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
+        write_session(life: &NumberedLife, row: &SessionRow) -> ();
+        write_context(life: &NumberedLife, row: &SessionRow, state: &ContextState) -> ();
+        write_record(record: &RecordDocument) -> ();
+        read(life: &NumberedLife, stored: Option<Point>, first: Seq, last: Seq) -> Vec<Line>;
+        mark_deleted(mark: &DeletionMark) -> ();
+        is_deleted(life: &NumberedLife) -> bool;
+        is_undisputed(life: &NumberedLife) -> bool;
+        erase(life: &NumberedLife) -> ();
+        sweep(now: Micros, after: Option<&str>) -> Option<String>;
+        mark_redacted(mark: &RedactionMark) -> ();
+        replace_redacted(life: &NumberedLife, redactions: &Redactions) -> ();
+        replace_owner(found: Option<OwnerNote>, note: OwnerNote) -> ();
+        owner() -> Option<OwnerNote>;
+        id() -> Option<ArchiveId>;
+        deletions(session: &SessionId) -> Vec<DeletionMark>;
+        all_deletions(after: Option<&str>) -> (Vec<DeletionMark>, Option<String>);
+        redactions(session: &SessionId) -> Vec<RedactionMark>;
+        all_redactions(after: Option<&str>) -> (Vec<RedactionMark>, Option<String>);
+        session(session: &SessionId) -> Option<SessionDocument>;
+        context(session: &SessionId) -> Option<ContextDocument>;
+        record(session: &SessionId) -> Option<RecordDocument>;
+        browse(session: &SessionId, first: Seq, last: Seq) -> Vec<Line>;
+        sessions(after: Option<&str>) -> Listed;
+        bounds(session: &SessionId) -> Option<(Seq, Seq)>;
     }
 }

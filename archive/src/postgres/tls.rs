@@ -10,22 +10,15 @@ use std::task::{Context, Poll};
 
 use model::config::{Authorities, DatabaseTls, TlsMode, TlsVersions};
 use ring::digest;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    SupportedProtocolVersion,
-};
-use tls::certificate::{Certificate, verifies};
-use tls::pem;
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore, SupportedProtocolVersion};
+use tls::certificate::Certificate;
+use tls::{Trust, pem};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
@@ -70,7 +63,7 @@ impl Connector {
         let unusable = |error: &Error| format!("TLS cannot be used: {error}");
         let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
         let config = config.map_err(|error| unusable(&error))?;
-        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let config = config.with_root_certificates(RootCertStore::empty());
         let mut config =
             match settings.certificate.as_ref().filter(|_| settings.mode != TlsMode::Disable) {
                 None => config.with_no_client_auth(),
@@ -101,7 +94,7 @@ impl Connector {
         if settings.is_direct {
             config.alpn_protocols = vec![b"postgresql".to_vec()];
         }
-        Ok(Connector(TlsConnector::from(Arc::new(config))))
+        Ok(Connector(TlsConnector::from(Arc::new(verifier.install(config)))))
     }
 }
 
@@ -161,42 +154,21 @@ impl Verifier {
                         })
                     }))
     }
-
-    /// Verifies a signature with the public key, for certificates that `webpki` cannot parse.
-    fn with_key_alone(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = read(certificate)?;
-        let usable = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let mut usable = usable.flat_map(|(_, algorithms)| algorithms.iter());
-        let key = certificate.key();
-        if usable.any(|algorithm| verifies(*algorithm, key, message, signed.signature())) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
-    }
 }
 
-fn read<'a>(certificate: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Error> {
-    Certificate::read(certificate).ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
+impl Trust for Verifier {
+    fn check(
         &self,
         der: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        _: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         if !matches!(self.mode, TlsMode::VerifyCa | TlsMode::VerifyFull) {
-            return Ok(ServerCertVerified::assertion());
+            return Ok(());
         }
-        let (certificate, parsed) = (read(der)?, ParsedCertificate::try_from(der));
+        let certificate = Certificate::read(der).ok_or(CertificateError::BadEncoding)?;
+        let parsed = ParsedCertificate::try_from(der);
         let parsed = parsed.as_ref().map_err(Clone::clone);
         let algorithms = self.algorithms.all;
         let chain = parsed.clone().and_then(|parsed| {
@@ -223,36 +195,7 @@ impl ServerCertVerifier for Verifier {
                 return Err(CertificateError::NotValidForName.into());
             }
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        if ParsedCertificate::try_from(certificate).is_err() {
-            return self.with_key_alone(message, certificate, signed);
-        }
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        if ParsedCertificate::try_from(certificate).is_err() {
-            let key = SubjectPublicKeyInfoDer::from(read(certificate)?.key());
-            return verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms);
-        }
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        Ok(())
     }
 }
 

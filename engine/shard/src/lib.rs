@@ -40,6 +40,7 @@ mod state;
 pub mod wal;
 
 pub use base::aligned;
+pub use base::codec::Take;
 #[cfg(feature = "sabotage")]
 pub use base::sabotage::Sabotage;
 pub use cluster::{membership, operator_targets, peer, route, timing};

@@ -78,7 +78,7 @@ pub fn meet(new_node: &NewNode) -> io::Result<Founding> {
     let NewNode { cluster, groups, member, .. } = new_node;
     let found = |members: Vec<MemberId>, names: Vec<NodeName>| {
         let (groups, factor) = (*groups, cluster.factor);
-        Ok(Founding { cluster: random_number()?, groups, factor, members, names })
+        Ok(Founding { cluster: node::random_id()?, groups, factor, members, names })
     };
     if cluster.is_alone() {
         return found(vec![*member], Vec::new());
@@ -556,14 +556,4 @@ pub(crate) fn random_nonce() -> Result<Nonce, String> {
     let mut nonce = Nonce::default();
     getrandom::fill(&mut nonce).map_err(|error| format!("no random numbers: {error}"))?;
     Ok(nonce)
-}
-
-/// A random number other than zero, which stands for no cluster.
-fn random_number() -> io::Result<u64> {
-    loop {
-        let number = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
-        if number != 0 {
-            return Ok(number);
-        }
-    }
 }

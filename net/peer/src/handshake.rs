@@ -19,6 +19,7 @@ use std::fmt;
 
 use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
 use model::config::NUM_GROUPS;
+use shard::Take;
 
 use super::frame::Lane;
 use super::keys::{Key, Nonce, PROOF_BYTES, Seal, Side};
@@ -439,35 +440,5 @@ pub(crate) fn judge_name(
     match dialed {
         Some(dialed) if *dialed != other.name => Err(Refusal::OtherNode),
         Some(_) | None => Ok(()),
-    }
-}
-
-/// Takes fields from the front of a slice; `None` once too few bytes are left.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Take<'a>(pub(crate) &'a [u8]);
-
-impl<'a> Take<'a> {
-    pub(crate) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*taken)
-    }
-
-    pub(crate) fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    pub(crate) fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    pub(crate) fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
     }
 }

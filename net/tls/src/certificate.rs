@@ -199,7 +199,7 @@ impl<'a> Certificate<'a> {
 }
 
 /// Whether a signature of a message is valid.
-pub fn verifies(
+pub(crate) fn verifies(
     algorithm: &dyn SignatureVerificationAlgorithm,
     key: &[u8],
     message: &[u8],

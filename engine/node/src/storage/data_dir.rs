@@ -95,7 +95,7 @@ impl DataDir {
     /// # Errors
     /// If the operating system has no random numbers.
     pub fn draw_life() -> io::Result<u64> {
-        random()
+        random_id()
     }
 
     /// Checks whether [`DataDir::open`] would accept a directory, except for its lock: another
@@ -430,7 +430,7 @@ fn holds_no_file(dir: &Path) -> io::Result<bool> {
 fn make(path: &Path, node: &NodeName, wanted: Wanted) -> io::Result<Manifest> {
     let groups = wanted.groups.unwrap_or(wanted.groups_default);
     let shards = wanted.shards.unwrap_or(wanted.shards_default.clamp(1, groups));
-    let logs: io::Result<Vec<u64>> = (0..shards).map(|_| random()).collect();
+    let logs: io::Result<Vec<u64>> = (0..shards).map(|_| random_id()).collect();
     let manifest = Manifest {
         node: node.clone(),
         incarnation: draw_incarnation()?,
@@ -464,11 +464,11 @@ fn now() -> u64 {
 }
 
 fn draw_incarnation() -> io::Result<u32> {
-    Ok(u32::try_from(random()? >> 32).expect("the upper half").max(1))
+    Ok(u32::try_from(random_id()? >> 32).expect("the upper half").max(1))
 }
 
 /// A random number other than zero, which people read as "none".
-fn random() -> io::Result<u64> {
+pub fn random_id() -> io::Result<u64> {
     loop {
         let number = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         if number != 0 {

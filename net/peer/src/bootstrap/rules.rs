@@ -15,8 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::cluster::{MemberId, NodeName};
 use model::config::ClusterConfig;
 use node::{FOUNDERS_MAX, Founding};
-
-use crate::handshake::Take;
+use shard::Take;
 
 /// The state that nodes report to each other during bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq)]
