@@ -183,9 +183,9 @@ metrics! {
     Sessions "starcite_sessions" Gauge, Count, ["shard"],
         "Sessions.";
     DeletionsPending "starcite_deletions_pending" Gauge, Count, ["shard"],
-        "Deleted sessions that are not yet erased from every node and the archive.";
+        "Deletions and redactions that are not yet erased from every node and the archive.";
     ErasedBytes "starcite_erased_bytes_total" Counter, Bytes, ["shard"],
-        "Bytes of deleted events that were overwritten on the node's disk.";
+        "Bytes of deleted or redacted events that were overwritten on the node's disk.";
     ErasuresFailed "starcite_erasures_failed_total" Counter, Count, ["shard"],
         "Files in which deleted events could not be overwritten, and failed reads of events that forks keep. Each failure is retried.";
     Tails "starcite_tails" Gauge, Count, ["shard"],

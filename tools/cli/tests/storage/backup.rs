@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
+use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::operator::{export, run};
@@ -94,6 +95,45 @@ fn a_copy_made_under_load_is_complete() {
             let next = restored.api().append(name, &event(count + 1)).expect(201);
             assert_eq!(next["seq"], count + 1);
             assert!(!restored.data().join("backup").exists(), "it is the original now");
+        }
+    }
+}
+
+#[test]
+fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
+    const EVENTS: u64 = 300;
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
+    let (api, redacted) = (server.api(), AtomicU64::new(0));
+    let id = api.session("redacted");
+    for n in 1..=EVENTS {
+        api.append(&id, &event(n)).expect(201);
+        if n % 100 == 0 {
+            api.flush();
+        }
+    }
+    let mut copies = Vec::new();
+    thread::scope(|scope| {
+        let redactor = scope.spawn(|| {
+            for seq in (25..EVENTS).step_by(50) {
+                api.redact(&id, seq, seq);
+                redacted.store(seq, Ordering::Relaxed);
+                api.await_redacted(&id);
+            }
+        });
+        while copies.is_empty() || !redactor.is_finished() {
+            let place = server.directory().join(format!("copy-{}", copies.len()));
+            let (before, mut command) = (redacted.load(Ordering::Relaxed), starcite());
+            command.arg("backup").arg(&place).arg("--data-dir").arg(server.data());
+            let output = command.output().expect("the binary can be started");
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            copies.push((export(&place).concat(), before));
+            fs::remove_dir_all(&place).expect("the copy can be removed");
+        }
+    });
+    for (held, before) in copies {
+        for n in 1..=EVENTS {
+            let has_text = held.contains(&event(n)["payload"]["filling"].to_string());
+            assert!(if n % 50 == 25 { before < n || !has_text } else { has_text }, "event {n}");
         }
     }
 }

@@ -354,3 +354,30 @@ fn the_operators_hidden_session_is_neither_archived_nor_evicted() {
     evict(&mut world);
     assert_eq!(evicted(&world.shard, INTENT_SESSION), 0);
 }
+
+#[test]
+fn an_eviction_that_is_cut_short_loses_nothing_and_the_next_one_ends_it() {
+    let mut partial = 0;
+    for steps in 1.. {
+        let mut world = filled(2_100);
+        let whole = all(&mut world, "s");
+        archive(&mut world);
+        let before = chunk_bytes(&world.disk);
+        let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
+        world.shard.step(Input::Evict(order), world.now);
+        let is_over = world.run_some(steps);
+        world.shard.eviction.cut_short();
+        world.run();
+        world.pass(1_000_000);
+        partial += usize::from(world.shard.facts().evicted_bytes < 2_048 * 200);
+        let mut world = world.restart();
+        assert!(all(&mut world, "s") == whole, "{steps}");
+        evict(&mut world);
+        assert_eq!(evicted(&world.shard, "s"), 2_048, "{steps}");
+        assert!(chunk_bytes(&world.disk) < before / 2, "{steps}");
+        if is_over {
+            break;
+        }
+    }
+    assert!(0 < partial, "no eviction ended early");
+}
