@@ -145,4 +145,6 @@ regressions! {
     /// Each batch of an eviction read all overlapping objects of its sessions. The eviction took
     /// more than a minute, and the erasure pass waited for it.
     an_eviction_holds_up_no_erasure "879414604 drill=none",
+    /// An eviction with a slow archive kept the pass of erasure waiting.
+    a_slow_eviction_is_cut_short_for_erasure "4 features=all drill=none",
 }
