@@ -130,6 +130,7 @@ fn fill(
     let scratch = Scratch::new(&common.dir)?;
     let server = archive.start_server(program, &scratch)?;
     let target = target(server.address().into(), None, 0);
+    await_ownership(&server, &target, "first")?;
     archive.take_requests();
     write_chats(&target, options)?;
     let written = Instant::now();
@@ -206,14 +207,14 @@ fn sleep_until(time: Instant) {
     thread::sleep(time.saturating_duration_since(Instant::now()));
 }
 
-/// A new server owns an archive after a fixed wait, which is no part of a restore's speed.
-fn await_ownership(server: &Server, target: &Target) -> Result<(), String> {
+/// A new server owns an archive after a fixed wait, which is no part of what is measured.
+fn await_ownership(server: &Server, target: &Target, probe: &str) -> Result<(), String> {
     let mut client = Client::connect(target.address)?;
-    client.send(&target.request("POST /v1/sessions", r#"{"id":"probe"}"#))?;
+    client.send(&target.request("POST /v1/sessions", &format!(r#"{{"id":"{probe}"}}"#)))?;
     let event = r#"{"type":"probe","payload":{}}"#;
     // The layout `v1` may wait for a complete object.
     let batch = format!(r#"{{"events":[{}]}}"#, [event; 256].join(","));
-    client.send(&target.request("POST /v1/sessions/probe/append", &batch))?;
+    client.send(&target.request(&format!("POST /v1/sessions/{probe}/append"), &batch))?;
     until("the server owns the archive", || Ok(0.0 < server.metric(Metric::ArchiveInserted)?))
 }
 
@@ -228,7 +229,7 @@ fn restore(
     let scratch = Scratch::new(&common.dir)?;
     let server = archive.start_server(program, &scratch)?;
     let chats = Target { address: server.address().into(), ..chats };
-    await_ownership(&server, &chats)?;
+    await_ownership(&server, &chats, "second")?;
     let mut command = Command::new(program);
     command.args(["archive", "restore", "--all", "--data-dir"]).arg(scratch.path().join("data"));
     command.envs(archive.environment.iter().map(|(name, value)| (name, value)));
