@@ -113,11 +113,12 @@ fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
     }
     let mut copies = Vec::new();
     thread::scope(|scope| {
-        let redactor = scope.spawn(|| {
+        let (id, redacted) = (&id, &redacted);
+        let redactor = scope.spawn(move || {
             for seq in (25..EVENTS).step_by(50) {
-                api.redact(&id, seq, seq);
+                api.redact(id, seq, seq);
                 redacted.store(seq, Ordering::Relaxed);
-                api.await_redacted(&id);
+                api.await_redacted(id);
             }
         });
         while copies.is_empty() || !redactor.is_finished() {

@@ -1,32 +1,62 @@
-//! An archive of the last release with its data directory and responses, written by
-//! `release/write-archive`. The release before wrote the same objects with fewer members.
+//! The archive of each release that has one, with its data directory and responses, written by
+//! `release/write-archive`.
 
 use std::fs;
 use std::process::Command;
 
 use serde_json::Value;
 
-use super::{Archive, append, await_evicted, in_both_layouts, read};
+use super::{Archive, append, await_evicted, read};
 use crate::harness::archive::CRAMPED;
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
-in_both_layouts! {
-    it_is_read_continued_and_erased
-    its_events_are_redacted
+/// Runs the cases with the files of each release.
+macro_rules! of_releases {
+    ($($module:ident $release:literal)*) => {$(
+        mod $module {
+            crate::storage::layouts::in_both_layouts! {
+                it_is_read_continued_and_erased
+                its_events_are_redacted
+            }
+
+            fn it_is_read_continued_and_erased(layout: &str) {
+                super::it_is_read_continued_and_erased($release, layout);
+            }
+
+            fn its_events_are_redacted(layout: &str) {
+                super::its_events_are_redacted($release, layout);
+            }
+
+            #[test]
+            fn it_is_repacked_and_then_erased() {
+                super::it_is_repacked_and_then_erased($release);
+            }
+        }
+    )*};
 }
 
-const LIVING: [&str; 3] = ["long", "short", "fork"];
+of_releases! {
+    second "0.1.0-second"
+    third "0.2.0"
+}
+
+/// The sessions that are not deleted. Forks and closed sessions came with 0.2.0.
+fn living(old: &Server) -> Vec<&'static str> {
+    let is_there = |id: &&str| old.directory().join("answers").join(id).exists();
+    ["long", "short", "fork"].into_iter().filter(is_there).collect()
+}
 
 /// The archive, and a stopped server whose events were evicted to it.
-fn unpacked(layout: &str) -> (Archive, Server) {
+fn unpacked(release: &str, layout: &str) -> (Archive, Server) {
     let (archive, mut server) = (Archive::local(layout), Server::unstarted());
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/release/0.2.0-archive.tar.gz");
+    let file =
+        format!("{}/tests/storage/release/{release}-archive.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let folder = archive.path().parent().unwrap().to_owned();
     for (to, names) in [(&*folder, &["archive"][..]), (server.directory(), &["data", "answers"])] {
         let mut tar = Command::new("tar");
-        tar.args(["--no-same-owner", "-xzf", file, "-C"]).arg(to).args(names);
+        tar.args(["--no-same-owner", "-xzf", &file, "-C"]).arg(to).args(names);
         assert!(tar.status().unwrap().success(), "{file} can be unpacked");
     }
     server.set_environment(&archive.with(&[AT_ONCE, ("STARCITE_NUM_GROUPS", "8")]));
@@ -48,18 +78,19 @@ fn check(server: &Server, old: &Server, ids: &[&str]) {
         assert!(!before.is_empty() && read(&api, id).starts_with(before), "{id}");
     }
     let short = api.row("short");
-    assert!(short["title"] == "another title" && short["closed"] == true, "{short}");
+    assert!(short["title"] == "another title", "{short}");
+    assert_eq!(short["closed"] == true, ids.contains(&"fork"), "{short}");
     assert_eq!(api.get("/v1/contexts/context/context").expect(200), answer(old, "context"));
 }
 
-fn it_is_read_continued_and_erased(layout: &str) {
-    let (archive, mut server) = unpacked(layout);
+fn it_is_read_continued_and_erased(release: &str, layout: &str) {
+    let (archive, mut server) = unpacked(release, layout);
     archive.says(&["verify"]);
-    check(&archive.restored(), &server, &[&LIVING[..], &["doomed"]].concat());
+    check(&archive.restored(), &server, &[&living(&server)[..], &["doomed"]].concat());
     server.run();
     let api = server.api();
     await_evicted(&api, "long");
-    check(&server, &server, &[&LIVING[..], &["doomed"]].concat());
+    check(&server, &server, &[&living(&server)[..], &["doomed"]].concat());
     append(&api, "long", 3, "after the upgrade");
     archive.await_events("long", &read(&api, "long"));
     assert!(archive.has_text("of doomed"));
@@ -68,13 +99,12 @@ fn it_is_read_continued_and_erased(layout: &str) {
     assert!(!archive.has_text("of doomed"));
     archive.says(&["verify"]);
     let restored = archive.restored();
-    check(&restored, &server, &LIVING);
+    check(&restored, &server, &living(&server));
     assert_eq!(restored.api().get("/v1/sessions/doomed").status, 404);
 }
 
-#[test]
-fn it_is_repacked_and_then_erased() {
-    let (archive, mut server) = unpacked("packed");
+fn it_is_repacked_and_then_erased(release: &str) {
+    let (archive, mut server) = unpacked(release, "packed");
     server.run();
     until("the server has switched", || archive.says(&["status"]).contains("mixed"));
     for _ in 0..2 {
@@ -84,7 +114,7 @@ fn it_is_repacked_and_then_erased() {
         assert!(!archive.path().join(folder).join("v1").exists(), "{folder}");
     }
     archive.says(&["verify"]);
-    let all = [&LIVING[..], &["doomed"]].concat();
+    let all = [&living(&server)[..], &["doomed"]].concat();
     check(&server, &server, &all);
     check(&archive.restored(), &server, &all);
     let api = server.api();
@@ -95,8 +125,8 @@ fn it_is_repacked_and_then_erased() {
     assert!(!archive.has_text("of doomed"));
 }
 
-fn its_events_are_redacted(layout: &str) {
-    let (archive, mut server) = unpacked(layout);
+fn its_events_are_redacted(release: &str, layout: &str) {
+    let (archive, mut server) = unpacked(release, layout);
     server.run();
     let api = server.api();
     let last = read(&api, "doomed").len() as u64;
@@ -111,6 +141,6 @@ fn its_events_are_redacted(layout: &str) {
     archive.await_events("doomed", &events);
     archive.says(&["verify"]);
     let restored = archive.restored();
-    check(&restored, &server, &LIVING);
+    check(&restored, &server, &living(&server));
     assert!(restored.api().events("doomed") == events);
 }
