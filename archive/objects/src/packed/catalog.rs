@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
 use model::ending::NumberedLife;
 use model::ids::{Micros, SessionId};
@@ -30,9 +30,13 @@ pub struct Catalog {
     packs: RefCell<BTreeMap<String, Option<String>>>,
     /// The parts by the folder of their session, each with its pack.
     parts: RefCell<BTreeMap<String, Vec<Held>>>,
+    /// Where the next page begins, and its folders. They are listed while a page is read.
+    ahead: RefCell<Option<(String, Folders)>>,
 }
 
 type Held = (Rc<str>, Frame);
+/// The names in some whole folders, and where the next folders begin.
+type Folders = (BTreeMap<String, Vec<Name>>, Option<String>);
 
 /// A page of sessions, in the order of their folders.
 #[derive(Debug, Default)]
@@ -105,6 +109,8 @@ impl Catalog {
     /// Reads the packs that are new, and drops those that have gone. No other call of this method
     /// or of [`Catalog::page`] may be running.
     pub async fn refresh(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
+        // An earlier listing lacks the objects that cover the packs that have gone since.
+        self.ahead.take();
         let mut keys = packs::list(bucket).await?;
         let is_listed = |pack: &str| keys.binary_search_by(|key| key.as_str().cmp(pack)).is_ok();
         if self.packs.borrow().keys().any(|pack| !is_listed(pack)) {
@@ -164,7 +170,10 @@ impl Catalog {
         marked: &Marked,
         after: Option<&str>,
     ) -> Result<Histories, Trouble> {
-        let (mut folders, next) = list_folders(bucket, after).await?;
+        let (mut folders, next) = match self.ahead.take() {
+            Some((begin, folders)) if after == Some(&begin) => folders,
+            Some(_) | None => list_folders(bucket, after).await?,
+        };
         let is_here = |folder: &&String| next.as_ref().is_none_or(|next| *folder < next);
         let from = after.unwrap_or_default().to_owned();
         for folder in self.parts.borrow().range(from..).map(|part| part.0).take_while(is_here) {
@@ -174,9 +183,16 @@ impl Catalog {
             let parts = self.parts_of(&folder);
             (folder.clone(), living(bucket, marked, folder, names, parts).await)
         });
-        let mut reads = std::pin::pin!(stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE));
+        let reads = stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE).collect::<Vec<_>>();
+        // The next page repeats a listing that fails here.
+        let ahead = async {
+            let begin = next.clone()?;
+            list_folders(bucket, Some(&begin)).await.ok().map(|folders| (begin, folders))
+        };
+        let (ahead, reads) = join(ahead, reads).await;
+        self.ahead.replace(ahead);
         let mut page = Histories { next: next.clone(), ..Histories::default() };
-        while let Some((folder, read)) = reads.next().await {
+        for (folder, read) in reads {
             match read {
                 Ok(history) => page.sessions.extend(history),
                 Err(Trouble::Broken(why)) => page.damaged.push(format!("{folder}: {why}")),
@@ -211,11 +227,7 @@ async fn living(
     }))
 }
 
-/// The names in some whole folders, and where the next ones begin.
-async fn list_folders(
-    bucket: &impl Bucket,
-    after: Option<&str>,
-) -> Result<(BTreeMap<String, Vec<Name>>, Option<String>), Trouble> {
+async fn list_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Folders, Trouble> {
     let mut folders: BTreeMap<String, Vec<Name>> = BTreeMap::new();
     let mut after = after.map(str::to_owned);
     loop {
