@@ -177,8 +177,7 @@ impl Machine {
         }
     }
 
-    /// Removes messages from a context's window. The ranges must be newer than the window: after a
-    /// redaction, a client may put a clean replacement there under the same seq.
+    /// Removes messages from a context's window.
     fn redact_window(&mut self, slot: Slot, ranges: &Ranges) {
         if ranges.is_empty() {
             return;

@@ -4,8 +4,8 @@
 use std::fmt::Write as _;
 
 use model::context::{Action, Appended, Change, Compact, ContextReply, Kind, Message, Put};
-use model::error::Code;
-use model::ids::{GroupId, Micros, SessionId};
+use model::error::{Code, Refusal};
+use model::ids::{GroupId, Micros, Seq, SessionId};
 
 use crate::state::context::{Compaction, Context, Left, Outlook, Pushed, record};
 use crate::state::machine::{Applied, Machine, later};
@@ -117,6 +117,16 @@ impl Machine {
         }
         if let Err(refusal) = context.decide_version(compact.expected_version) {
             return Applied::Refused(Box::new(refusal));
+        }
+        // A client may have read the window before a redaction. The log then has the text again.
+        let mut seqs = compact.replacements.iter().filter_map(|it| it.seq.map(Seq));
+        if let Some(seq) = seqs.find(|seq| session.redacted().contains(*seq)) {
+            self.note_retry(slot, seq, seq);
+            let why = format!("message {seq} was redacted; read the window again");
+            return Applied::Refused(Box::new(Refusal::because(
+                Code::InvalidReplacementMessage,
+                &why,
+            )));
         }
         let session = self.change(change.session.as_str(), slot);
         session.updated_at = later(session.updated_at, change.at);

@@ -93,10 +93,11 @@ fn a_window_loses_messages_and_their_replacements() {
     assert!(world.erases_text("c"));
     assert_eq!(on_disk(&world.disk, &[1]), [0; 0]);
 
-    let Action::Compact(mut clean) = contexts::compact(&[16], None) else { unreachable!() };
-    clean.replacements[0].seq = Some(1);
-    world.answer(change(Action::Compact(clean)));
-    world.receipt(command("c", 3, 3)).unwrap();
-    let Reply::Context(reply) = world.answer(ContextQuery::Window(id("c"))) else { panic!() };
-    assert!(matches!(*reply, ContextReply::Window(window) if window.tokens == 16));
+    let Action::Compact(mut stale) = contexts::compact(&[16], None) else { unreachable!() };
+    stale.replacements[0].seq = Some(1);
+    stale.replacements[0].fragment = r#""seq":1,"text":"<event 1>""#.into();
+    let reply = world.answer(change(Action::Compact(stale)));
+    assert!(matches!(reply, Reply::Refused(it) if it.code == Code::InvalidReplacementMessage));
+    assert!(world.erases_text("c"));
+    assert_eq!(on_disk(&world.disk, &[1]), [0; 0]);
 }
