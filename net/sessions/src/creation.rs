@@ -218,7 +218,7 @@ pub async fn replace(
 
 /// Lets an unfinished copy expire at once. A deletion would not do: another request may complete
 /// the copy first, and its client may append. This command is refused in that case.
-async fn abandon(client: &Client<'_>, row: &SessionRow) -> Result<(), Problem> {
+pub(crate) async fn abandon(client: &Client<'_>, row: &SessionRow) -> Result<(), Problem> {
     let extras = OptionalFields {
         expiry: Some(ABANDONED),
         forked_from: row.forked_from.as_deref().cloned(),

@@ -13,7 +13,7 @@ use model::run::RunAuthor;
 
 use crate::audit::{self, Action, Actor, Entry};
 use crate::client::{AsksShards, Client, unexpected};
-use crate::creation::holder;
+use crate::creation::{abandon, holder};
 use crate::deletion::{check_rights, keeping_forks};
 use crate::json::JsonFields;
 
@@ -102,6 +102,13 @@ pub async fn redact_forks(
     let affected = forks.iter().map(|(fork, _)| *fork);
     check_rights(client, affected, found.has_more, "redacted")?;
     for (fork, common) in forks.iter().rev() {
+        // An unfinished copy takes no redaction, and a retry would complete it with the text.
+        let row = holder(client, &fork.life.session).await?;
+        if let Some(row) = row.filter(|row| row.life() == fork.life && row.is_unfinished_copy())
+            && abandon(client, &row).await.is_ok()
+        {
+            continue;
+        }
         match redact(client, &fork.life, (from, common.last()), Some(&life.session)).await {
             // It was deleted meanwhile, or has expired. The report names an expired one.
             Err(problem) if relatives::has_ended(&problem) => {}

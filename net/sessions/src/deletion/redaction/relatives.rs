@@ -116,17 +116,21 @@ pub(super) async fn holding(
 }
 
 /// The last event up to `bound` that two sessions have in common. A fork between them was deleted,
-/// so only the events' times show where the histories part.
+/// so only the events show where the histories part. Of a redacted event, only the time is left.
 async fn last_common(gateway: &Gateway, lives: [&Life; 2], bound: Seq) -> Result<Seq, Problem> {
     let form = async |life: &Life, seq: u64| {
         let page = read(gateway, life, Seq(seq), 1).await?;
-        Ok::<_, Problem>(page.first().map(|event| redact(event.seq, &event.json)))
+        Ok::<_, Problem>(page.into_iter().next())
+    };
+    let are_same = |one: &Event, other: &Event| match [one, other].map(|it| is_redacted(&it.json)) {
+        [false, false] => one.json == other.json,
+        _ => redact(one.seq, &one.json) == redact(other.seq, &other.json),
     };
     let ([origin, fork], mut common, mut most, mut next) = (lives, 0, bound.0, bound.0);
     while common < most {
         let original = form(origin, next).await?;
         match form(fork, next).await {
-            Ok(found) if found.is_some() && found == original => common = next,
+            Ok(Some(found)) if original.is_some_and(|it| are_same(&it, &found)) => common = next,
             Ok(_) => most = next - 1,
             // An expired fork cannot be read, and may have any of the events.
             Err(problem) if has_ended(&problem) => return Ok(Seq(most)),
