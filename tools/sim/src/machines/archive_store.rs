@@ -140,6 +140,11 @@ impl ArchiveStore {
         self.stores[0].iter().filter(|(key, (body, _))| has(key, body)).map(|it| it.0).collect()
     }
 
+    /// The names in a folder of the first store, for a report.
+    pub(crate) fn names_in(&self, folder: &str) -> Vec<&str> {
+        self.stores[0].keys().filter_map(|key| key.strip_prefix(folder)).collect()
+    }
+
     /// The first store as it is at this moment, to read it without faults.
     pub(crate) fn frozen(&self) -> impl Bucket {
         Frozen(&self.stores[0])

@@ -231,7 +231,10 @@ impl World {
                             lacks.push((session, same, owed));
                         }
                     }
-                    Err(what) => return self.findings.add(Kind::ReplicasDiffer, what),
+                    Err(what) => {
+                        let text = what + &self.describe_objects(session);
+                        return self.findings.add(Kind::ReplicasDiffer, text);
+                    }
                 }
             }
             if lacks.is_empty() {
@@ -242,7 +245,7 @@ impl World {
             }
             self.run_until(self.now() + 100 * MILLI);
         }
-        let pending = self.describe_pending();
+        let pending = self.describe_pending() + &self.describe_objects(lacks[0].0);
         let text = format!("the archive lacks events (session, has, owed): {lacks:?}{pending}");
         self.findings.add(Kind::NotCaughtUp, text);
     }
@@ -289,6 +292,11 @@ impl World {
                 return Ok(events);
             }
         }
+    }
+
+    fn describe_objects(&self, session: usize) -> String {
+        let folder = keys::packed_folder(&self.ground.names[session]);
+        self.archive_store.names_in(&folder).iter().flat_map(|name| ["\n    ", name]).collect()
     }
 
     /// What the archive lacks according to the shards, for a report.
