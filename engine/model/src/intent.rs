@@ -34,6 +34,9 @@ pub const SUBSCRIPTION_STATE: &str = "__ds/";
 /// a list that filters by metadata returns them.
 pub const FEED_STATE: &str = "__ds/feeds/";
 
+/// What the id of the session ends with that holds a feed's positions of the lowest ids.
+pub const FEED_FIRST_LEAF: &str = "first";
+
 /// Whether no client can name a session, and no client sees it: the server keeps something of its
 /// own there.
 pub fn is_private(session: &str) -> bool {

@@ -93,6 +93,10 @@ pub(super) enum PartKind {
 pub(super) struct Position {
     #[serde(rename = "s")]
     pub(super) seq: u64,
+    /// The event `seq` is not younger than this time. After a restore, a younger event can have
+    /// that seq.
+    #[serde(rename = "t", default)]
+    pub(super) at: u64,
     #[serde(rename = "v")]
     pub(super) version: u64,
     /// How many events are redacted.

@@ -97,6 +97,10 @@ impl Settings {
         }
         let streams = streams(body)?.unwrap_or_default();
         let feed = FeedSettings::read(body)?;
+        let is_partial = |part: &str| part.contains('*') && !matches!(part, "*" | "**");
+        if feed.is_some() && pattern.as_ref().is_some_and(|it| it.split('/').any(is_partial)) {
+            return Err(invalid("`*` in `pattern` stands for a whole segment, as in `chats/*`"));
+        }
         let pattern = pattern.or_else(|| feed.as_ref().map(|_| "**".into()));
         if pattern.is_none() && streams.is_empty() {
             return Err(invalid("it needs `pattern` or `streams`"));

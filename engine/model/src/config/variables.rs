@@ -162,7 +162,7 @@ settings! {
     SESSION_STORE_MAX_SIZE "STARCITE_SESSION_STORE_MAX_SIZE" "session-store-max-size" Size, "a third of the memory that the machine or the container has"
         "Memory for sessions apart from their events, on the whole node: ids, titles, metadata, and the state that deduplicates retries.";
     ERASE_WITHIN "STARCITE_ERASE_WITHIN" "erase-within" Text, "`1day`"
-        "Time within which running nodes erase a deleted session, such as `12h`.";
+        "Time within which running nodes erase deleted or redacted text, such as `12h`.";
     MAX_CONNECTIONS "STARCITE_MAX_CONNECTIONS" "max-connections" Integer, "`65536`"
         "Maximum number of open connections; lowered to fit the limit of open files.";
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"

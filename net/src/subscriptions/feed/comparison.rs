@@ -71,7 +71,12 @@ impl Driver {
                 session: row.id.as_str().into(),
                 created_at: row.created_at.0,
                 from: Position::default(),
-                to: Some(Position { seq: seq.0, version, redacted }),
+                to: Some(Position {
+                    seq: seq.0,
+                    at: row.active_at().0.max(start.0),
+                    version,
+                    redacted,
+                }),
             });
         }
         tracker.positions.update(&updates).await?;
@@ -100,7 +105,8 @@ impl Driver {
 }
 
 fn is_delivered(row: &SessionRow, lives: Option<Lives>) -> bool {
-    let redacted = row.redacted.events();
-    let end = Position { seq: row.last_seq.0, version: row.version, redacted };
-    lives.is_some_and(|lives| lives.into_iter().eq([(row.created_at.0, end)]))
+    let end = (row.last_seq.0, row.version, row.redacted.events());
+    let is_end =
+        |it: &Position| (it.seq, it.version, it.redacted) == end && row.active_at().0 <= it.at;
+    lives.is_some_and(|lives| lives.len() == 1 && lives.get(&row.created_at.0).is_some_and(is_end))
 }

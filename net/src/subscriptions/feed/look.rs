@@ -10,6 +10,8 @@ use model::api::SessionRow;
 use model::ids::{Seq, SessionId};
 use model::limits::{FEED_BATCH_BYTES, FEED_BATCH_EVENTS_MAX, FEED_BATCH_SESSIONS_MAX};
 use model::metric::Metric;
+use sessions::View;
+use sessions::creation::inserted_at;
 use sessions::events_page::{PageRequest, Place};
 use sessions::system::now;
 
@@ -183,10 +185,9 @@ impl Driver {
         if from.redacted != redacted && 0 < redacted {
             finding.parts.push(part(PartKind::Redacted));
         }
-        // A restore from an archive can leave a session shorter than its position.
-        let delivered = if from.seq <= row.last_seq.0 { from.seq } else { 0 };
+        let delivered = if self.has_history(row, from).await? { from.seq } else { 0 };
         let after = if settings.inherited { delivered } else { delivered.max(inherited(row)) };
-        let mut to = Position { seq: after, version: row.version, redacted };
+        let mut to = Position { seq: after, at: row.active_at().0, version: row.version, redacted };
         if after < row.last_seq.0 {
             let (place, view) = (Place::After(Seq(after)), settings.view());
             let page = PageRequest { life: row.life(), place, limit, view };
@@ -207,6 +208,9 @@ impl Driver {
             if to.seq < page.last_seq.0 {
                 finding.next_look = NextLook::AtOnce;
             }
+            if row.last_seq.0 < to.seq {
+                to.at = self.time_of(row, to.seq).await?;
+            }
         }
         finding.bytes += row.bytes();
         if to == from {
@@ -225,6 +229,23 @@ impl Driver {
             });
         }
         Ok(())
+    }
+
+    /// Whether a session still has the events that a position has passed. A restore can leave a
+    /// session shorter, and clients can then append other events.
+    async fn has_history(&self, row: &SessionRow, position: Position) -> Result<bool, Problem> {
+        if position.seq == 0 || row.last_seq.0 < position.seq {
+            return Ok(position.seq == 0);
+        }
+        Ok(row.active_at().0 <= position.at
+            || self.time_of(row, position.seq).await? <= position.at)
+    }
+
+    async fn time_of(&self, row: &SessionRow, seq: u64) -> Result<u64, Problem> {
+        let place = Place::After(Seq(seq - 1));
+        let page = PageRequest { life: row.life(), place, limit: 1, view: View::default() };
+        let events = page.read(&self.store).await?.events;
+        Ok(events.first().and_then(|event| inserted_at(&event.json)).unwrap_or(0))
     }
 }
 

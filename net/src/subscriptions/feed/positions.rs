@@ -21,7 +21,7 @@ use model::command::{Patch, Principal, TitleChange};
 use model::error::Code;
 use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
-use model::intent::FEED_STATE;
+use model::intent::{FEED_FIRST_LEAF, FEED_STATE};
 use model::life::Life;
 use model::limits::FEED_LEAF_BYTES_MAX;
 use model::metric::Metric;
@@ -33,12 +33,12 @@ use super::{Position, Update};
 use crate::subscriptions::store::{Record, Store};
 
 /// The name of the leaf with the lowest ids, which is never retired.
-pub(super) const FIRST: &str = "first";
+pub(super) const FIRST: &str = FEED_FIRST_LEAF;
 /// The members of a leaf's metadata by which lists find it: all leaves of a feed, and first leaves.
 pub(super) const BY_FEED: &str = "feed";
 pub(super) const BY_NAME: &str = "feed_leaf";
 /// About how many bytes of JSON a position has, besides its session's id.
-const POSITION_BYTES: usize = 48;
+const POSITION_BYTES: usize = 68;
 /// How often an operation starts anew because another driver has changed a leaf.
 const ATTEMPTS: usize = 100;
 

@@ -7,7 +7,7 @@ use super::positions::{Table, apply, split};
 use super::*;
 
 fn at(seq: u64) -> Position {
-    Position { seq, version: 1, redacted: 0 }
+    Position { seq, at: 0, version: 1, redacted: 0 }
 }
 
 fn update(created_at: u64, from: Position, to: Option<Position>) -> Update {

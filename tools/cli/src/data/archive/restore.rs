@@ -14,7 +14,7 @@ mod reader;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 
 use archive::Attachment;
@@ -104,7 +104,14 @@ impl Restore {
         if self.take_over {
             restoring.take_over()?;
         }
-        let (listed, senders) = restoring.restore((!self.all).then_some(named))?;
+        let attached = OnceLock::new();
+        let (mut listed, mut senders) =
+            restoring.restore((!self.all).then_some(named), &attached)?;
+        for named in std::mem::take(&mut listed.last) {
+            if !named.is_empty() && restoring.target.failure().is_none() {
+                senders.extend(restoring.restore(Some(named), &attached)?.1);
+            }
+        }
         let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
         for sender in senders {
             sum.add(sender.sum);
@@ -133,12 +140,18 @@ impl Restore {
 }
 
 impl Restoring<'_> {
-    /// Runs the threads. A failure of one of them is left in `target`.
-    fn restore(&self, named: Option<Vec<SessionId>>) -> Result<(Listed, Vec<Sender<'_>>), Failure> {
+    /// Runs the threads. A failure of one of them is left in `target`. `known` remembers the
+    /// archive to attach.
+    fn restore(
+        &self,
+        named: Option<Vec<SessionId>>,
+        known: &OnceLock<Option<ArchiveId>>,
+    ) -> Result<(Listed, Vec<Sender<'_>>), Failure> {
         thread::scope(|scope| {
             let (to_attachers, batches) = sync_channel(WAITING_BATCHES);
             let reader = scope.spawn(move || self.read(named, &to_attachers));
-            let attached: Option<ArchiveId> = self.archive_to_attach()?;
+            let attached = known.get().copied().map_or_else(|| self.archive_to_attach(), Ok)?;
+            known.get_or_init(|| attached);
             let (to_copiers, copies) = sync_channel(READERS);
             // A queue closes when its last thread ends, which releases the threads that fill it.
             let (batches, copies) = (Arc::new(Mutex::new(batches)), Arc::new(Mutex::new(copies)));

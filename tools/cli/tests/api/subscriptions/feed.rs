@@ -6,11 +6,13 @@ use serde_json::{Value, json};
 
 use super::worker::Worker;
 use super::{Webhook, allowed, claim, is_refused, path, put, report};
+use crate::harness::archive::local;
 use crate::harness::cluster::Cluster;
+use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
 use crate::harness::issuer::Issuer;
 use crate::harness::operator::{export, metric, run};
-use crate::harness::server::Server;
+use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
 use crate::harness::tokens::{self, with};
 use crate::harness::wait::until;
@@ -377,4 +379,57 @@ fn the_cost_of_a_change_does_not_grow_with_idle_chats() {
     until("only the feed and two leaves are left", || stored() == others + 3.0);
     assert_eq!(api.call(&Request::new("DELETE", &path("f", ""))).status, 204);
     until("nothing is left of the feed", || stored() == others);
+}
+
+#[test]
+fn a_restored_feed_continues_and_repeats_a_session_with_other_events() {
+    let (directory, earlier) = (Directory::for_server(), Directory::for_server());
+    let settings = local(&directory);
+    let mut settings: Vec<(&str, &str)> = settings.iter().map(|it| (it.0, &*it.1)).collect();
+    settings.push(("STARCITE_ARCHIVE_LAYOUT", "packed"));
+    settings.push(("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"));
+    let mut lost = Server::start_with(&settings);
+    let mut worker = Worker::create(lost.api(), "all", json!({}));
+    (0..20).for_each(|number| chat(&lost.api(), &format!("idle-{number}"), &["message"]));
+    chat(&lost.api(), "short", &["message"; 3]);
+    let older = earlier.path().join("export");
+    let is_short = |text: &String| text.contains(r#""id":"short""#);
+    let mut command = starcite();
+    command.arg("backup").arg(earlier.path().join("copy")).arg("--data-dir").arg(lost.data());
+    assert!(command.status().unwrap().success());
+    fs::write(&older, export(&earlier.path().join("copy")).into_iter().find(is_short).unwrap())
+        .unwrap();
+    say(&lost.api(), "short", &["message"; 3]);
+    worker.catch_up();
+    worker.settle();
+    let archive = |words: &[&str]| {
+        starcite().arg("archive").args(words).envs(settings.iter().copied()).output().unwrap()
+    };
+    chat(&lost.api(), "last", &["message"]);
+    until("the archive has the last chat", || !archive(&["cat", "last"]).stdout.is_empty());
+    await_batch(&lost.api(), "all");
+    lost.kill();
+
+    let new = Server::start_with(&[]);
+    let data = new.data().to_str().unwrap();
+    assert!(archive(&["restore", "--all", "--data-dir", data]).status.success());
+    worker.api = new.api();
+    // No worker takes this batch, so the feed never sees the session while it is shorter.
+    await_batch(&new.api(), "all");
+    new.api().delete("short");
+    assert_eq!(run(&new, &["import", "--deleted", older.to_str().unwrap()]).0, 0);
+    say(&new.api(), "short", &["message"; 4]);
+    worker.chats.get_mut("short").unwrap().seqs.truncate(3);
+    worker.changes.clear();
+    let changes = worker.changes_through(&["event last 1", "event short 7"]);
+    let wanted = (4..=7).map(|seq| format!("event short {seq}"));
+    let first = ["session last null", "event last 1"].map(str::to_owned);
+    assert_eq!(changes, first.into_iter().chain(wanted).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_wildcard_within_a_segment_is_refused() {
+    let settings = json!({"type": "feed", "pattern": "ses_*"});
+    let response = Server::shared().api().call(&put(&path("partial", ""), &settings));
+    assert!(response.expect(400).to_string().contains("a whole segment"));
 }

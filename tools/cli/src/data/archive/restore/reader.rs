@@ -6,6 +6,7 @@ use archive::Attachment;
 use model::ending::NumberedLife;
 use model::fork::is_keeper;
 use model::ids::SessionId;
+use model::intent::{FEED_FIRST_LEAF, FEED_STATE, SUBSCRIPTION_STATE};
 use net::IMPORT_BATCH_SESSIONS_MAX;
 
 use super::Restoring;
@@ -17,6 +18,9 @@ use crate::data::import::Sender;
 #[derive(Debug, Default)]
 pub(super) struct Listed {
     pub(super) keepers: Vec<NumberedLife>,
+    /// The sessions that set subscriptions going, in the order in which they are restored last. A
+    /// feed would take a session that is not restored yet for a deleted one.
+    pub(super) last: [Vec<SessionId>; 2],
     /// Sessions and packs whose descriptions cannot be read.
     damaged: usize,
     /// Why a named session is not there.
@@ -64,11 +68,15 @@ impl Restoring<'_> {
             listed.damaged += page.damaged.len();
             page.damaged.iter().for_each(|text| output::note(text));
             // The archive has each fork whole, so a restore needs no keeper.
-            let (keepers, sessions): (Vec<_>, Vec<_>) =
+            let (keepers, mut sessions): (Vec<_>, Vec<_>) =
                 page.sessions.into_iter().partition(|it| is_keeper(it.row.id.as_str()));
             let life =
                 |it: &Attachment| NumberedLife::of(&it.row, 0).with_generation(it.generation);
             listed.keepers.extend(keepers.iter().map(life));
+            sessions.retain(|it| {
+                let round = late_round(it.row.id.as_str());
+                round.inspect(|round| listed.last[*round].push(it.row.id.clone())).is_none()
+            });
             after = page.next;
             if !enqueue(sessions, queue) || after.is_none() {
                 return Ok(());
@@ -121,6 +129,14 @@ impl Restoring<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// A feed needs its first leaf of positions, and a server removes a first leaf that has no feed.
+fn late_round(id: &str) -> Option<usize> {
+    match id.strip_prefix(FEED_STATE) {
+        Some(leaf) => leaf.ends_with(FEED_FIRST_LEAF).then_some(0),
+        None => id.starts_with(SUBSCRIPTION_STATE).then_some(1),
     }
 }
 
