@@ -2,6 +2,7 @@ import type { UIMessage, UIMessageChunk } from "ai";
 import type { Session } from "./starcite.js";
 export declare const MESSAGE_TYPE = "ai.message";
 export declare const CHUNK_TYPE = "ai.chunk";
+export declare const REDACTION_TYPE = "events.redacted";
 export type Entry = {
     position: number;
     /**
@@ -54,6 +55,8 @@ export declare class Transcript {
     answer: Answer | undefined;
     /** The seq up to which events have been applied. */
     cursor: number;
+    /** The ids of the messages that the newest redaction has removed. @type {Set<string>} */
+    redactedIds: Set<string>;
     /** @param {Session} session */
     constructor(session: Session);
     get activeAnswer(): Answer | undefined;

@@ -14,7 +14,7 @@ import { StarciteError, isRunEvent } from "./starcite.js"
 
 export const MESSAGE_TYPE = "ai.message"
 export const CHUNK_TYPE = "ai.chunk"
-const REDACTION_TYPE = "events.redacted"
+export const REDACTION_TYPE = "events.redacted"
 const SELECTION = { types: [MESSAGE_TYPE, CHUNK_TYPE, "run.ended", REDACTION_TYPE], join: "delta" }
 const PAGE_EVENTS_MAX = 1000
 
@@ -40,6 +40,8 @@ export class Transcript {
   answer
   /** The seq up to which events have been applied. */
   cursor = 0
+  /** The ids of the messages that the newest redaction has removed. @type {Set<string>} */
+  redactedIds = new Set()
   /** @type {string | undefined} */ #createdAt
   /** Whether the session has no events before the first entry, whatever its position. */
   #isAtStart = false
@@ -133,7 +135,9 @@ export class Transcript {
     const count = Math.max(1, this.entries.length - kept.length)
     const older = await this.#readBefore(kept[0] ?? { position: Infinity, seq: this.cursor }, count)
     this.#isAtStart = older.length < count
+    this.redactedIds = new Set(this.entries.map(({ message }) => message.id))
     this.entries = [...older, ...kept]
+    for (const { message } of this.entries) this.redactedIds.delete(message.id)
   }
 
   /** Applies the events that the session has now. @param {AbortSignal} [signal] */

@@ -7,7 +7,7 @@
  */
 import { isToolUIPart } from "ai"
 import { withToolResponses } from "./ai-messages.js"
-import { CHUNK_TYPE, Transcript } from "./ai-transcript.js"
+import { CHUNK_TYPE, REDACTION_TYPE, Transcript } from "./ai-transcript.js"
 import { StarciteError } from "./starcite.js"
 
 /** How often a page checks whether another page has created the chat. */
@@ -316,8 +316,12 @@ export class StarciteChatTransport {
             this.#wake()
             continue
           }
+          const { entries, redactedIds } = this.#transcript
+          // `#show` would wait for the end of a request, and leave the text visible until then.
+          if (type === REDACTION_TYPE) {
+            this.#chat?.setMessages(shown => shown.filter(({ id }) => !redactedIds.has(id)))
+          }
           // Another tab may have edited a message before the loaded pages.
-          const { entries } = this.#transcript
           if (entries.length === 1) await this.#transcript.loadOlder(pageSize - 1, signal)
           this.#markStale()
         }

@@ -6,6 +6,7 @@ import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
 import { fileURLToPath } from "node:url"
 import { build } from "esbuild"
+import { redactMessage } from "../../ai.js"
 import { Starcite } from "../../starcite.js"
 import { serveWithTokens } from "../issuer.js"
 import { folder, numbers } from "../server.js"
@@ -253,6 +254,36 @@ test("a long chat opens at its end, and pages backwards", async () => {
   await open(second, "long")
   await first.run("void chat.sendMessage({ text: 'Edited', messageId: chat.messages[2].id })")
   await allShow("ready", "Question 1", "Answer 1", "Edited", "Answer 10")
+})
+
+test("a redacted message leaves every tab, also during an answer", async () => {
+  const redact = async index => {
+    const { id } = await first.run(`chat.messages.at(${index})`)
+    return redactMessage(backend.session("redacted"), id)
+  }
+  await open(first, "redacted")
+  for (const text of ["Secret", "Hello"]) await first.run(`chat.sendMessage({ text: "${text}" })`)
+  await open(second, "redacted")
+  await allShow("ready", "Secret", "Answer 1", "Hello", "Answer 2")
+  await redact(0)
+  await allShow("ready", "Answer 1", "Hello", "Answer 2")
+  await redact(-1)
+  await allShow("ready", "Answer 1", "Hello")
+
+  await send(first, "Count")
+  await allShow("streaming", "Answer 1", "Hello", "Count", "1 2 ")
+  assert.deepEqual(textsOf((await script("redacted")).prompts[2]), ["Hello", "Count"])
+  await assert.rejects(redact(-1), { code: "run_active" })
+  await redact(-2)
+  await allShow("streaming", "Answer 1", "Hello", "1 2 ")
+  await release("redacted")
+  await allShow("ready", "Answer 1", "Hello", "1 2 3 4")
+  await checkReload("redacted")
+
+  for (const index of [2, 1, 0]) await redact(index)
+  await allShow("ready")
+  await send(second, "Again")
+  await allShow("ready", "Again", "Answer 4")
 })
 
 test("a user can neither read nor write another user's chat", async () => {
