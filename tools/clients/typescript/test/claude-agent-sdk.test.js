@@ -1,4 +1,4 @@
-// The SDK publishes no suite for TypeScript. Its store in memory is the reference.
+// The SDK's package for TypeScript has no suite. Its store in memory is the reference.
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
