@@ -90,7 +90,7 @@ impl Reader {
         symlink(&packages, folder.path().join("node_modules")).expect("there is none yet");
         let app = folder.path().join("app");
         install_client(&app);
-        for name in ["provider.mjs", "app.mjs", "visit.mjs"] {
+        for name in ["provider.mjs", "app.mjs", "main.jsx", "visit.mjs"] {
             fs::copy(source("tests/ecosystem/manual").join(name), app.join(name))
                 .expect("it is there");
         }
@@ -238,7 +238,7 @@ fn a_chat_of_the_ai_sdk_resumes() {
     let reader = Reader::new("guides/use-chat.md", &[("4000", server.address().port())]);
     let bundled = Command::new("node")
         .arg(reader.packages.join("esbuild/bin/esbuild"))
-        .args(["page.tsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
+        .args(["main.jsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
         .current_dir(reader.app())
         .output()
         .expect("there is Node");

@@ -10,7 +10,7 @@ import { cluster } from "./server.js"
 
 const root = fileURLToPath(new URL("..", import.meta.url))
 // The gate runs these tests in a copy of the client's folder, from `tools/cli`.
-const guides = join(process.env.CARGO_MANIFEST_DIR ?? join(root, ".."), "../../docs/guides")
+export const guides = join(process.env.CARGO_MANIFEST_DIR ?? join(root, ".."), "../../docs/guides")
 
 /** The first JavaScript program of a guide, for the server at this address. */
 export async function example(page, url) {
