@@ -18,6 +18,12 @@ fn write(page: &mut Browser, text: &str) {
     page.value("document.querySelector('#write button').click()");
 }
 
+/// Clicks a button, and agrees to its question.
+fn confirm(page: &mut Browser, button: &str) {
+    page.value("void (window.confirm = () => true)");
+    page.value(&format!("document.querySelector('{button}').click()"));
+}
+
 #[test]
 fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     let demo = Demo::start("demo");
@@ -57,14 +63,14 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     // The arrows under the edited message switch between its versions.
     for (shown, arrow) in [("Other", "Previous"), ("More", "Next")] {
         let question = "document.querySelector('.user:has(.branches)')";
-        page.await_true(&format!("{question}?.firstChild.data === '{shown}'"));
+        page.await_true(&format!("{question}?.firstChild.textContent === '{shown}'"));
         assert_eq!(page.value("document.querySelectorAll('.branches').length"), 1);
         page.value(&format!("document.querySelector('[aria-label^={arrow}]').click()"));
     }
     page.await_true("document.querySelector('.branches')?.textContent.includes('2 / 2')");
     page.await_true("document.querySelector('#chats [aria-current]')?.textContent === 'Other'");
 
-    page.value("document.querySelector('#chats [aria-current] + button').click()");
+    confirm(&mut page, "#chats [aria-current] + button");
     page.await_true("document.querySelectorAll('#chats li').length === 1");
     page.await_true("document.querySelectorAll('#messages > li').length === 0");
     until("one chat is left", || {
@@ -87,7 +93,7 @@ fn a_removed_question_leaves_every_tab_with_its_answer() {
     let address = page.value("location.href");
     let mut second = Browser::open(address.as_str().expect("a text"));
     second.await_true(&format!("{SHOWN}.length === 4"));
-    page.value("document.querySelector('[aria-label^=Remove]').click()");
+    confirm(&mut page, "[aria-label^=Remove]");
     let is_removed = format!(
         "{SHOWN}.join() === 'removed,user,answer' && !document.body.textContent.includes('my-key')"
     );
@@ -98,6 +104,25 @@ fn a_removed_question_leaves_every_tab_with_its_answer() {
     page.picture("demo-removed");
     let chat = address.as_str().and_then(|it| it.split('#').nth(1)).expect("it names the chat");
     assert!(!json!(api.events(chat)).to_string().contains("my-key"));
+}
+
+#[test]
+fn a_question_that_is_removed_in_a_fork_leaves_its_source() {
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    let source = api.session("source");
+    for text in ["my-key", "Stays"] {
+        api.append(&source, &json!({"type": "message", "payload": {"text": text}})).expect(201);
+    }
+    let fork = json!({"id": "fork", "fork": {"session": source, "seq": 1}});
+    api.post("/v1/sessions", &fork).expect(201);
+    api.append("fork", &json!({"type": "token", "payload": {"text": "Answer"}})).expect(201);
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/#fork", demo.port));
+    page.await_true(&format!("({LAST}) === 'Answer'"));
+    confirm(&mut page, "[aria-label^=Remove]");
+    let stored = |chat: &str| json!(api.events(chat)).to_string();
+    until("the source is redacted", || !stored(&source).contains("my-key"));
+    assert!(stored(&source).contains("Stays") && !stored("fork").contains("my-key"));
 }
 
 #[test]

@@ -4,7 +4,8 @@ import { Markdown } from "./markdown.js"
 const starcite = new Starcite("http://127.0.0.1:4000")
 const find = id => document.getElementById(id)
 const messages = find("messages")
-let chat, edited, view, frame
+const create = (tag, properties) => Object.assign(document.createElement(tag), properties)
+let chat, edited, view, frame, wasScrolledUp
 
 /** Shows the chat in the URL: first its history, then new events. */
 async function show(signal) {
@@ -34,13 +35,16 @@ function render(event) {
   const { type, payload, seq } = event
   if (type === "events.redacted") return showRemoved(payload.from, payload.to)
   // A redacted event has no actor.
-  if (!event.actor) return messages.lastChild?.className === "removed" || add("removed", seq)
+  if (!event.actor) {
+    if (type === "run.ended") find("stop").hidden = true
+    return messages.lastChild?.className === "removed" || add("removed", seq)
+  }
   if (type === "message") {
-    const question = add("user", seq)
+    const [question, actions] = [add("user", seq), create("div")]
     question.dataset.seq = seq
-    question.append(payload.text)
-    question.append(button("✎", "Edit and send again", () => edit(payload.text, seq)))
-    question.append(button("×", "Remove with its answer", () => redact(question, payload.text)))
+    question.append(create("p", { textContent: payload.text }), actions)
+    actions.append(button("Edit", "Edit and send again", () => edit(question)))
+    actions.append(button("Remove", "Remove with its answer", () => redact(question, payload.text)))
   }
   if (type === "token") (view.answer ??= new Markdown(add("answer", seq))).write(payload.text)
   if (!isRunEvent(event)) return
@@ -51,22 +55,39 @@ function render(event) {
 }
 
 function add(className, seq) {
-  return messages.appendChild(Object.assign(document.createElement("li"), { className, seq }))
+  return messages.appendChild(create("li", { className, seq }))
 }
 
-/** Erases a question and its answer from this chat and its forks, on the server's disks too. */
+/** Erases a question and its answer from all branches, on the server's disks too. */
 async function redact(question, text) {
+  if (!confirm("Erase this message and its answer from all branches for good?")) return
   const next = [...messages.querySelectorAll(".user")].find(({ seq }) => question.seq < seq)
-  if (!next) await chat.stop()
-  const { title, last_seq } = await chat.get()
-  await chat.redact(question.seq, next ? next.seq - 1 : last_seq, { forks: true })
-  if (title === text.slice(0, 60)) await chat.update({ title: "Untitled" })
+  let session = chat
+  let record = await session.get()
+  // An agent that is asked to stop may still append a few words.
+  while (!next && record.run) {
+    await session.stop()
+    await new Promise(done => setTimeout(done, 100))
+    record = await session.get()
+  }
+  for (let to = next ? next.seq - 1 : record.last_seq; record; ) {
+    await session.redact(question.seq, to, { forks: true })
+    if (record.title === text.slice(0, 60)) await session.update({ title: "Untitled" })
+    // If this chat has inherited the question, its source has it too.
+    to = Math.min(to, record.forked_from?.seq ?? 0)
+    if (to < question.seq) return
+    session = starcite.session(record.forked_from.session)
+    record = await session.get().catch(error => {
+      if (error.code !== "session_not_found") throw error
+    })
+  }
 }
 
 function showRemoved(from, to) {
   const [first, ...rest] = [...messages.children].filter(({ seq }) => from <= seq && seq <= to)
   rest.forEach(item => item.remove())
   first?.replaceWith(add("removed", first.seq))
+  if (edited && !edited.isConnected) cancelEdit()
 }
 
 const isAtEnd = () => messages.scrollHeight - messages.scrollTop - messages.clientHeight < 4
@@ -84,14 +105,25 @@ function keepAtEnd() {
 }
 
 function button(text, label, work) {
-  const properties = { textContent: text, ariaLabel: label, onclick: () => attempt(work) }
-  return Object.assign(document.createElement("button"), properties)
+  const onclick = () => attempt(work)
+  return create("button", { textContent: text, ariaLabel: label, title: label, onclick })
 }
 
-function edit(text, seq) {
-  edited = seq
-  find("text").value = text
+function edit(question) {
+  cancelEdit()
+  edited = question
+  edited.classList.add("edited")
+  find("cancel").hidden = false
+  find("text").value = question.firstChild.textContent
   find("text").focus()
+}
+
+function cancelEdit() {
+  if (!edited) return
+  edited.classList.remove("edited")
+  edited = undefined
+  find("cancel").hidden = true
+  find("text").value = ""
 }
 
 async function send() {
@@ -102,14 +134,14 @@ async function send() {
   scrollToEnd()
   try {
     // Editing a message forks the chat just before that message.
-    if (edited) chat = await chat.fork({ seq: edited - 1, title })
+    if (edited) chat = await chat.fork({ seq: edited.seq - 1, title })
     chat ||= await starcite.create({ title, metadata: { app: "chat" } })
     await chat.append("message", { text })
   } catch (error) {
     find("text").value = text
     throw error
   }
-  edited = undefined
+  cancelEdit()
   location.hash = encodeURIComponent(chat.id)
 }
 
@@ -150,18 +182,26 @@ for (const suggestion of find("welcome").querySelectorAll("button")) {
     find("write").requestSubmit()
   }
 }
-messages.onscroll = () => (find("latest").hidden ||= isAtEnd())
+messages.onscroll = () => {
+  wasScrolledUp = !isAtEnd()
+  find("latest").hidden ||= !wasScrolledUp
+}
+addEventListener("resize", () => wasScrolledUp || scrollToEnd())
 find("latest").onclick = scrollToEnd
-find("text").oninput = () => (edited &&= find("text").value && edited)
+find("cancel").onclick = cancelEdit
+find("text").onkeydown = ({ key }) => {
+  if (key === "Escape") cancelEdit()
+}
 find("stop").onclick = () => attempt(() => chat.stop())
 document.addEventListener("visibilitychange", start)
 addEventListener("hashchange", () => {
-  edited = undefined
+  cancelEdit()
   start()
 })
 start()
 
 let chats = new Map()
+let listed, switchedSeq
 
 /** Lists the chats, most recently active first, and refreshes the list after each change. */
 async function list(signal) {
@@ -172,16 +212,19 @@ async function list(signal) {
       if (recent.set(session.id, session).size === query.limit) break
     }
     chats = recent
-    find("chats").replaceChildren(...[...chats.values()].map(row))
+    // New rows would take the keyboard's focus away, so unchanged rows stay.
+    const rows = JSON.stringify([chat?.id, [...chats.values()].map(({ id, title }) => [id, title])])
+    if (rows !== listed) find("chats").replaceChildren(...[...chats.values()].map(row))
+    listed = rows
     messages.querySelectorAll(".user").forEach(showBranches)
   }
 }
 
 function row({ id, title }) {
-  const [item, link] = [document.createElement("li"), document.createElement("a")]
-  Object.assign(link, { href: `#${encodeURIComponent(id)}`, textContent: title })
+  const item = create("li")
+  const link = create("a", { href: `#${encodeURIComponent(id)}`, textContent: title })
   if (id === chat?.id) link.ariaCurrent = "page"
-  item.append(link, button("×", `Delete ${title}`, () => remove(id)))
+  item.append(link, button("×", `Delete ${title}`, () => remove(id, title)))
   return item
 }
 
@@ -210,15 +253,22 @@ function showBranches(question) {
   question.querySelector(".branches")?.remove()
   const index = ids.indexOf(origin(view.id, seq))
   if (ids.length < 2 || index < 0) return
-  const open = id => () => (location.hash = encodeURIComponent(id))
+  const open = id => () => {
+    switchedSeq = seq
+    location.hash = encodeURIComponent(id)
+  }
   const arrow = (text, label, id) => Object.assign(button(text, label, open(id)), { disabled: !id })
-  const arrows = Object.assign(document.createElement("span"), { className: "branches" })
+  const arrows = create("span", { className: "branches" })
   arrows.append(arrow("‹", "Previous branch", ids[index - 1]), `${index + 1} / ${ids.length}`)
   arrows.append(arrow("›", "Next branch", ids[index + 1]))
-  question.append(arrows)
+  question.lastChild.prepend(arrows)
+  if (seq !== switchedSeq) return
+  switchedSeq = undefined
+  arrows.querySelector(":enabled").focus({ preventScroll: true })
 }
 
-async function remove(id) {
+async function remove(id, title) {
+  if (!confirm(`Delete “${title}”? This cannot be undone.`)) return
   if (id === chat?.id) location.hash = ""
   await starcite.session(id).delete()
 }

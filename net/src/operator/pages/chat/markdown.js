@@ -34,6 +34,8 @@ export class Markdown {
   #fence
   #lists = []
   #spans = []
+  /** Whether the text has ended early, so that an open span was meant to close. */
+  #isCut = false
 
   /** @param {Element} root */
   constructor(root) {
@@ -55,8 +57,9 @@ export class Markdown {
     if (/^[^`~]*[\p{L}\p{N}]/u.test(this.#preview.data)) this.#parent.append(this.#preview)
   }
 
-  /** Renders the undecided rest, and a note below the text. @param {string} [note] */
+  /** Renders the undecided rest. @param {string} [note] says why the text has ended early */
   end(note) {
+    this.#isCut = Boolean(note)
     this.write("\n")
     if (note) add(this.#root, "small").append(note)
   }
@@ -197,6 +200,7 @@ export class Markdown {
   /** A marker that its line does not close was text, as in `2*3`. */
   #revertSpans() {
     for (const { marker, element } of this.#spans.splice(0).reverse()) {
+      if (this.#isCut && marker === "**") continue
       element.before(marker)
       while (element.firstChild) element.before(element.firstChild)
       element.remove()

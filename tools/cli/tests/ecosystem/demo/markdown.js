@@ -30,6 +30,14 @@ import("/demo/markdown.js").then(({ Markdown }) => {
     }
   }
 
+  const stopped = document.createElement("div")
+  const cut = new Markdown(stopped)
+  cut.write("2*3 **a b")
+  cut.end("(stopped)")
+  if (stopped.innerHTML !== "<p>2*3 <strong>a b</strong></p><small>(stopped)</small>") {
+    failures.push({ stopped: stopped.innerHTML })
+  }
+
   // Streaming shows no markers and replaces nothing, so it neither flickers nor repeats work.
   const root = document.createElement("div")
   const markdown = new Markdown(root)
