@@ -193,7 +193,7 @@ pub struct Shard {
     recycling: Recycling,
     flush: Flush,
     reads: Reads,
-    eviction: Eviction,
+    pub(crate) eviction: Eviction,
     erasure: Erasure,
     archive_erasure: ArchiveErasure,
     text_erasure: TextErasure,

@@ -66,18 +66,24 @@ impl Folder {
 
     /// The objects of the history with a digest, the newest first, as far as they are there.
     pub(crate) fn chain(&self, digest: u64) -> Vec<Name> {
-        let mut by_end: BTreeMap<u64, Vec<&Name>> = BTreeMap::new();
+        // For each digest, the object that leads furthest back, and the event at which that way
+        // ends. Copies from an adopted pack can form a side way that ends early.
+        let mut best: BTreeMap<u64, (Seq, &Name)> = BTreeMap::new();
         // An object with a new state and no new event continues nothing.
         for name in self.names.iter().filter(|name| name.base != name.end.digest) {
-            by_end.entry(name.end.digest).or_default().push(name);
+            let reach = match best.get(&name.base) {
+                Some((reach, _)) => name.first.min(*reach),
+                None if name.base == 0 => Seq(0),
+                None => name.first,
+            };
+            if best.get(&name.end.digest).is_none_or(|(known, _)| reach <= *known) {
+                best.insert(name.end.digest, (reach, name));
+            }
         }
         let (mut chain, mut wanted) = (Vec::new(), digest);
-        while let Some(names) = by_end.remove(&wanted) {
-            let is_linked = |name: &Name| name.base == 0 || by_end.contains_key(&name.base);
-            let best = names.into_iter().max_by_key(|name| is_linked(name));
-            let best = best.expect("an entry has a name");
-            chain.push(*best);
-            wanted = best.base;
+        while let Some((_, name)) = best.remove(&wanted) {
+            chain.push(*name);
+            wanted = name.base;
         }
         chain
     }

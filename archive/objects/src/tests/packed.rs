@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
-use model::archived::{Forget, PackedMark, PackedProgress};
+use model::archived::{Forget, PackedMark, PackedProgress, Point};
 use model::context::Kind;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
@@ -18,7 +18,9 @@ use crate::event::Line;
 use crate::forgetting::forget;
 use crate::packed::catalog::{Catalog, Marked};
 use crate::packed::copier::{Copier, Pace, PackedEnds};
+use crate::packed::folder::Folder;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
+use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
 use crate::redaction::{RecentRedactions, Redactions};
 use crate::store::{Layout, Store, Trouble};
@@ -283,6 +285,24 @@ fn histories_that_diverge_are_each_read_and_never_evicted_or_restored() {
     let (sessions, damage) = restore(&node.bucket);
     let objects = node.bucket.keys(keys::PACKED);
     assert!(sessions.is_empty() && objects[1..].iter().all(|key| damage[0].contains(key)));
+}
+
+#[test]
+fn a_chain_passes_by_a_side_way_that_ends_early() {
+    let name = |(first, last)| Name {
+        created_at: Micros(1),
+        generation: 0,
+        first: Seq(first),
+        end: Point { seq: Seq(last), digest: last },
+        base: first - 1,
+        updated_at: Micros(1),
+        captured_at: Micros(first),
+        marks: None,
+        hash: 0,
+    };
+    let names = [(1, 5), (6, 20), (11, 15), (16, 20), (21, 30)].map(name);
+    let chain = Folder::new(String::new(), names.to_vec()).chain(30);
+    assert_eq!(chain, [(21, 30), (6, 20), (1, 5)].map(name));
 }
 
 #[test]
