@@ -111,11 +111,11 @@ fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
             api.flush();
         }
     }
-    let mut copies = Vec::new();
+    let (mut copies, originals) = (Vec::new(), api.events(&id));
     thread::scope(|scope| {
         let (id, redacted) = (&id, &redacted);
         let redactor = scope.spawn(move || {
-            for seq in (25..EVENTS).step_by(50) {
+            for seq in (25..EVENTS).step_by(100) {
                 api.redact(id, seq, seq);
                 redacted.store(seq, Ordering::Relaxed);
                 api.await_redacted(id);
@@ -127,14 +127,17 @@ fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
             command.arg("backup").arg(&place).arg("--data-dir").arg(server.data());
             let output = command.output().expect("the binary can be started");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            copies.push((export(&place).concat(), before));
+            copies.push((export(&place).join("\n"), before));
             fs::remove_dir_all(&place).expect("the copy can be removed");
         }
     });
     for (held, before) in copies {
-        for n in 1..=EVENTS {
-            let has_text = held.contains(&event(n)["payload"]["filling"].to_string());
-            assert!(if n % 50 == 25 { before < n || !has_text } else { has_text }, "event {n}");
+        let lines = held.lines().filter(|line| line.starts_with("{\"seq\":"));
+        let events: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
+        for (n, original) in (1..).zip(&originals) {
+            let event = &events[n as usize - 1];
+            let is_redacted = n % 100 == 25 && event["type"] == "redacted";
+            assert!(is_redacted || (event == original && (n % 100 != 25 || before < n)), "{n}");
         }
     }
 }

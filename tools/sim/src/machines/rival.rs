@@ -98,7 +98,7 @@ impl Rival {
         }
     }
 
-    /// One start of a server, which runs until the owner rejects it or for some checks as the owner.
+    /// One start of a server. It runs until it is rejected, or for some checks as the owner.
     async fn serve(&mut self, is_forced: bool) {
         let (mut claim, mut owned, mut known) = (Claim::default(), 0, None);
         let (contest, mut since) = (Rc::clone(&self.contest), None);
@@ -117,7 +117,7 @@ impl Rival {
                 Ownership::Rejected { .. } => return self.reach(Reached::RivalRejected),
                 Ownership::Owner => owned += 1,
             }
-            // An operator does not wait for the leases of the former owner, whose clocks may be slow.
+            // An operator does not wait for the former owner's leases, and its clocks may be slow.
             let grace = if is_forced { LEASE + LEASE / 10 } else { 0 };
             let from = *since.get_or_insert(contest.now.get() + grace);
             // Without conditional writes, a late write can return the archive to the former owner.

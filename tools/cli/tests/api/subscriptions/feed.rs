@@ -393,12 +393,10 @@ fn a_restored_feed_continues_and_repeats_a_session_with_other_events() {
     (0..20).for_each(|number| chat(&lost.api(), &format!("idle-{number}"), &["message"]));
     chat(&lost.api(), "short", &["message"; 3]);
     let older = earlier.path().join("export");
-    let is_short = |text: &String| text.contains(r#""id":"short""#);
-    let mut command = starcite();
-    command.arg("backup").arg(earlier.path().join("copy")).arg("--data-dir").arg(lost.data());
-    assert!(command.status().unwrap().success());
-    fs::write(&older, export(&earlier.path().join("copy")).into_iter().find(is_short).unwrap())
-        .unwrap();
+    let copy = earlier.path().join("copy");
+    assert_eq!(run(&lost, &["backup", copy.to_str().unwrap()]).0, 0);
+    let exported = starcite().arg("export").arg(&copy).args(["--session", "short"]).output();
+    fs::write(&older, exported.unwrap().stdout).unwrap();
     say(&lost.api(), "short", &["message"; 3]);
     worker.catch_up();
     worker.settle();
@@ -417,7 +415,8 @@ fn a_restored_feed_continues_and_repeats_a_session_with_other_events() {
     // No worker takes this batch, so the feed never sees the session while it is shorter.
     await_batch(&new.api(), "all");
     new.api().delete("short");
-    assert_eq!(run(&new, &["import", "--deleted", older.to_str().unwrap()]).0, 0);
+    let (status, output) = run(&new, &["import", "--deleted", older.to_str().unwrap()]);
+    assert_eq!(status, 0, "{output}");
     say(&new.api(), "short", &["message"; 4]);
     worker.chats.get_mut("short").unwrap().seqs.truncate(3);
     worker.changes.clear();
