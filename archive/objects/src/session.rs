@@ -166,6 +166,10 @@ impl SessionDocument {
             && timestamp::is_same(&self.created_at, &life.life.created_at.to_string())
     }
 
+    pub(crate) fn version(&self) -> u64 {
+        self.version.unwrap_or(1)
+    }
+
     /// Whether the other document is newer. A session's version and time of change never decrease.
     pub fn is_older_than(&self, other: &SessionDocument) -> bool {
         self.changed_at() < other.changed_at() || self.version < other.version
@@ -199,7 +203,7 @@ impl SessionDocument {
             last_seq,
             created_at,
             updated_at: self.updated_at.as_deref().map_or(Ok(created_at), time)?,
-            version: self.version.unwrap_or(1),
+            version: self.version(),
             hidden: self.archived.unwrap_or(false),
             last_event_at: None,
             closed: self.closed.unwrap_or(false),

@@ -71,6 +71,8 @@ pub(crate) struct Options {
     pub(crate) is_packed: bool,
     /// Whether a second cluster competes for the archive, and a third restores a packed archive.
     pub(crate) drill: bool,
+    /// Whether a client leaves sessions that expire.
+    pub(crate) expiries: bool,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -160,7 +162,9 @@ impl Options {
         let mut dice = Dice::new(seed, Concern::Upgrade);
         options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
         options.is_packed = dice.permille(600);
-        options.drill = Dice::new(seed, Concern::Drill).permille(500);
+        let mut dice = Dice::new(seed, Concern::Drill);
+        options.drill = dice.permille(500);
+        options.expiries = options.archive.is_some() && dice.permille(500);
         options
     }
 
@@ -196,7 +200,7 @@ impl Options {
         self.doublings = self.doublings.max(1);
         self.upgrade.get_or_insert(dice.below(UPGRADE_LATEST));
         (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
-        self.redactions = true;
+        (self.redactions, self.expiries) = (true, true);
     }
 
     /// Microseconds from the start until the planned upgrade; 0 if there is none.
@@ -227,6 +231,7 @@ impl Options {
             ("packed", |options| options.is_packed = false),
             ("redactions", |options| options.redactions = false),
             ("drill", |options| options.drill = false),
+            ("expiries", |options| options.expiries = false),
         ];
         parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
     }
@@ -316,6 +321,7 @@ impl Options {
             upgrade: None,
             is_packed: false,
             drill: false,
+            expiries: false,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -370,7 +376,7 @@ impl Options {
             "archive" if value == "on" => self.archive(),
             "packed" if value == "on" => self.is_packed = true,
             "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse" | "upgrade" | "packed" | "redactions" | "drill"
+            | "reuse" | "upgrade" | "packed" | "redactions" | "drill" | "expiries"
                 if value == "none" =>
             {
                 self.leave_out(name)
@@ -381,6 +387,7 @@ impl Options {
             "reuse" if value == "on" => self.reuse = true,
             "redactions" if value == "on" => self.redactions = true,
             "drill" if value == "on" => self.drill = true,
+            "expiries" if value == "on" => self.expiries = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,

@@ -8,8 +8,8 @@ use model::ids::{Micros, Seq};
 
 pub(crate) const EXTENSION: &str = ".ndjson.zst";
 
-/// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<captured_at>-<hash>`,
-/// with `r<marks>` before the hash if it has that number.
+/// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<version>-<captured_at>`,
+/// then `-r<marks>` if it has that number, and `-<hash>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Name {
     pub created_at: Micros,
@@ -20,9 +20,11 @@ pub struct Name {
     pub end: Point,
     /// The digest of the history that it continues; 0 if it is the first object.
     pub base: u64,
-    /// When the session's state last changed, and when a node read it. The first never decreases.
-    /// The second orders changes that leave the first as it is.
+    /// When the session's state last changed. It stands still after a clock was set back.
     pub updated_at: Micros,
+    /// The session's version, which no clock affects.
+    pub version: u64,
+    /// When a node read the state. It orders changes that leave the other two as they are.
     pub captured_at: Micros,
     /// How many redaction marks of the events up to `end` were applied to it. `None` if its events
     /// were read with its state, so that it has the redactions up to `updated_at`.
@@ -38,21 +40,31 @@ impl Name {
         let (created_at, generation) = (Micros(next(10)?), next(16)?);
         let (first, last, base) = (Seq(next(10)?), Seq(next(10)?), next(16)?);
         let end = Point { seq: last, digest: next(16)? };
-        let (updated_at, captured_at) = (Micros(next(16)?), Micros(next(16)?));
+        let (updated_at, version, captured_at) = (Micros(next(16)?), next(16)?, Micros(next(16)?));
         let marks = match fields.next_if(|field| field.starts_with('r')) {
             Some(field) => Some(field[1..].parse().ok()?),
             None => None,
         };
         let hash = u64::from_str_radix(fields.next()?, 16).ok()?;
         let is_sound = fields.next().is_none() && 1 <= first.0 && first.0 - 1 <= last.0;
-        let name =
-            Name { created_at, generation, first, end, base, updated_at, captured_at, marks, hash };
+        let name = Name {
+            created_at,
+            generation,
+            first,
+            end,
+            base,
+            updated_at,
+            version,
+            captured_at,
+            marks,
+            hash,
+        };
         Some(name).filter(|_| is_sound)
     }
 
     /// Orders the states of one life, the newest last.
-    pub(crate) fn recency(&self) -> (Seq, Micros, Micros, Option<u64>) {
-        (self.end.seq, self.updated_at, self.captured_at, self.marks)
+    pub(crate) fn recency(&self) -> (Seq, Micros, u64, Micros, Option<u64>) {
+        (self.end.seq, self.updated_at, self.version, self.captured_at, self.marks)
     }
 
     /// Whether a redaction has put this object in the place of another one.
@@ -71,10 +83,24 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { created_at, generation, first, end, base, updated_at, captured_at, marks, hash } =
-            self;
+        let Name {
+            created_at,
+            generation,
+            first,
+            end,
+            base,
+            updated_at,
+            version,
+            captured_at,
+            marks,
+            hash,
+        } = self;
         write!(f, "{:016}-{generation:x}-{:012}-{:012}", created_at.0, first.0, end.seq.0)?;
-        write!(f, "-{base:016x}-{:016x}-{:x}-{:x}", end.digest, updated_at.0, captured_at.0)?;
+        write!(
+            f,
+            "-{base:016x}-{:016x}-{:x}-{version:x}-{:x}",
+            end.digest, updated_at.0, captured_at.0
+        )?;
         if let Some(marks) = marks {
             write!(f, "-r{marks}")?;
         }

@@ -296,6 +296,7 @@ fn a_chain_passes_by_a_side_way_that_ends_early() {
         end: Point { seq: Seq(last), digest: last },
         base: first - 1,
         updated_at: Micros(1),
+        version: 1,
         captured_at: Micros(first),
         marks: None,
         hash: 0,

@@ -114,6 +114,7 @@ names! {
         RivalForced "archive taken over by an operator",
         HistoriesDiverged "restore refused for two histories",
         SessionAttached "session attached after the loss of all nodes",
+        ExpiryTakenBack "expiry taken back",
         ExpiredPassedBy "expired session passed by in a restore",
         EvictedBytes "bytes of events that left a disk",
         EvictionRefused "block kept since the archive differs",

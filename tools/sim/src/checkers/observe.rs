@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use model::command::{ArchivedCommand as C, decode, unpack};
+use model::expiry::ArchivedExpiryStep;
 use model::limits::BLOCK_BYTES;
 use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
 use shard::effect::LogWrite;
@@ -30,6 +31,9 @@ pub(crate) fn said(
             for entry in entries {
                 if let Content::Command(payload) = &entry.content {
                     match decode(payload) {
+                        Ok(C::Expire(it)) if matches!(it.step, ArchivedExpiryStep::TakeBack) => {
+                            counters.reach(Reached::ExpiryTakenBack);
+                        }
                         Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
                         Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
                         Ok(C::Append(_)) => counters.reach(Reached::PlainCommand),

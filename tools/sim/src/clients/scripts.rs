@@ -5,6 +5,7 @@
 
 mod connection;
 mod contexts;
+mod expiries;
 mod imports;
 mod lives;
 mod redactions;
@@ -65,6 +66,9 @@ impl Script {
         if options.redactions {
             let run = |it| redactions::run(it, options.seed, options.groups);
             scripts.push(Script::new(Kind::RedactionDiffers, connection(5), run));
+        }
+        if options.expiries {
+            scripts.push(Script::new(Kind::StateDiffers, connection(6), expiries::run));
         }
         scripts
     }

@@ -101,3 +101,14 @@ fn a_second_cluster_competes_for_the_archive_and_a_third_restores_it() {
         assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
     }
 }
+
+#[test]
+fn an_archive_follows_expiries_that_are_taken_back() {
+    let counters = counts_of(
+        "--seeds 1..4 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
+         faults=wall-jump,transfer calm=500 seconds=12",
+    );
+    for place in [Reached::ExpiryTakenBack, Reached::ExpiredPassedBy, Reached::SessionAttached] {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}

@@ -148,5 +148,9 @@ regressions! {
     /// An eviction with a slow archive kept the pass of erasure waiting.
     a_slow_eviction_is_cut_short_for_erasure "4 features=all drill=none",
     /// Adopted packs formed a side way of objects, and a reader followed that way to its dead end.
-    a_side_way_hides_no_archived_event "5400059 features=all packed=on drill=on",
+    a_side_way_hides_no_archived_event "5400059 features=all packed=on drill=on expiries=none",
+    /// A clock was set back, and the archive ordered two states by the times of their reads.
+    a_clock_that_goes_back_hides_no_change
+        "10 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
+         faults=wall-jump,transfer calm=500 seconds=12",
 }

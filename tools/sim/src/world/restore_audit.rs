@@ -94,12 +94,16 @@ impl World {
             let restore = Restore { created_at: row.row.created_at, step, at: 0 };
             let reply = new.request_anywhere(Command::Restore(Box::new(restore)).into())?;
             let attached = new.record_of(archive, &session)?;
+            let (own, restored) = (self.events_of(&row)?, new.events_of(&row)?);
+            // The session may have expired meanwhile, by the clock of either cluster.
+            let has_ended = attached.is_none() || own.is_none() || restored.is_none();
+            if has_ended && row.row.expires_at.is_some() {
+                continue;
+            }
             if attached.is_none_or(|attached| attached.record != row.record) {
                 return Err(format!("{:?} was attached as {reply:?}", row.row));
             }
-            // The session may have expired meanwhile.
-            let Some(events) = self.events_of(&row)? else { continue };
-            if new.events_of(&row)? != Some(events) {
+            if has_ended || own != restored {
                 return Err(format!("{session} has other events"));
             }
             self.counters.reach(Reached::SessionAttached);
