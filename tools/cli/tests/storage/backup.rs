@@ -134,8 +134,8 @@ fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
     for (held, before) in copies {
         let lines = held.lines().filter(|line| line.starts_with("{\"seq\":"));
         let events: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
-        for (n, original) in (1..).zip(&originals) {
-            let event = &events[n as usize - 1];
+        assert!(originals.len() <= events.len(), "the copy has all events");
+        for (n, (original, event)) in (1..).zip(originals.iter().zip(&events)) {
             let is_redacted = n % 100 == 25 && event["type"] == "redacted";
             assert!(is_redacted || (event == original && (n % 100 != 25 || before < n)), "{n}");
         }

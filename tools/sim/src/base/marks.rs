@@ -4,3 +4,5 @@
 pub(crate) const MARK: &str = "soon-gone-";
 /// What the ids of the deleted sessions begin with.
 pub(crate) const NAME: &str = "short-lived-";
+/// What the ids of the sessions begin with that are left to expire.
+pub(crate) const EXPIRING: &str = "expiring-";

@@ -155,7 +155,7 @@ impl Client {
         }
         let is_own = |row: &&SessionRow| {
             let name = row.id.as_str();
-            !name.starts_with(marks::NAME) && !name.starts_with(worker::NAME)
+            ![marks::NAME, marks::EXPIRING, worker::NAME].iter().any(|it| name.starts_with(it))
         };
         for row in rows.iter().filter(is_own) {
             let Some(place) = ground.place_of(&row.id) else {

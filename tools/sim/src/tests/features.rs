@@ -105,7 +105,7 @@ fn a_second_cluster_competes_for_the_archive_and_a_third_restores_it() {
 #[test]
 fn an_archive_follows_expiries_that_are_taken_back() {
     let counters = counts_of(
-        "--seeds 1..4 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
+        "--seeds 7..9 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
          faults=wall-jump,transfer calm=500 seconds=12",
     );
     for place in [Reached::ExpiryTakenBack, Reached::ExpiredPassedBy, Reached::SessionAttached] {

@@ -7,13 +7,14 @@ use model::command::{Append, Command, Create, Dedupe, Patch, Principal, TitleCha
 use model::expiry::{CreateExpiring, Expiry, PatchExpiry};
 use model::ids::SessionId;
 
+use crate::base::marks::EXPIRING;
 use crate::clients::scripts::connection::{Checked, Connection};
 
 const IDS: u64 = 40;
 
 pub(super) async fn run(connection: Connection) -> Checked {
     while !connection.is_ending() {
-        let session = SessionId::new(format!("expiring-{}", connection.below(IDS)));
+        let session = SessionId::new(format!("{EXPIRING}{}", connection.below(IDS)));
         let (session, at) = (session.expect("it is not empty"), 0);
         let expiry = Expiry::After(connection.pick(&[1, 2, 60, 600]));
         let request: Ask = match connection.below(3) {
