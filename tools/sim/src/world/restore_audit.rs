@@ -2,16 +2,17 @@
 //! have the records and the events that the old cluster has.
 
 use histories::verdict::Kind;
-use model::api::{Event, EventsPage, Reply, UnarchivedRow};
+use model::api::{Event, EventsPage, Reply, SessionRow, UnarchivedRow};
 use model::archived::Attach;
 use model::ask::{Ask, ContextQuery, Query};
 use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep};
 use model::ids::{ArchiveId, Seq, SessionId};
+use objects::Objects;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::history::History;
-use objects::store::{Layout, Trouble};
+use objects::store::{Layout, Store, Trouble};
 use shard::record::SessionRecord;
 
 use crate::base::count::Reached;
@@ -59,9 +60,16 @@ impl World {
                 own => return Err(format!("{recorded:?} is {:?}", own.map(|own| own.row))),
             }
         }
-        listed.retain(|id| Some(id) != diverged.as_ref());
-        if !listed.is_empty() {
-            return Err(format!("the archive lacks {listed:?}"));
+        for id in listed.iter().filter(|id| Some(*id) != diverged.as_ref()) {
+            let Some(UnarchivedRow { row, .. }) = self.record_of(archive, id)? else { continue };
+            // A session stays in the layout `v1` if it has not changed since the switch.
+            let document = at_once(Objects::new(self.archive_store.frozen(), 1).session(id));
+            let document = document.map_err(|trouble| trouble.to_string())?;
+            let archived = document.map(|document| document.row(row.last_seq)).transpose()?;
+            let state = |row: &SessionRow| (row.created_at, row.version, row.expires_at);
+            if archived.as_ref().map(state) != Some(state(&row)) {
+                return Err(format!("the archive has {archived:?} for {row:?}"));
+            }
         }
         self.counters.reach_times(Reached::ExpiredPassedBy, expired);
         Ok(living)
