@@ -149,6 +149,9 @@ regressions! {
     a_slow_eviction_is_cut_short_for_erasure "4 features=all drill=none",
     /// Adopted packs formed a side way of objects, and a reader followed that way to its dead end.
     a_side_way_hides_no_archived_event "5400059 features=all packed=on drill=on expiries=none",
+    /// A leader restarted between the erasure of a block and its checkpoint. Its only follower
+    /// needed a snapshot with that block, and the deletion needed that follower.
+    an_erased_block_holds_up_no_snapshot "5500058 features=all packed=on drill=on",
     /// A clock was set back, and the archive ordered two states by the times of their reads.
     a_clock_that_goes_back_hides_no_change
         "10 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
