@@ -369,11 +369,11 @@ fn an_eviction_that_is_cut_short_loses_nothing_and_the_next_one_ends_it() {
         world.shard.eviction.cut_short();
         world.run();
         world.pass(1_000_000);
-        partial += usize::from(world.shard.facts().evicted_bytes < 2_048 * 200);
+        partial += usize::from(evicted(&world.shard, "s") < 2_000);
         let mut world = world.restart();
         assert!(all(&mut world, "s") == whole, "{steps}");
         evict(&mut world);
-        assert_eq!(evicted(&world.shard, "s"), 2_048, "{steps}");
+        assert_eq!(evicted(&world.shard, "s"), 2_000, "{steps}");
         assert!(chunk_bytes(&world.disk) < before / 2, "{steps}");
         if is_over {
             break;
