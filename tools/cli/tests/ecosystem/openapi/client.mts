@@ -34,7 +34,7 @@ await answer(client.POST("/v1/sessions/{id}/runs/{run}/end", { params: ofRun, bo
 const query = { cursor: one.seq! - 1, limit: 1 };
 const page = await answer(client.GET("/v1/sessions/{id}/events", { params: { ...params, query } }));
 const [read] = page.events;
-equal([read.payload, read.refs, read.metadata.deep, read.producer_id], [free, free, free.deep, "writer"]);
+equal([read.payload, read.refs, read.metadata?.deep, read.producer_id], [free, free, free.deep, "writer"]);
 
 await answer(client.POST("/v1/sessions", { body: { id: "typescript2", metadata: { user: id } } }));
 const mine = { "metadata.user": id, limit: 1 };
