@@ -1,9 +1,11 @@
 //! Settings of archives, and a server whose events have left its disk.
 
+use archive::Browser;
+use model::config::ArchiveSettings;
 use serde_json::{Value, json};
 
 use crate::harness::directory::Directory;
-use crate::harness::operator::metric;
+use crate::harness::operator::{ask, metric};
 use crate::harness::pages::backwards;
 use crate::harness::phoenix::Phoenix;
 use crate::harness::random::noise;
@@ -37,6 +39,17 @@ pub(crate) fn s3(bucket: &services::Bucket) -> [(&'static str, &str); 5] {
 
 pub(crate) fn borrowed<'a>(pairs: &'a [(&'static str, String)]) -> Vec<(&'a str, &'a str)> {
     pairs.iter().map(|(name, value)| (*name, value.as_str())).collect()
+}
+
+/// Gives an archive's owner 21 s instead of 3 s to reject the next claim, so that a pause does not
+/// cost it the archive. A gift records the longest check interval, which stays until a rejection.
+pub(crate) fn prolong_next_claim(owner: &Server, settings: &[(&str, &str)]) {
+    let status = || ask(owner, "/ops/status")["archive"].take();
+    until("the server owns the archive", || status()["ownership"] == "owner");
+    let cluster = u64::from_str_radix(status()["cluster"].as_str().unwrap(), 16).unwrap();
+    let pairs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let browser = Browser::new(&ArchiveSettings::read(&pairs.collect()).unwrap()).unwrap();
+    browser.give_to(cluster).unwrap();
 }
 
 /// The beginning of the text in an event of [`fill`]. A pack stores each string in one piece.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{Archive, append, create, evicted, in_both_layouts, read};
-use crate::harness::archive::CRAMPED;
+use crate::harness::archive::{CRAMPED, prolong_next_claim};
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::operator::{export, metric, run};
 use crate::harness::wait::until;
@@ -24,6 +24,7 @@ fn a_second_cluster_neither_writes_nor_erases(layout: &str) {
     let file = owner.directory().join("export.ndjson");
     fs::write(&file, export(owner.data()).join("\n") + "\n").unwrap();
     owner.run();
+    prolong_next_claim(&owner, &archive.with(&[]));
 
     let second = archive.start(&[&CRAMPED[..], &[AT_ONCE]].concat());
     until("the second cluster says why it is not healthy", || {
@@ -57,6 +58,7 @@ fn a_new_cluster_takes_an_abandoned_archive_over(layout: &str) {
     append(&new.api(), "new", 1, "of the new cluster");
     archive.await_events("new", &new.api().events("new"));
 
+    prolong_next_claim(&new, &archive.with(&[]));
     former.run();
     until("the former owner says why it is not healthy", || {
         let (status, said) = run(&former, &["status"]);

@@ -7,7 +7,7 @@ use super::{
     Archive, append_many, await_that, backup, create, export, exported, import, seen,
     stop_archiving,
 };
-use crate::harness::archive::{CRAMPED, fill, marker};
+use crate::harness::archive::{CRAMPED, fill, marker, prolong_next_claim};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
@@ -87,6 +87,7 @@ fn a_running_owner_keeps_its_archive_until_it_is_taken_over() {
     archive.restore(&drill, &[]).says(0, "all events are copied").says(0, "imported=1");
     assert_eq!(seen(&drill, "s"), seen(&old, "s"));
 
+    prolong_next_claim(&old, &archive.settings());
     let new = archive.server();
     archive.restore(&new, &[]).says(1, "or pass `--take-over`");
     new.api().get("/v1/sessions/s").refused(404, "session_not_found");
