@@ -101,7 +101,14 @@ fn what_a_removed_node_writes_late_is_erased(layout: &str) {
         api.post("/v1/sessions", &json!({"id": id, "title": TITLE})).expect(201);
         append(&api, id, 1, TITLE);
     }
-    until("the node hangs in a write", || 0 < store.held());
+    until("the node hangs in a write", || {
+        let is_held = 0 < store.held();
+        if !is_held {
+            // Another node may have led for a while, and archived all the events.
+            append(&api, ids[0], 1, TITLE);
+        }
+        is_held
+    });
     hung.signal(Signal::STOP);
     insists(other, &["ops", "members", "remove", "a"], "node a removed from the data nodes");
     says(other, &["ops", "members", "wait", "60000"], "settled=true");
