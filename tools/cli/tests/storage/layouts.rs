@@ -135,21 +135,38 @@ fn create(api: &Api, id: &str) {
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
 }
 
-/// Appends a batch of events with one text, as soon as the server has room for it.
+/// A session's last seq, as soon as its group has a leader.
+fn last_seq(api: &Api, id: &str) -> usize {
+    let mut last = None;
+    until("the session is available", || {
+        let response = api.get(&format!("/v1/sessions/{id}"));
+        if response.status != 503 {
+            last = response.expect(200)["last_seq"].as_u64();
+        }
+        last.is_some()
+    });
+    usize::try_from(last.unwrap()).unwrap()
+}
+
+/// Appends a batch of events with one text, as soon as the server has room for it. An attempt that
+/// got a 503 may have taken effect, so `expected_seq` keeps the next one from doubling the batch.
 fn append(api: &Api, id: &str, count: usize, text: &str) {
-    let batch = json!({"events": vec![json!({"type": "t", "payload": {"text": text}}); count]});
+    let before = last_seq(api, id);
+    let events = vec![json!({"type": "t", "payload": {"text": text}}); count];
+    let batch = json!({"expected_seq": before, "events": events});
     until("there is room", || {
         let response = api.append(id, &batch);
-        assert!([201, 429, 503].contains(&response.status), "{response:?}");
-        response.status == 201
+        assert!([201, 409, 429, 503].contains(&response.status), "{response:?}");
+        [201, 409].contains(&response.status)
     });
+    assert_eq!(last_seq(api, id), before + count, "{id}");
 }
 
 /// All events of a session. On a busy machine a read of the archive may time out, and is repeated.
 fn read(api: &Api, id: &str) -> Vec<Value> {
     let mut events: Vec<Value> = Vec::new();
     until("the session is read", || {
-        let (cursor, last) = (events.len(), api.row(id)["last_seq"].take());
+        let (cursor, last) = (events.len(), last_seq(api, id));
         let response = api.get(&format!("/v1/sessions/{id}/events?cursor={cursor}&limit=1000"));
         if response.status != 503 {
             events.append(response.expect(200)["events"].as_array_mut().unwrap());
