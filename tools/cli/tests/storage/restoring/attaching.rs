@@ -60,9 +60,12 @@ fn events_of_objects_stay_in_the_archive_and_those_of_packs_go_to_the_disks() {
     restored.says(0, "imported=5 already_there=0 differing=0").says(0, "1 runs were cut off");
     for new in &cluster.nodes {
         ids[..4].iter().for_each(|id| assert!(seen(new, id) == seen(&old, id), "{id}"));
-        assert!(has_text(new.data(), "only in a pack") && !has_text(new.data(), &marker(1)));
+        // A quorum needs only two of the nodes.
+        await_that("the pack's event is on the disk", || has_text(new.data(), "only in a pack"));
+        assert!(!has_text(new.data(), &marker(1)));
     }
     let new = &cluster.nodes[1];
+    await_that("the run ends", || 3 <= new.api().events("running").len());
     let kinds: Vec<_> = new.api().events("running").iter().map(|it| it["type"].clone()).collect();
     assert_eq!(kinds, ["run.started", "error", "run.ended"]);
     fill(&new.api(), "cold", 3, 4);
@@ -120,9 +123,13 @@ fn check_requests(layout: &str) {
     store.take_requests(other);
     archive.restore_some(&new, &["long"]).says(0, "imported=1");
     assert_eq!(store.take_requests(other), 0);
+    // A slow server adopts its own packs, which leaves second copies that each reader compares.
+    archive.command(&["ls"]).says(0, "");
+    let listing = store.take_requests(long).max(1);
     archive.restore(&new, &[]).says(0, "imported=20 already_there=1");
     // In the layout v1, the newest object tells where the session ends.
-    assert!(store.take_requests(long) <= 2);
+    let requests = store.take_requests(long);
+    assert!(requests <= 2 * listing, "{requests} requests, and {listing} for a listing");
     archive.restore_some(&new, &["long", "nothing"]).says(1, "the archive has no session nothing");
 }
 

@@ -115,7 +115,8 @@ fn check_keepers(archive: &Archive) {
     archive.restore(&new, &[]).says(0, "imported=1");
     assert!(!has_keeper() && new.api().events(fork) == wanted);
     let has_secret = || has_text(archive.directory.path(), SECRET);
-    assert!(has_secret() || !archive.path("").exists());
+    // A search can miss text that moves from a pack to an object.
+    await_that("the fork has the text", || has_secret() || !archive.path("").exists());
     erase(&new, fork);
     await_that("the text is gone", || !has_secret());
 }

@@ -59,7 +59,9 @@ fn check_older_backup(archive: &Archive, has_secret: impl Fn() -> bool) {
         context.is_ok_and(|it| it.is_some_and(|it| it.json().contains(SECRET)))
     });
     let ((monday, _), before) = (backup(&old, "monday"), exported(&old, "before"));
-    assert!(has_secret() && before.contains(SECRET));
+    // A search can miss text that moves from a pack to an object.
+    await_that("the archive has the secret", &has_secret);
+    assert!(before.contains(SECRET));
     redact(&old);
     assert!(!has_secret());
     assert_redacted(&old);
