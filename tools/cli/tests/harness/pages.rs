@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::harness::session::Api;
 
 pub(crate) fn page(api: &Api, id: &str, query: &str) -> Value {
-    api.get(&format!("/v1/sessions/{id}/events?{query}")).expect(200)
+    api.events_page(id, query)
 }
 
 pub(crate) fn events_of(page: &Value) -> &Vec<Value> {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde_json::{Value, json};
 
 use crate::harness::http::{Connection, Request, Response, is_closed};
+use crate::harness::wait::until;
 use crate::harness::ws::Tail;
 
 /// An id that no other test of this run uses.
@@ -100,14 +101,25 @@ impl Api {
         }
     }
 
+    /// A page of events. On a busy machine a read of the archive may time out, and is repeated.
+    pub(crate) fn events_page(&self, session: &str, query: &str) -> Value {
+        let mut page = None;
+        until("the archive can be read", || {
+            let response = self.get(&format!("/v1/sessions/{session}/events?{query}"));
+            if response.status != 503 || !response.text().contains("archive_read_unavailable") {
+                page = Some(response.expect(200));
+            }
+            page.is_some()
+        });
+        page.expect("it was read")
+    }
+
     /// All events of a session, read page by page.
     pub(crate) fn events(&self, session: &str) -> Vec<Value> {
         let mut events: Vec<Value> = Vec::new();
         loop {
             let cursor = events.len();
-            let page =
-                self.get(&format!("/v1/sessions/{session}/events?cursor={cursor}&limit=1000"));
-            let mut page = page.expect(200);
+            let mut page = self.events_page(session, &format!("cursor={cursor}&limit=1000"));
             let last_seq = page["last_seq"].as_u64().expect("a page names the head");
             let Value::Array(found) = page["events"].take() else {
                 panic!("a page holds a list of events");
