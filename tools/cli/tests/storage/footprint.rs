@@ -172,7 +172,7 @@ fn the_newest_messages_of_a_long_chat_come_in_one_request() {
     until("chunks were read", || 0.0 < metric(&api, "starcite_chunk_reads_total"));
 
     server.kill();
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     server.add_environment(&[&borrowed(&local(&directory))[..], &CRAMPED].concat());
     server.run();
     let api = server.api();

@@ -60,7 +60,7 @@ struct Archive {
 
 impl Archive {
     fn new() -> Archive {
-        let directory = Directory::new();
+        let directory = Directory::for_server();
         Archive { settings: local(&directory).into(), directory }
     }
 
