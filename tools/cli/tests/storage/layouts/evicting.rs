@@ -1,6 +1,8 @@
 //! Which events leave the disks, and what their readers get.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -34,13 +36,15 @@ fn a_changed_bit_is_found_and_never_served(layout: &str) {
     let api = server.api();
     archive.says(&["verify"]);
     for path in files(&archive.path()) {
-        let Ok(mut bytes) = fs::read(&path) else { continue };
+        // The server may remove a pack and its folder at any time.
+        let Ok(mut file) = File::options().read(true).write(true).open(path) else { continue };
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).unwrap();
         if histories::stored_text::find(&bytes, COLD).is_some() {
             // In plain text a letter changes its case, so the line is still JSON.
             let plain = bytes.windows(COLD.len()).position(|text| text == COLD.as_bytes());
             let place = plain.unwrap_or(bytes.len() / 2);
-            bytes[place] ^= 0x20;
-            fs::write(path, bytes).unwrap();
+            file.write_all_at(&[bytes[place] ^ 0x20], place as u64).unwrap();
         }
     }
     let first = "/v1/sessions/cold/events?cursor=0&limit=1";
@@ -78,10 +82,12 @@ fn an_active_chat_opens_without_the_archive(layout: &str) {
     let archive = Archive::local(layout);
     let (server, events) = evicted(&archive, &NO_CACHE);
     let api = server.api();
-    for entry in fs::read_dir(archive.path()).unwrap().map(Result::unwrap) {
-        if entry.path().is_dir() {
-            fs::rename(entry.path(), entry.path().with_extension("moved")).unwrap();
-        }
+    let entries = fs::read_dir(archive.path()).unwrap().map(|entry| entry.unwrap().path());
+    let folders: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
+    for folder in folders {
+        // The server removes the folder of packs with the last pack.
+        let moved = fs::rename(&folder, folder.with_extension("moved"));
+        assert!(moved.is_ok() || folder.ends_with("packs"), "{moved:?}");
     }
     let page = |query: &str| api.get(&format!("/v1/sessions/cold/events?{query}"));
     until("the first events are unavailable", || page("cursor=0&limit=1").status == 503);

@@ -32,8 +32,11 @@ fn a_rolling_change_of_the_layout_loses_no_event() {
     cluster.append(&ids[..1], 1);
     let (is_stopped, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
     let await_rounds = |count: u64| {
-        let wanted = rounds.load(Ordering::Relaxed) + count;
-        until("appends go on", || wanted <= rounds.load(Ordering::Relaxed));
+        let done = rounds.load(Ordering::Relaxed);
+        // On a busy machine, all rounds together may take longer than one timeout.
+        for wanted in done + 1..=done + count {
+            until("appends go on", || wanted <= rounds.load(Ordering::Relaxed));
+        }
     };
     thread::scope(|scope| {
         let _stop = Stop(&is_stopped);
