@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use model::config;
+use model::limits::ARCHIVE_OBJECT_EVENTS;
 use model::metric::Metric;
 use services::{Bucket, Lists, MemoryStore, Rules, Seaweed};
 
@@ -25,6 +26,8 @@ use crate::server::{self, Server};
 
 /// The folder of packs. It is empty once all events are in their sessions' own objects.
 const PACKS: &str = "/packs/";
+/// The folder of events in the layout `v1`.
+const EVENTS: &str = "/events/v1/";
 /// An archive is at rest after this long without a put.
 const QUIET: Duration = Duration::from_secs(2);
 
@@ -139,14 +142,19 @@ fn fill(
     // Without conditional writes, the layout `v1` never gets the newest events.
     let is_pending = || Ok::<_, String>(0.0 < server.metric(Metric::ArchivePendingRows)?);
     let has_tails = store != ObjectStore::Google || layout == Layout::Packed;
+    // A paused server is quiet too, so its complete objects are counted. The probe has one.
+    let objects_each = (u64::from(options.tokens.get()) + 2) / ARCHIVE_OBJECT_EVENTS;
+    let objects_wanted = 1 + u64::from(options.chats.get()) * objects_each;
     let mut before = u64::MAX;
     until("all events are in their sessions' objects", || {
         thread::sleep(QUIET);
         let tally = archive.relay.tally();
         let is_at_rest = std::mem::replace(&mut before, tally.requests.puts) == tally.requests.puts;
         let has_packs = tally.objects.keys().any(|path| path.contains(PACKS));
+        let objects = tally.objects.keys().filter(|path| path.contains(EVENTS)).count() as u64;
         drop(tally);
-        Ok(is_at_rest && !has_packs && !(has_tails && is_pending()?))
+        let is_complete = if has_tails { !is_pending()? } else { objects_wanted <= objects };
+        Ok(is_at_rest && !has_packs && is_complete)
     })?;
     let (settled, requests) = (written.elapsed(), archive.take_requests());
     let bytes: u64 = archive.relay.tally().objects.values().sum();
@@ -232,6 +240,8 @@ fn restore(
     await_ownership(&server, &chats, "second")?;
     let mut command = Command::new(program);
     command.args(["archive", "restore", "--all", "--data-dir"]).arg(scratch.path().join("data"));
+    // The event that ends a cut run would count as one that the archive had.
+    command.args(["--run-wait", "3600"]);
     command.envs(archive.environment.iter().map(|(name, value)| (name, value)));
     archive.take_requests();
     let began = Instant::now();
