@@ -73,7 +73,8 @@ impl Gateway {
         if self.0.stopper.status().is_divided() && !ask.is_read() {
             return Refusal::from(Code::ClusterDivided).into();
         }
-        if self.0.cluster.is_alone() {
+        // A list waits for every group, also on a single node: its groups elect after a start.
+        if self.0.cluster.is_alone() && ask.session().is_some() {
             return match self.call_here(ask).await {
                 // The shard has ended, and there is no other.
                 Reply::NotLeader { .. } => Refusal::from(Code::RaftUnavailable).into(),
@@ -85,7 +86,7 @@ impl Gateway {
         Box::pin(self.call_anywhere(ask)).await
     }
 
-    /// [`Gateway::call`] in a cluster of several nodes.
+    /// [`Gateway::call`] in a cluster of several nodes, or for a request to all shards.
     async fn call_anywhere(&self, ask: Ask) -> Reply {
         if ask.session().is_none() {
             return match ask.what {

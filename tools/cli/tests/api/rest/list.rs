@@ -2,9 +2,11 @@
 //! sessions.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
+use crate::harness::TIMEOUT;
 use crate::harness::http::Request;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
@@ -276,5 +278,25 @@ fn a_sidebar_is_one_request() {
         ("include=last_event&limit=101", "invalid_limit"),
     ] {
         api.get(&format!("/v1/sessions?{query}")).refused(400, code);
+    }
+}
+
+#[test]
+fn a_list_just_after_a_start_is_whole() {
+    let mut server = Server::start_with(&[("STARCITE_NUM_GROUPS", "8")]);
+    (0..40).for_each(|number| create(&server.api(), &format!("s-{number}"), &json!({})));
+    for _ in 0..12 {
+        server.kill();
+        server.spawn();
+        // A group is readable before its election and after it, but not in between.
+        let (api, began, mut pages) = (server.api(), Instant::now(), 0);
+        while pages < 200 {
+            assert!(began.elapsed() < TIMEOUT, "the server lists no sessions");
+            let response = api.try_call(&Request::get("/v1/sessions?limit=100"));
+            if let Some(page) = response.ok().filter(|it| it.status == 200) {
+                assert_eq!(ids(&page.expect(200)).len(), 40);
+                pages += 1;
+            }
+        }
     }
 }
