@@ -57,9 +57,6 @@ pub struct Entry {
 /// Why a block cannot be used. The text names the error, not the expected content.
 pub type Damage = &'static str;
 
-/// The damage of a block that holds only zeros, as erasure leaves it.
-pub(crate) const ZEROED: Damage = "block holds only zeros";
-
 /// Reads a block. Its pack stays compressed, and is not [checked](Block::checked) yet.
 ///
 /// # Errors
@@ -70,9 +67,7 @@ pub fn read_block(
     session: &str,
     extent: Extent,
 ) -> Result<Block, Damage> {
-    let damage =
-        || if bytes.iter().all(|it| *it == 0) { ZEROED } else { "block checksum mismatch" };
-    let content = Take(bytes).frame().ok_or_else(damage)?;
+    let content = Take(bytes).frame().ok_or("block checksum mismatch")?;
     let mut take = Take(content);
     let head = (take.u32(), take.u64(), take.str(), take.u64());
     if head != (Some(shard), Some(extent.chunk), Some(session), Some(extent.first.0)) {

@@ -8,7 +8,8 @@
 //!    complete: a flush, an eviction, a repair or a snapshot may still have brought events of those
 //!    sessions to the disk.
 //! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
-//!    This needs no free space, and frees some.
+//!    This needs no free space, and frees some. A node of a cluster first writes a checkpoint with
+//!    the deletions, unless its disk is full.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
 //!    not recycled, and so is the checkpoint before.
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
@@ -364,6 +365,13 @@ impl Shard {
             pass.step = Step::Log(last);
             return;
         };
+        // After a restart, a deletion that only the log has needs a quorum again. A member of that
+        // quorum may first need a snapshot, and with it these blocks.
+        let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.files);
+        if !is_final && !self.no_space() {
+            self.erasure.needs_flush = !self.flush.is_running();
+            return;
+        }
         if self.no_space() && !self.eviction.is_saved(&self.flush) {
             pass.postpone_redactions();
         }

@@ -12,11 +12,11 @@ use model::limits::{
     EVENT_REQUESTS_PER_SHARD, SNAPSHOT_BLOCKS_MAX, SNAPSHOT_JSON_BYTES, SNAPSHOT_PART_BYTES,
 };
 use model::packed::Block;
-use raft::{NodeId, Role};
+use raft::NodeId;
 
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::files::block_reads::{PendingRead, Purpose};
-use crate::files::chunk::{Damage, ZEROED};
+use crate::files::chunk::Damage;
 use crate::shard::Shard;
 use crate::state::session::Session;
 
@@ -45,8 +45,8 @@ struct EventRequest {
 #[derive(Debug)]
 enum Piece {
     Here(Run),
-    /// Events of a session, from the first seq to the last, are being read.
-    Read(SessionId, Seq, Seq),
+    /// Events of a session, up to this one, are being read.
+    Read(SessionId, Seq),
     /// They cannot be read.
     Lost,
 }
@@ -101,7 +101,7 @@ impl Plan {
                 cursor,
                 last: have,
             });
-            self.pieces.push(Piece::Read(want.session.clone(), next, have));
+            self.pieces.push(Piece::Read(want.session.clone(), have));
             self.bytes = match extent.archive() {
                 // The size of a block's events is not known before it is read, so a block ends the
                 // answer.
@@ -164,19 +164,10 @@ impl Shard {
     ) {
         let request = self.event_server.running.get_mut(&id).expect("it waits for its blocks");
         let before = std::mem::replace(&mut request.pieces[place], Piece::Lost);
-        let Piece::Read(session, first, last) = before else {
-            unreachable!("each block comes once")
-        };
-        // Erasure overwrites blocks before a checkpoint has the deletion, so after a restart the
-        // deletion waits in the log. A leader may need this very snapshot for the quorum that
-        // commits the deletion again.
-        let group = &self.groups[self.options.slot_of(request.group)];
-        let awaits_quorum = group.node.status().role == Role::Leader && !group.is_serving();
-        request.pieces[place] = match block {
-            Ok(block) => Piece::of(session, block, Seq(1)..=last),
-            Err(ZEROED) if awaits_quorum => Piece::Here(Run { session, first, block: None }),
-            Err(_) => Piece::Lost,
-        };
+        let Piece::Read(session, last) = before else { unreachable!("each block comes once") };
+        if let Ok(block) = block {
+            request.pieces[place] = Piece::of(session, block, Seq(1)..=last);
+        }
         request.missing -= 1;
         if request.missing == 0
             && let Some(request) = self.event_server.running.remove(&id)

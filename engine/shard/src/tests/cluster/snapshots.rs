@@ -11,6 +11,7 @@ use raft::{Body, Index, NodeId, Term};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{Facts, FileName, Input, TailId, ToShard};
+use crate::files::chunk;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::world::{FakeDisk, append, create, id};
 
@@ -469,4 +470,35 @@ fn many_small_blocks_come_together() {
     for name in &names {
         assert_eq!(net.events(behind, name).len(), 2);
     }
+}
+
+#[test]
+fn a_snapshot_does_not_take_zeros_for_erased_events() {
+    let mut net = filled(150);
+    let leader = net.leaders()[&0];
+    let others: Vec<NodeId> = founders().into_iter().filter(|id| *id != leader).collect();
+    let (intact, behind) = (others[0], others[1]);
+    net.kill(behind);
+    for number in 0..400 {
+        net.append("s", &format!("{number:0500}"));
+    }
+    net.pass(500);
+    let whole = net.events(leader, "s");
+    net.kill(intact);
+    net.kill(leader);
+    let files = &mut net.nodes.get_mut(&leader).unwrap().disk.files;
+    let mut chunks = files.iter_mut().filter(|(name, _)| matches!(name, FileName::Chunk(_)));
+    let bytes = chunks.next_back().unwrap().1;
+    let trailer = chunk::read_trailer(&bytes[bytes.len() - chunk::TRAILER_BYTES..]).unwrap();
+    let place = |offset: u64| usize::try_from(offset).unwrap();
+    let directory = &bytes[place(trailer.offset)..place(trailer.offset + trailer.bytes)];
+    for entry in chunk::read_directory(directory, trailer, 0).unwrap() {
+        bytes[place(entry.extent.offset)..][..entry.extent.bytes as usize].fill(0);
+    }
+    net.restart(leader);
+    net.restart(behind);
+    net.pass(5_000);
+    net.restart(intact);
+    net.pass(20_000);
+    assert!(net.events(behind, "s") == whole);
 }
