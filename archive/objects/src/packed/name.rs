@@ -20,7 +20,8 @@ pub struct Name {
     pub end: Point,
     /// The digest of the history that it continues; 0 if it is the first object.
     pub base: u64,
-    /// When the session's state last changed. It stands still after a clock was set back.
+    /// When the session's state last changed. A `PATCH` leaves it as it is after a clock was set
+    /// back.
     pub updated_at: Micros,
     /// The session's version, which no clock affects.
     pub version: u64,
@@ -83,24 +84,10 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name {
-            created_at,
-            generation,
-            first,
-            end,
-            base,
-            updated_at,
-            version,
-            captured_at,
-            marks,
-            hash,
-        } = self;
+        let Name { created_at, generation, first, end, base, marks, hash, .. } = self;
         write!(f, "{:016}-{generation:x}-{:012}-{:012}", created_at.0, first.0, end.seq.0)?;
-        write!(
-            f,
-            "-{base:016x}-{:016x}-{:x}-{version:x}-{:x}",
-            end.digest, updated_at.0, captured_at.0
-        )?;
+        write!(f, "-{base:016x}-{:016x}", end.digest)?;
+        write!(f, "-{:x}-{:x}-{:x}", self.updated_at.0, self.version, self.captured_at.0)?;
         if let Some(marks) = marks {
             write!(f, "-r{marks}")?;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use model::api::Reply;
 use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use model::command::{Command, Encoder};
+use model::context::{Action, Change};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
@@ -82,7 +83,8 @@ impl Shard {
         {
             delete.life = self.machine.sessions.get(slot).life;
         }
-        let at = if command.makes_session() { self.birth(slot, &command, now) } else { now.wall };
+        let at = self.time_of_change(&command, now);
+        let at = if command.makes_session() { self.birth(slot, &command, at) } else { at };
         command.set_at(at.0);
         let encoder = &mut self.proposals.encoder;
         let packed = is_upgraded.then(|| encoder.packed(&command).map(Arc::from)).flatten();
@@ -115,13 +117,29 @@ impl Shard {
         }
     }
 
+    /// The time of a command. The archive orders the states of a session by `updated_at`, unless
+    /// they differ in events or version. That time must therefore advance after a clock was set
+    /// back.
+    fn time_of_change(&self, command: &Command, now: Now) -> Micros {
+        let is_of_state = |change: &Change| !matches!(change.action, Action::Append(_));
+        let changes_only_state = match command {
+            Command::SetHidden(_) | Command::Close(_) | Command::MoveTenant(_) => true,
+            Command::Context(change) => is_of_state(change),
+            Command::NumberedContext(numbered) => is_of_state(&numbered.change),
+            _ => false,
+        };
+        let sessions = &self.machine.sessions;
+        let slot = changes_only_state.then(|| sessions.find(command.session().as_str())).flatten();
+        let ahead = slot.map(|slot| sessions.get(slot).updated_at).filter(|at| now.wall < *at);
+        ahead.map_or(now.wall, |at| Micros(at.0 + 1))
+    }
+
     /// The time of a command that may create a session. It names the life, so it differs from that
     /// of earlier lives even if the clock stands still or was set back.
-    fn birth(&self, slot: usize, command: &Command, now: Now) -> Micros {
+    fn birth(&self, slot: usize, command: &Command, mut at: Micros) -> Micros {
         let (group, id, sessions) =
             (self.groups[slot].id, command.session(), &self.machine.sessions);
         let holder = sessions.find(id.as_str()).map(|slot| sessions.get(slot).created_at);
-        let mut at = now.wall;
         while holder == Some(at) || self.machine.deletion(group, id, Some(at)).is_some() {
             at.0 += 1;
         }

@@ -3,10 +3,11 @@
 use expect_test::expect;
 use model::api::{Event, Reply, SessionRow, Unarchived, UnarchivedRow};
 use model::archived::{Attach, PackedMark, PackedProgress, Point, mark_packed};
-use model::ask::{ContextQuery, Query};
+use model::ask::{Ask, ContextQuery, Query};
 use model::cluster::PROTOCOL_4;
 use model::command::{Command, SetHidden};
 use model::context::{Change, Kind, Policy};
+use model::ending::Close;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::history::{Restore, RestoreStep};
@@ -350,4 +351,20 @@ fn every_replica_returns_the_same_record() {
     let records: Vec<Box<[u8]>> = records.collect();
     assert!(records.iter().all(|record| *record == records[0]));
     assert_eq!(SessionRecord::read(&records[0]).unwrap().row().last_seq, Seq(1));
+}
+
+#[test]
+fn a_later_state_has_a_later_time_after_the_clock_was_set_back() {
+    let mut world = world();
+    world.pass(600 * SECOND);
+    world.create("s");
+    world.now.wall.0 -= 600 * SECOND;
+    let mut before = world.archiver_row("s").row.updated_at;
+    let hide = SetHidden { session: id("s"), hidden: true, at: 0 };
+    for change in [Ask::from(hide), Close { session: id("s"), at: 0 }.into()] {
+        world.answer(change);
+        let after = world.archiver_row("s").row.updated_at;
+        assert!(before < after);
+        before = after;
+    }
 }
