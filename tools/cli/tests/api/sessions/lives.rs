@@ -196,6 +196,20 @@ fn a_copied_fork_is_whole_or_absent_after_a_crash() {
 }
 
 #[test]
+fn a_retry_completes_no_copy_with_redacted_text() {
+    let (mut server, source) = with_long_source();
+    let (id, mut request) = crash_in_copy(&mut server, &source);
+    let api = server.api();
+    let target = format!("{}/redact?forks=true", path(&source));
+    until("it is redacted", || api.post(&target, &json!({"from": 1, "to": 1})).status == 200);
+    // The notice of the redaction has become the last event of the source.
+    request["fork"]["seq"] = 30_000.into();
+    api.post(SESSIONS, &request).expect(201);
+    let page = api.get(&format!("{}/events?limit=1", path(&id))).expect(200);
+    assert_eq!(page["events"][0]["type"], "redacted");
+}
+
+#[test]
 fn a_copied_fork_has_the_events_of_one_life() {
     let (server, source) = with_long_source();
     let api = server.api();

@@ -1,12 +1,15 @@
 //! Redacted events, as the readers of each API see them.
 
+use std::fs;
 use std::net::TcpStream;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
+use crate::harness::operator::run;
 use crate::harness::pages::{backwards, events_of, page};
 use crate::harness::phoenix::Phoenix;
 use crate::harness::server::{Server, starcite};
@@ -167,6 +170,28 @@ fn forks_keep_the_text_until_a_request_includes_them() {
     api.await_erased(&between);
     api.await_redacted(&id);
     assert!(!has_text(server.data(), SECRET));
+}
+
+#[test]
+fn a_fork_keeps_its_own_event_that_has_the_time_of_a_redacted_one() {
+    let server = Server::start_with(&[]);
+    let api = server.api();
+    // Later events get the time of an imported event until the clock has passed it.
+    let ahead = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 200;
+    let event = json!({"type": "token", "payload": {}, "inserted_at": ahead});
+    let file = server.directory().join("chats.jsonl");
+    fs::write(&file, json!({"id": "origin", "events": [event]}).to_string() + "\n").unwrap();
+    assert_eq!(run(&server, &["import", file.to_str().unwrap()]).0, 0);
+    let between = fork(&api, "origin", 1, None);
+    api.append(&between, &loose("its own")).expect(201);
+    api.append("origin", &loose(SECRET)).expect(201);
+    let orphan = fork(&api, &between, 2, None);
+    api.delete(&between);
+    assert_eq!(api.events(&orphan)[1]["inserted_at"], api.events("origin")[1]["inserted_at"]);
+
+    let target = "/v1/sessions/origin/redact?forks=true";
+    until("it is redacted", || api.post(target, &json!({"from": 2, "to": 2})).status == 200);
+    assert!(shows(&api, &orphan, "its own") && !shows(&api, "origin", SECRET));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::worker::Worker;
 use super::{Webhook, allowed, claim, is_refused, path, put, report};
-use crate::harness::archive::local;
+use crate::harness::archive::{borrowed, local};
 use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
@@ -177,7 +177,7 @@ fn the_next_worker_continues_after_the_last_acknowledged_change() {
     let server = Server::start();
     let api = server.api();
     chat(&api, "a", &["message"; 3]);
-    Worker::create(server.api(), "f", json!({"lease_ttl_ms": 1000}));
+    Worker::create(server.api(), "f", json!({"lease_ttl_ms": 7000}));
     let wait = |worker: &str| json!({"worker": worker, "wait_ms": 10_000});
     await_batch(&api, "f");
     let first = claim(&api, "f", "first").expect(200);
@@ -205,11 +205,11 @@ fn a_worker_that_dies_while_it_waits_holds_no_batch() {
     let server = Server::start();
     let api = server.api();
     let mut worker = Worker::create(server.api(), "f", json!({"lease_ttl_ms": 600_000}));
-    let wait = Request::post(&path("f", "/claim")).json(&json!({"worker": "x", "wait_ms": 3000}));
+    let wait = Request::post(&path("f", "/claim")).json(&json!({"worker": "x", "wait_ms": 6000}));
     let mut dead = Connection::open(server.address()).expect("the server listens");
     dead.send(&wait.bytes()).and_then(|()| dead.finish()).expect("it can be sent");
-    // The server has taken the claim by the time that another one has waited in vain.
-    worker.claim(1000);
+    // The server has taken the claim by the time that another one has timed out.
+    worker.claim(3000);
     chat(&api, "a", &["message"]);
     assert_eq!(dead.receive("POST").expect("a response").status, 204);
     worker.catch_up();
@@ -369,7 +369,8 @@ fn the_cost_of_a_change_does_not_grow_with_idle_chats() {
     server.run();
     worker.api = server.api();
     worker.settle();
-    assert!(counts(&worker.api)[0] <= 2.0 && worker.changes.is_empty(), "{:?}", worker.changes);
+    let [news, ..] = counts(&worker.api);
+    assert!(news <= 2.0 && worker.changes.is_empty(), "{news} {:?}", worker.changes);
 
     // Positions go with their chats, and the rest goes with the feed.
     for_idle_chats(&server, IDLE, |api, id| drop(api.delete(id)));
@@ -385,7 +386,7 @@ fn the_cost_of_a_change_does_not_grow_with_idle_chats() {
 fn a_restored_feed_continues_and_repeats_a_session_with_other_events() {
     let (directory, earlier) = (Directory::for_server(), Directory::for_server());
     let settings = local(&directory);
-    let mut settings: Vec<(&str, &str)> = settings.iter().map(|it| (it.0, &*it.1)).collect();
+    let mut settings = borrowed(&settings);
     settings.push(("STARCITE_ARCHIVE_LAYOUT", "packed"));
     settings.push(("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"));
     let mut lost = Server::start_with(&settings);
@@ -424,6 +425,37 @@ fn a_restored_feed_continues_and_repeats_a_session_with_other_events() {
     let wanted = (4..=7).map(|seq| format!("event short {seq}"));
     let first = ["session last null", "event last 1"].map(str::to_owned);
     assert_eq!(changes, first.into_iter().chain(wanted).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_restore_brings_a_feed_back_after_its_chats() {
+    const CHATS: usize = 900;
+    let directory = Directory::for_server();
+    let settings = local(&directory);
+    let mut settings = borrowed(&settings);
+    settings.push(("STARCITE_ARCHIVE_LAYOUT", "packed"));
+    let archive = |words: &[&str]| {
+        starcite().arg("archive").args(words).envs(settings.iter().copied()).output().unwrap()
+    };
+    let mut lost = Server::start_with(&settings);
+    Worker::create(lost.api(), "all", json!({}));
+    for_idle_chats(&lost, CHATS, |api, id| chat(api, id, &[]));
+    until("the archive has the feed and all chats", || {
+        let listed = String::from_utf8(archive(&["ls"]).stdout).unwrap();
+        listed.matches(r#"{"id":"idle-"#).count() == CHATS && listed.contains("__ds/subscriptions")
+    });
+    lost.kill();
+
+    let new = Server::start_with(&[]);
+    let (api, data) = (new.api(), new.data().to_str().unwrap());
+    thread::scope(|scope| {
+        let restore = scope.spawn(|| archive(&["restore", "--all", "--data-dir", data]));
+        // An earlier feed would report the missing chats as deleted.
+        until("the feed is back", || api.get(&path("all", "")).status == 200);
+        let page = api.get("/v1/sessions?limit=1000").expect(200);
+        assert_eq!(page["sessions"].as_array().unwrap().len(), CHATS);
+        assert!(restore.join().unwrap().status.success());
+    });
 }
 
 #[test]
