@@ -178,10 +178,13 @@ fn setting(text: &mut String, variable: &Variable) {
     };
     let value = variable.default.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
     let value = value.filter(|value| !value.contains('`'));
-    let unset = match value {
-        Some(_) => String::new(),
-        None => format!(" When not set: {}.", variable.default),
+    // The default layout only keeps the archives of earlier versions as they are.
+    let advised = (variable.name == "STARCITE_ARCHIVE_LAYOUT").then_some("packed");
+    let unset = match (value, advised) {
+        (Some(_), None) => String::new(),
+        _ => format!(" When not set: {}.", variable.default),
     };
+    let value = advised.or(value);
     let meaning = format!("{}{words}{unset}", variable.meaning).replace('`', "");
     let mut line = String::from("\n#");
     for word in meaning.split_whitespace() {
