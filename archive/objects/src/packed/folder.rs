@@ -66,8 +66,8 @@ impl Folder {
 
     /// The objects of the history with a digest, the newest first, as far as they are there.
     pub(crate) fn chain(&self, digest: u64) -> Vec<Name> {
-        // For each digest, the object that leads furthest back, and the event at which that way
-        // ends. Copies from an adopted pack can form a side way that ends early.
+        // For each digest, the object that leads furthest back, and the event at which that chain
+        // ends. Copies from an adopted pack can form a branch that ends early.
         let mut best: BTreeMap<u64, (Seq, &Name)> = BTreeMap::new();
         // An object with a new state and no new event continues nothing.
         for name in self.names.iter().filter(|name| name.base != name.end.digest) {

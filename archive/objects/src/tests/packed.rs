@@ -288,7 +288,7 @@ fn histories_that_diverge_are_each_read_and_never_evicted_or_restored() {
 }
 
 #[test]
-fn a_chain_passes_by_a_side_way_that_ends_early() {
+fn a_chain_passes_by_a_branch_that_ends_early() {
     let name = |(first, last)| Name {
         created_at: Micros(1),
         generation: 0,

@@ -147,8 +147,8 @@ regressions! {
     an_eviction_holds_up_no_erasure "879414604 drill=none",
     /// An eviction with a slow archive kept the pass of erasure waiting.
     a_slow_eviction_is_cut_short_for_erasure "4 features=all drill=none",
-    /// Adopted packs formed a side way of objects, and a reader followed that way to its dead end.
-    a_side_way_hides_no_archived_event "5400059 features=all packed=on drill=on expiries=none",
+    /// Adopted packs formed a branch of objects, and a reader followed the branch to its dead end.
+    a_dead_branch_hides_no_archived_event "5400059 features=all packed=on drill=on expiries=none",
     /// A leader restarted between the erasure of a block and its checkpoint. Its only follower
     /// needed a snapshot with that block, and the deletion needed that follower.
     an_erased_block_holds_up_no_snapshot "5500058 features=all packed=on drill=on",

@@ -18,7 +18,7 @@ use crate::data::import::Sender;
 #[derive(Debug, Default)]
 pub(super) struct Listed {
     pub(super) keepers: Vec<NumberedLife>,
-    /// The sessions that set subscriptions going, in the order in which they are restored last. A
+    /// The sessions that start subscriptions, in the order in which they are restored last. A
     /// feed would take a session that is not restored yet for a deleted one.
     pub(super) last: [Vec<SessionId>; 2],
     /// Sessions and packs whose descriptions cannot be read.
