@@ -173,6 +173,11 @@ export declare class Session extends Writer {
      * @returns {Promise<import("./api.js").Redactions>}
      */
     redact(from: number, to?: number, { forks, createdAt, signal }?: options.RedactOptions): Promise<import("./api.js").Redactions>;
+    /**
+     * The receipt of the session's redactions, which reports the progress of erasure.
+     * @param {options.Cancel} [options] @returns {Promise<import("./api.js").Redactions>}
+     */
+    redactions({ signal }?: options.Cancel): Promise<import("./api.js").Redactions>;
     /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
     fork({ seq, ...options }?: options.ForkOptions): Promise<Session>;
     /**

@@ -392,6 +392,14 @@ export class Session extends Writer {
     return this._request("POST", "/redact", { body: { from, to }, query, signal })
   }
 
+  /**
+   * The receipt of the session's redactions, which reports the progress of erasure.
+   * @param {options.Cancel} [options] @returns {Promise<import("./api.js").Redactions>}
+   */
+  redactions({ signal } = {}) {
+    return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, { signal })
+  }
+
   /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
   fork({ seq, ...options } = {}) {
     return create(this._connection, { ...options, fork: { session: this.id, seq } })

@@ -13,6 +13,7 @@ from inspect import isawaitable
 from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, cast
+from urllib.parse import quote
 
 import httpx
 
@@ -502,6 +503,10 @@ class AsyncSession:
         wanted = parameters(created_at=created_at, forks="true" if forks else None)
         body = {"from": first, "to": first if last is None else last}
         return cast(t.Redactions, await self._ask("POST", "redact", body=body, query=wanted))
+
+    async def redactions(self) -> t.Redactions:
+        """The receipt of the session's redactions, which reports the progress of erasure."""
+        return cast(t.Redactions, await self._client._request("GET", "/v1/redactions/" + quote(self.id, safe="")))
 
     async def fork(
         self, seq: int | None = None, *, id: str | None = None, **fields: Unpack[t.SessionInput]

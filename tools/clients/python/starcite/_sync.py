@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, cast
+from urllib.parse import quote
 
 import httpx
 
@@ -494,6 +495,10 @@ class Session:
         wanted = parameters(created_at=created_at, forks="true" if forks else None)
         body = {"from": first, "to": first if last is None else last}
         return cast(t.Redactions, self._ask("POST", "redact", body=body, query=wanted))
+
+    def redactions(self) -> t.Redactions:
+        """The receipt of the session's redactions, which reports the progress of erasure."""
+        return cast(t.Redactions, self._client._request("GET", "/v1/redactions/" + quote(self.id, safe="")))
 
     def fork(self, seq: int | None = None, *, id: str | None = None, **fields: Unpack[t.SessionInput]) -> Session:
         """Makes a session that begins with the events of this one up to `seq`, or with all."""

@@ -146,6 +146,17 @@ def test_events_are_redacted_and_readers_pass_them(chat: Session) -> None:
         chat.redact(3, created_at="2020-01-01T00:00:00Z")
 
 
+def test_the_receipt_of_redactions_can_be_read_later(starcite: Starcite) -> None:
+    chat = starcite.create(f"receipt/1? {uuid4()}")
+    for text in "abc":
+        chat.append("message", {"text": text})
+    assert chat.redactions()["ranges"] == []
+    chat.redact(1)
+    redacted_at = chat.redact(3)["redacted_at"]
+    receipt = starcite.session(chat.id).redactions()
+    assert (receipt["ranges"], receipt["redacted_at"]) == ([{"from": 1, "to": 1}, {"from": 3, "to": 3}], redacted_at)
+
+
 def test_a_run_writes_an_answer(chat: Session) -> None:
     assert list(chat.answer()) == []
     with chat.run("agent-1", ttl_seconds=10) as run:

@@ -47,6 +47,16 @@ test("events are redacted, and readers pass them", async () => {
   await assert.rejects(chat.redact(3, 3, { createdAt: "2020-01-01T00:00:00Z" }), { code: "resume_invalidated" })
 })
 
+test("the receipt of redactions can be read later", async () => {
+  const chat = await starcite.create({ id: "receipt/1?" })
+  for (const text of "abc") await chat.append("message", { text })
+  assert.deepEqual((await chat.redactions()).ranges, [])
+  await chat.redact(1)
+  const { redacted_at } = await chat.redact(3)
+  const receipt = await starcite.session(chat.id).redactions()
+  assert.deepEqual([receipt.ranges, receipt.redacted_at], [[{ from: 1, to: 1 }, { from: 3, to: 3 }], redacted_at])
+})
+
 test("a session that expires", async () => {
   const chat = await starcite.create({ ttlSeconds: 60 })
   assert.match((await chat.get()).expires_at, /^20/)
