@@ -26,15 +26,20 @@ from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
 
 READY_SECONDS = 30
+_PORT_CLAIMS: list[socket.socket] = []
 
 
 def free_port() -> int:
-    """A port that no outgoing connection gets while the server that has it is down."""
+    """A port that stays free before its server starts and while that is down. The kernel assigns only higher ports,
+    and the UDP port of the same number reserves it against tests in other processes."""
     while True:
-        port = random.randrange(10_000, 30_000)
+        port, claim = random.randrange(11_000, 20_000), socket.socket(type=socket.SOCK_DGRAM)
         with contextlib.suppress(OSError), socket.socket() as probe:
+            claim.bind(("127.0.0.1", port))
             probe.bind(("127.0.0.1", port))
+            _PORT_CLAIMS.append(claim)
             return port
+        claim.close()
 
 
 def program() -> str:

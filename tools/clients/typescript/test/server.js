@@ -1,5 +1,7 @@
 // Real servers in temporary folders, and a network between them and the client that fails when told to.
 import { spawn } from "node:child_process"
+import { randomInt } from "node:crypto"
+import { createSocket } from "node:dgram"
 import { once } from "node:events"
 import { mkdtemp, rm } from "node:fs/promises"
 import { connect, createServer } from "node:net"
@@ -73,13 +75,24 @@ export async function folder(test) {
   return dir
 }
 
+/**
+ * A port that stays free before its server starts and while that is down. The kernel assigns only
+ * higher ports, and the UDP port of the same number reserves it against tests in other processes.
+ */
 export async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1")
-  await once(server, "listening")
-  const { port } = server.address()
-  server.close()
-  await once(server, "close")
-  return port
+  for (;;) {
+    const port = randomInt(11_000, 20_000)
+    const [claim, probe] = [createSocket("udp4").unref(), createServer()]
+    try {
+      await once(claim.bind(port, "127.0.0.1"), "listening")
+      await once(probe.listen(port, "127.0.0.1"), "listening")
+      await once(probe.close(), "close")
+      return port
+    } catch (error) {
+      claim.close()
+      if (error.code !== "EADDRINUSE") throw error
+    }
+  }
 }
 
 /** A network to one server, or a balancer before several. */
