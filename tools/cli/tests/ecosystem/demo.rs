@@ -46,8 +46,10 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     }
     drop(second);
 
-    write(&mut page, "More");
-    page.await_true(&format!("({LAST}).includes('More\u{201d}. I am')"));
+    // The answer repeats the question. That makes it last 12 s, so a late click still stops it.
+    let more = format!("More{}", " .".repeat(98));
+    write(&mut page, &more);
+    page.await_true(&format!("({LAST}).startsWith('You wrote \u{201c}More')"));
     page.value("document.querySelector('#stop').click()");
     page.await_true(&format!("({LAST}).endsWith('(stopped)')"));
 
@@ -61,7 +63,7 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
     page.picture("demo-edited");
 
     // The arrows under the edited message switch between its versions.
-    for (shown, arrow) in [("Other", "Previous"), ("More", "Next")] {
+    for (shown, arrow) in [("Other", "Previous"), (more.as_str(), "Next")] {
         let question = "document.querySelector('.user:has(.branches)')";
         page.await_true(&format!("{question}?.firstChild.textContent === '{shown}'"));
         assert_eq!(page.value("document.querySelectorAll('.branches').length"), 1);

@@ -110,14 +110,19 @@ def test_a_pipe_does_not_wait_for_tokens_that_are_stored(shared_server: Server) 
     with_session(shared_server.url, test)
 
 
-def test_many_runs_append_in_parallel_and_reuse_their_connections(network: Network) -> None:
+def test_many_runs_append_in_parallel_and_reuse_their_connections(
+    network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # httpx closes a connection after five idle seconds, so each slow round would open 60 more.
+    monkeypatch.setattr("httpx._config.DEFAULT_LIMITS.keepalive_expiry", None)
+
     async def test() -> None:
         async with AsyncStarcite(network.url) as starcite, AsyncExitStack() as stack:
             runs = [await stack.enter_async_context((await starcite.create()).run()) for _ in range(60)]
             for n in range(8):
                 receipts = await asyncio.gather(*(run.append("n", {"n": n}) for run in runs))
                 assert {receipt["seq"] for receipt in receipts} == {n + 2}
-            # Each run needs one to watch and one to append. On a slow machine, some expire.
+            # Each run needs one to watch and one to append.
             assert 110 < network.connection_count < 300
 
     asyncio.run(test())

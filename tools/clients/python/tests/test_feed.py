@@ -25,7 +25,10 @@ def chat_of(starcite: Starcite, count: int) -> Session:
     return chat
 
 
-def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite) -> None:
+def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite, monkeypatch: pytest.MonkeyPatch) -> None:
+    # A busy machine can exceed the usual timeout of a release.
+    for module in ("_sync", "_async"):
+        monkeypatch.setattr(f"starcite.{module}.RELEASE_SECONDS", 60)
     chat = chat_of(starcite, 3)
     # Without a release, the second loop would wait for ten minutes.
     feed = starcite.feed(chat.id, pattern=chat.id, types="message,note", lease_seconds=600)

@@ -5,6 +5,11 @@ import { network, numbers, serve, take } from "./server.js"
 
 const brief = change => `${change.kind} ${change.session_id} ${change.event?.seq ?? change.session?.title ?? ""}`.trim()
 
+/** A worker gives up its release after two seconds, which a busy machine can exceed. */
+function awaitReleases(context) {
+  context.mock.method(AbortSignal, "timeout", () => new AbortController().signal)
+}
+
 async function start(context, count) {
   const server = await serve(context)
   await server.ready()
@@ -16,6 +21,7 @@ async function start(context, count) {
 
 test("a worker that leaves the loop gets its last change again, and no earlier one", async context => {
   const { starcite, chat } = await start(context, 3)
+  awaitReleases(context)
   // Without a release, the second loop would wait for ten minutes.
   const options = { types: ["message"], leaseSeconds: 600 }
   const first = await take(starcite.feed("my feed", options), 3)
@@ -52,14 +58,19 @@ test("a feed waits out lost responses and a server that is down for longer than 
 
 test("a worker that has lost its batch yields no more of it", async context => {
   const { server, starcite, chat } = await start(context, 3)
+  awaitReleases(context)
   let isFenced
   const fenced = new Promise(resolve => (isFenced = resolve))
   const watching = async (...request) => {
     const response = await fetch(...request)
-    if (response.status === 409) setTimeout(isFenced, 1000)
+    if (response.status !== 409) return response
+    // The client must have the whole response before the timer starts.
+    await response.clone().arrayBuffer()
+    setTimeout(isFenced, 100)
     return response
   }
-  const options = { leaseSeconds: 1, worker: "same" }
+  // No lease expires. The second worker takes the batch because it has the same name.
+  const options = { leaseSeconds: 600, worker: "same" }
   const slow = new Starcite(server.url, { fetch: watching }).feed("f", options)
   await slow.next()
   await take(starcite.feed("f", options), 4)

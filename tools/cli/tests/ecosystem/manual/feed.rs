@@ -78,9 +78,13 @@ fn a_killed_worker_bills_every_answer() {
     ask(&api, "last", "Why?", &["Because."]);
     let _second = start("0");
     let distinct = || charges().into_iter().collect::<BTreeSet<String>>();
-    until("all answers are billed", || distinct().iter().any(|it| it.starts_with("bob ")));
+    // Sessions have no order among each other, so the newest answer may not be the last charge.
+    until("the interrupted change is repeated", || charges()[5..].contains(&charges()[4]));
+    until("all answers are billed", || {
+        let billed = distinct();
+        13 <= billed.len() && billed.iter().any(|it| it.starts_with("bob "))
+    });
     assert_eq!(distinct().len(), 13, "{:?}", charges());
-    assert!(charges()[5..].contains(&charges()[4]), "the interrupted change is repeated");
 }
 
 fn python(folder: &Path, file: &str) -> Command {

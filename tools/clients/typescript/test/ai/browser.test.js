@@ -365,7 +365,8 @@ test("an answer is whole after kill -9 of the server", async () => {
 })
 
 test("the partial answer stays after kill -9 of the app", async () => {
-  await open(first, "crash", { ttlSeconds: 5 })
+  // The run must outlast a pause of the app before its first words.
+  await open(first, "crash", { ttlSeconds: 15 })
   await send(first, "Count")
   await first.until("shown", ["Count", "1 2 "])
   app.process.kill("SIGKILL")
