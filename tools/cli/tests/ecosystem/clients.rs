@@ -9,6 +9,10 @@ use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
 use crate::harness::sources::sources;
 
+/// The Python client's tests of the stores for agent frameworks.
+const FRAMEWORK_TESTS: [&str; 3] =
+    ["tests/test_claude_agent_sdk.py", "tests/test_langgraph.py", "tests/test_pydantic_ai.py"];
+
 /// A copy of a client's sources: what its tools write stays out of them.
 fn copied(client: &str) -> (Directory, PathBuf) {
     let (folder, sources) = (Directory::new(), sources(client));
@@ -52,17 +56,29 @@ fn the_client_for_javascript_passes_its_tests_in_a_browser() {
     check_javascript("test:browser");
 }
 
-#[test]
-fn the_client_for_python_passes_its_tests() {
+/// Runs modules of Python in the client's folder. The checks are several tests, because together
+/// they come close to the gate's time limit for one test.
+fn check_python(commands: &[&[&str]]) {
     let packages = python_requirements(&sources("python").join("requirements-dev.txt"));
     let (_directory, folder) = copied("python");
-    for words in [
-        &["ruff", "check", "."][..],
-        &["ruff", "format", "--check", "."],
-        &["mypy", "."],
-        &["pytest", "-q"],
-    ] {
-        let words: Vec<&str> = ["python3", "-m"].iter().chain(words).copied().collect();
-        check(&folder, &words, Some(&packages));
+    for &words in commands {
+        check(&folder, &[&["python3", "-m"][..], words].concat(), Some(&packages));
     }
+}
+
+#[test]
+fn the_client_for_python_passes_its_linter_and_type_checker() {
+    check_python(&[&["ruff", "check", "."], &["ruff", "format", "--check", "."], &["mypy", "."]]);
+}
+
+#[test]
+fn the_client_for_python_passes_its_tests() {
+    let ignored = FRAMEWORK_TESTS.map(|file| format!("--ignore={file}"));
+    let ignored = ignored.each_ref().map(String::as_str);
+    check_python(&[&[["pytest", "-q"].as_slice(), ignored.as_slice()].concat()]);
+}
+
+#[test]
+fn the_client_for_python_passes_its_tests_with_frameworks() {
+    check_python(&[&[["pytest", "-q"].as_slice(), FRAMEWORK_TESTS.as_slice()].concat()]);
 }
