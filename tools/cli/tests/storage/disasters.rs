@@ -168,8 +168,8 @@ fn the_archive_with_a_copy() {
     client.go_on();
     client.delete(DOOMED[0]);
     client.long_chat(LATE);
-    // The first long chat alone can give only 200 events.
-    site.await_evicted(250 * LONG_EVENT_BYTES);
+    // The first long chat alone usually gives only 200 events.
+    site.await_evicted(LATE, 250 * LONG_EVENT_BYTES);
     let chats = client.chats();
     site.set_archive_reachable(false);
 

@@ -70,7 +70,7 @@ pub(super) fn write(site: &Site) -> History {
     let chats = client.chats();
     site.await_archived(&chats);
     site.await_unarchived("base");
-    site.await_evicted(100 * LONG_EVENT_BYTES);
+    site.await_evicted(LONG, 100 * LONG_EVENT_BYTES);
     History { chats, fork }
 }
 

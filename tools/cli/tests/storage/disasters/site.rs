@@ -143,11 +143,18 @@ impl Site {
         fs::write(self.mounts().join("backups/deleted.jsonl"), line).expect("it can be written");
     }
 
-    /// Waits until every node has evicted this many bytes of events since its start.
-    pub(super) fn await_evicted(&self, bytes: usize) {
+    /// Waits until every node has evicted this many bytes of events since its start, and among them
+    /// a session's first events.
+    pub(super) fn await_evicted(&self, id: &str, bytes: usize) {
         for node in &self.cluster.nodes {
             until("events leave the disk", || {
                 bytes as f64 <= metric(&node.api(), "starcite_archive_evicted_bytes_total")
+            });
+            // Until the next checkpoint, a backup or a restart still finds the events on the disk.
+            until(&format!("a checkpoint has the eviction of {id}"), || {
+                let output = node.command().args(["inspect", "session", id]).output();
+                let output = output.expect("the binary can be started");
+                String::from_utf8_lossy(&output.stdout).contains("events from 1 in archive")
             });
         }
     }
