@@ -51,13 +51,14 @@ fn the_disk_of_a_node() {
 fn two_nodes_of_three() {
     let mut site = Site::new();
     let History { chats, .. } = chats::write(&site);
-    // Only the survivor will know of these changes.
+    // Only the survivor will know of these changes. It cannot lag, since every quorum includes it.
     site.set_archive_reachable(false);
+    site.lose(&OTHERS[..1]);
     let client = site.client();
     client.go_on();
     client.delete(DOOMED[0]);
     let chats = client.chats_since(&chats);
-    site.lose(&OTHERS);
+    site.lose(&OTHERS[1..]);
     site.set_archive_reachable(true);
 
     follow(&mut site, "Two nodes of three").succeeded();
