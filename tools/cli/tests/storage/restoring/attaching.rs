@@ -57,7 +57,14 @@ fn events_of_objects_stay_in_the_archive_and_those_of_packs_go_to_the_disks() {
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&settings));
     let cluster = cluster.started();
     let restored = archive.restore(&cluster.nodes[0], &["--run-wait", "0"]);
-    restored.says(0, "imported=5 already_there=0 differing=0").says(0, "1 runs were cut off");
+    // After a change of leader, the command retries and finds sessions that it has just created.
+    let counts = |known: usize| format!("imported={} already_there={known} ", ids.len() - known);
+    let known = (0..=ids.len()).find(|known| restored.output.contains(&counts(*known)));
+    assert!(known.is_some(), "{restored:?}");
+    let restored = restored.says(0, "differing=0");
+    if known == Some(0) {
+        restored.says(0, "1 runs were cut off");
+    }
     for new in &cluster.nodes {
         ids[..4].iter().for_each(|id| assert!(seen(new, id) == seen(&old, id), "{id}"));
         // A quorum needs only two of the nodes.
