@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::chats::Chats;
+use crate::chats::{Caller, Chats};
 use crate::doubling::double;
 use crate::fleet::{Fleet, NAMES};
 use crate::ground::rest;
@@ -125,5 +125,6 @@ fn check_redaction_waits(api: &Api) {
         response.text().contains("cluster_upgrading")
     });
     until("it is hidden", || is_done(Request::new("DELETE", &format!("{items}/a")), &[200, 404]));
-    assert_eq!(api.events(id)[0]["payload"], item);
+    let page = Caller::new().get(&format!("/v1/sessions/{id}/events?cursor=0"));
+    assert_eq!(page["events"][0]["payload"], item);
 }
