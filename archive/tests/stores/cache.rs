@@ -17,7 +17,7 @@ fn b24_cached_events_are_not_requested_again(place: &TestArchive) {
     check(&client.read(&row, 255, 258), 255, &written[254..258]);
     // The other events were never read, and another client has its own cache.
     for (client, first) in [(&client, 513), (&place.open(), 1)] {
-        let outcome = client.perform(read(&row, first, 600));
+        let outcome = client.perform_read(&read(&row, first, 600));
         let JobOutcome::Unavailable(why) = outcome else { panic!("{first}: {outcome:?}") };
         assert!(why.contains(&format!("lacks event {first} of session ses_cached")), "{why}");
         assert_eq!(client.status().error, None, "the archive itself works");

@@ -155,9 +155,11 @@ fn missing_events_end_a_read(place: &TestArchive) {
     let (client, row) = (place.open(), row("ses_hole"));
     client.write(&row, 1, &events(1, 5));
     client.write(&row, 8, &events(8, 9));
-    assert_eq!(client.perform(read(&row, 1, 9)), client.perform(read(&row, 1, 5)));
+    assert_eq!(client.perform_read(&read(&row, 1, 9)), client.perform_read(&read(&row, 1, 5)));
     for first in [6, 10, 300] {
-        let JobOutcome::Unavailable(why) = client.perform(read(&row, first, 400)) else { panic!() };
+        let JobOutcome::Unavailable(why) = client.perform_read(&read(&row, first, 400)) else {
+            panic!()
+        };
         assert!(why.contains(&format!("lacks event {first} of session ses_hole")), "{why}");
     }
     assert_eq!(client.status().error, None, "the archive itself works");

@@ -73,7 +73,7 @@ fn pack(client: &Client, parts: &[Part]) -> String {
 
 fn read(client: &Client, row: &SessionRow, stored: Point, first: u64) -> JobOutcome {
     let (life, first, last) = (life(row), Seq(first), stored.seq);
-    client.perform(Job::Read {
+    client.perform_read(&Job::Read {
         archive: None,
         life,
         stored: Some(stored),

@@ -171,6 +171,20 @@ impl Client {
         receiver.recv_timeout(TIMEOUT).expect("a job has an outcome")
     }
 
+    /// Repeats a read that has timed out: the archiver allows it four seconds, which include a new
+    /// client's first check of the store.
+    pub(crate) fn perform_read(&self, job: &Job) -> JobOutcome {
+        let start = Instant::now();
+        loop {
+            match self.perform(job.clone()) {
+                JobOutcome::Unavailable(why) if why.contains("timeout while reading") => {
+                    assert!(start.elapsed() < TIMEOUT, "{why}");
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// Writes events and returns the archive and the last stored event.
     pub(crate) fn write(&self, row: &SessionRow, first: u64, events: &[Bytes]) -> (ArchiveId, u64) {
         match self.perform(write(row, first, events)) {
@@ -184,7 +198,7 @@ impl Client {
         let mut events: Vec<Event> = Vec::new();
         let mut next = first;
         while next <= last {
-            match self.perform(read(row, next, last)) {
+            match self.perform_read(&read(row, next, last)) {
                 JobOutcome::Events(some) => events.extend(some),
                 other => panic!("{} {next}..{last}: {other:?}", row.id),
             }

@@ -150,7 +150,7 @@ fn a_changed_row_is_refused_and_one_without_a_checksum_is_read() {
         (3, "event_json = (select event_json from events where seq = 1)"),
     ] {
         place.query(&format!("update events set {change} where seq = {seq}"));
-        let outcome = start(&place).perform(read(&row, 1, 6));
+        let outcome = start(&place).perform_read(&read(&row, 1, 6));
         let JobOutcome::Unavailable(why) = outcome else { panic!("{change}: {outcome:?}") };
         assert!(why.contains(&format!("event {seq} of chat is damaged")), "{why}");
         assert!(place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why));

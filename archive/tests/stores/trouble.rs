@@ -41,7 +41,7 @@ fn an_emptied_archive_is_another_one(place: &TestArchive) {
     let (after, last) = client.write(&row, 257, &written[256..]);
     assert_ne!(after, before);
     assert_eq!((last, client.status().id), (300, Some(after)));
-    let JobOutcome::Unavailable(why) = client.perform(read(&row, 1, 300)) else { panic!() };
+    let JobOutcome::Unavailable(why) = client.perform_read(&read(&row, 1, 300)) else { panic!() };
     assert!(why.contains("lacks event 1 "), "{why}");
     assert_eq!(client.write(&row, 1, &written), (after, 300));
     check(&client.read(&row, 1, 300), 1, &written);
@@ -87,8 +87,8 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
         let (archive, life) = (Some(archive), NumberedLife::of(&row, 0));
         Job::Read { archive, life, stored: None, first, last, ahead: last }
     };
-    assert!(matches!(client.perform(read(before)), JobOutcome::Unavailable(_)));
-    assert!(matches!(client.perform(read(after)), JobOutcome::Events(_)));
+    assert!(matches!(client.perform_read(&read(before)), JobOutcome::Unavailable(_)));
+    assert!(matches!(client.perform_read(&read(after)), JobOutcome::Events(_)));
 }
 
 fn an_unsupported_value_affects_only_its_session(place: &TestArchive) {
