@@ -12,6 +12,8 @@ crate::everywhere! {
 fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive) {
     let (owner, row) = (place.start(Some(CLUSTER)), row("chat"));
     let archive = owner.write(&row, 1, &events(1, 3)).0;
+    // A gift records the longest check interval, so the owner has 21 s to reject the claim.
+    place.browse().give_to(CLUSTER).unwrap();
     let other = place.start(Some(2));
     until("it is rejected", || other.status().ownership == Ownership::Rejected { owner: CLUSTER });
     let what = Forget::Objects { archive, deleted_at: DELETED_AT };

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use archive::{Job, JobOutcome, RecordDocument};
+use archive::{Job, JobOutcome, Ownership, RecordDocument};
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
@@ -181,6 +181,8 @@ fn an_erasure_waits_for_an_insert_that_has_begun() {
     let place = TestArchive::new(Kind::Postgres);
     let (writer, leader, row) = (start(&place), start(&place), row("chat"));
     writer.write(&row, 1, &events(1, 3));
+    // A client that is still starting may wait for a lock too.
+    until("the leader has started", || leader.status().ownership == Ownership::Owner);
     let waiting = || {
         place.query(
             "select count(*) from pg_stat_activity
