@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use archive::{Job, JobOutcome, RecordDocument};
+use archive::{Job, JobOutcome, Ownership, RecordDocument};
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
@@ -150,7 +150,7 @@ fn a_changed_row_is_refused_and_one_without_a_checksum_is_read() {
         (3, "event_json = (select event_json from events where seq = 1)"),
     ] {
         place.query(&format!("update events set {change} where seq = {seq}"));
-        let outcome = start(&place).perform(read(&row, 1, 6));
+        let outcome = start(&place).perform_read(&read(&row, 1, 6));
         let JobOutcome::Unavailable(why) = outcome else { panic!("{change}: {outcome:?}") };
         assert!(why.contains(&format!("event {seq} of chat is damaged")), "{why}");
         assert!(place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why));
@@ -181,6 +181,8 @@ fn an_erasure_waits_for_an_insert_that_has_begun() {
     let place = TestArchive::new(Kind::Postgres);
     let (writer, leader, row) = (start(&place), start(&place), row("chat"));
     writer.write(&row, 1, &events(1, 3));
+    // A client that is still starting may wait for a lock too.
+    until("the leader has started", || leader.status().ownership == Ownership::Owner);
     let waiting = || {
         place.query(
             "select count(*) from pg_stat_activity

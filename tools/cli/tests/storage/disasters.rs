@@ -51,13 +51,14 @@ fn the_disk_of_a_node() {
 fn two_nodes_of_three() {
     let mut site = Site::new();
     let History { chats, .. } = chats::write(&site);
-    // Only the survivor will know of these changes.
+    // Only the survivor will know of these changes. It cannot lag, since every quorum includes it.
     site.set_archive_reachable(false);
+    site.lose(&OTHERS[..1]);
     let client = site.client();
     client.go_on();
     client.delete(DOOMED[0]);
     let chats = client.chats_since(&chats);
-    site.lose(&OTHERS);
+    site.lose(&OTHERS[1..]);
     site.set_archive_reachable(true);
 
     follow(&mut site, "Two nodes of three").succeeded();
@@ -168,8 +169,8 @@ fn the_archive_with_a_copy() {
     client.go_on();
     client.delete(DOOMED[0]);
     client.long_chat(LATE);
-    // The first long chat alone can give only 200 events.
-    site.await_evicted(250 * LONG_EVENT_BYTES);
+    // The first long chat alone usually gives only 200 events.
+    site.await_evicted(LATE, 250 * LONG_EVENT_BYTES);
     let chats = client.chats();
     site.set_archive_reachable(false);
 
