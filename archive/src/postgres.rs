@@ -61,6 +61,8 @@ pub(crate) struct Postgres {
     lacks_contexts: Cell<bool>,
     /// Advice to the operator about the tables.
     advice: RefCell<Option<String>>,
+    /// The tables that the advice is about. A write may notice a migration earlier.
+    advised: Cell<Schema>,
 }
 
 impl Postgres {
@@ -77,6 +79,7 @@ impl Postgres {
             is_upgraded: Cell::new(false),
             lacks_contexts: Cell::new(false),
             advice: RefCell::default(),
+            advised: Cell::default(),
         })
     }
 
@@ -121,10 +124,11 @@ impl Store for Postgres {
             }
             Err(trouble) => return Err(trouble),
         };
-        let has_changed = self.schema.replace(schema) != schema;
-        if has_changed || !is_known(id) {
+        self.schema.set(schema);
+        if self.advised.get() != schema || !is_known(id) {
             let advice = schema::advice(&self.pool).await?;
             self.advice.replace(advice);
+            self.advised.set(schema);
         }
         Ok(Identity { id, conditional: true, layout: Layout::V1 })
     }
