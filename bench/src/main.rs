@@ -2,8 +2,8 @@
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
-//! [`log`], [`cores`], [`restart`], [`archive`] and [`archive_cost`] are the scenarios, and
-//! [`smoke`] runs all but the last briefly.
+//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`] and [`idle_chats`] are the
+//! scenarios, and [`smoke`] runs all but the last two briefly.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -20,8 +20,8 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, archive_cost, chats, cores, disk, footprint, log, pipe, restart,
-    smoke, tail, topics,
+    answers, append, archive, archive_cost, chats, cores, disk, footprint, idle_chats, log, pipe,
+    restart, smoke, tail, topics,
 };
 
 mod address;
@@ -94,6 +94,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Log(options) => log::run(options, common),
         Scenario::Cores(options) => cores::run(options, common),
         Scenario::Restart(options) => restart::run(options, common),
+        Scenario::IdleChats(options) => idle_chats::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
         Scenario::ArchiveCost(options) => archive_cost::run(options, common),
     }

@@ -64,6 +64,8 @@ pub(crate) enum Scenario {
     Cores(Cores),
     /// Measure the time from start to readiness after a kill, and the memory for each idle session.
     Restart(Restart),
+    /// Measure what idle chats cost a node in memory, in writes, at its start and in lists.
+    IdleChats(IdleChats),
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
     /// archive configured in the environment, as a server does, else a directory.
     Archive(Archive),
@@ -407,6 +409,17 @@ pub(crate) struct Restart {
     /// The size of the payload's JSON in bytes.
     #[arg(long, default_value_t = 256)]
     pub(crate) bytes: usize,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct IdleChats {
+    /// The number of chats, each with a question and a short answer in a run.
+    #[arg(long, default_value = "800000")]
+    pub(crate) chats: NonZeroU32,
+    /// The server's memory for sessions, as `STARCITE_SESSION_STORE_MAX_SIZE`; by default that of
+    /// a node with 4 GB.
+    #[arg(long, default_value = "1365MB", value_name = "SIZE")]
+    pub(crate) session_memory: String,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -96,6 +96,16 @@ impl Process {
         self.status_bytes("VmHWM:")
     }
 
+    /// The bytes that it has written to devices so far.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub(crate) fn written(&self) -> Result<u64, String> {
+        let io = self.read("io")?;
+        let bytes = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+        bytes.ok_or_else(|| "the kernel reports no written bytes".to_owned())
+    }
+
     /// Sends `SIGKILL` without waiting. The kernel keeps the CPU time until this is dropped.
     pub(crate) fn crash(&self) {
         // This fails only if the process has already ended.

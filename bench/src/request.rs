@@ -77,6 +77,17 @@ impl Target {
         }
     }
 
+    /// Appends a whole answer to a run, as one stream of lines.
+    pub(crate) fn piped(&self, number: usize, kind: &str, run: u64, lines: &[String]) -> Vec<u8> {
+        let (id, body) = (self.session(number), lines.join("\n"));
+        let request = format!(
+            "POST /v1/sessions/{id}/append?type={kind}&producer_id=answer&run={run} HTTP/1.1\r\n\
+             host: bench\r\ncontent-type: application/x-ndjson\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        request.into_bytes()
+    }
+
     /// A request with a JSON body.
     pub(crate) fn request(&self, method_and_path: &str, body: &str) -> Vec<u8> {
         let mut text = format!("{method_and_path} HTTP/1.1\r\n");

@@ -9,6 +9,7 @@ mod contender;
 pub(crate) mod cores;
 pub(crate) mod disk;
 pub(crate) mod footprint;
+pub(crate) mod idle_chats;
 pub(crate) mod log;
 mod long_chat;
 pub(crate) mod model_output;

@@ -8,7 +8,7 @@ use model::metric::Metric;
 use crate::options::{Common, Footprint, Form, Store, Writes};
 use crate::report::{Figure, Report, Unit};
 use crate::scenario::model_output::Answer;
-use crate::scenario::stored::Stored;
+use crate::scenario::stored::{Stored, flush};
 use crate::scenario::{binaries, long_chat, other_stores, quotient};
 
 /// Runs the scenario. Sizes do not vary between rounds, so they are measured once.
@@ -76,7 +76,7 @@ fn measure(
     if 0 < stored.chunk_bytes()? {
         return Err("the server flushed before its memory was measured: lower --answers".into());
     }
-    stored.flush()?;
+    flush(&stored.target)?;
     Ok(vec![
         ("memory", memory as u64),
         ("growth of the process", resident),

@@ -14,7 +14,7 @@ use crate::hog::Hogs;
 use crate::options::{Common, Footprint, Form};
 use crate::report::{Figure, Report, Spread, Unit};
 use crate::scenario::model_output::Answer;
-use crate::scenario::stored::Stored;
+use crate::scenario::stored::{Stored, flush};
 use crate::scenario::{quotient, rounds};
 
 const ANSWER_TOKENS: usize = 1_500;
@@ -39,7 +39,7 @@ pub(super) fn measure(
     }
     for (place, is_on_disk) in [("memory", false), ("disk", true)] {
         if is_on_disk {
-            chats.iter().try_for_each(|(_, stored)| stored.flush())?;
+            chats.iter().try_for_each(|(_, stored)| flush(&stored.target))?;
         }
         rounds(common, |_, background| {
             let _hogs = Hogs::start(background.hogs);

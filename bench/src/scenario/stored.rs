@@ -54,14 +54,7 @@ impl Stored {
     pub(super) fn pipe(&self, session: usize, form: Form, answer: &Answer) -> Result<(), String> {
         let mut client = self.client()?;
         let run = client.start_run(&self.target, session)?;
-        let (id, kind, body) =
-            (self.target.session(session), form.kind(), answer.payloads.join("\n"));
-        let request = format!(
-            "POST /v1/sessions/{id}/append?type={kind}&producer_id=answer&run={run} HTTP/1.1\r\n\
-             host: bench\r\ncontent-type: application/x-ndjson\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        client.send(request.as_bytes())?;
+        client.send(&self.target.piped(session, form.kind(), run, &answer.payloads))?;
         self.end_run(&mut client, session, run)
     }
 
@@ -77,18 +70,6 @@ impl Stored {
             return Err(format!("not all tokens were appended; {}", refusals(&outcome)));
         }
         (0..).zip(runs).try_for_each(|(session, run)| self.end_run(&mut client, session, run))
-    }
-
-    /// Moves all events from memory to chunks. No request does that directly, but the erasure of a
-    /// deleted session ends with a flush.
-    pub(super) fn flush(&self) -> Result<(), String> {
-        let mut client = self.client()?;
-        let mut send = |line, body| client.json(&self.target.request(line, body));
-        send("POST /v1/sessions", r#"{"id":"flush"}"#)?;
-        send("DELETE /v1/sessions/flush", "")?;
-        until("the server has flushed", || {
-            Ok(send("GET /v1/deletions/flush", "")?["erased_at"].is_string())
-        })
     }
 
     /// Metrics that include all requests so far.
@@ -109,6 +90,18 @@ impl Stored {
         let line = format!("POST /v1/sessions/{}/runs/{run}/end", self.target.session(session));
         client.send(&self.target.request(&line, r#"{"status":"done"}"#)).map(drop)
     }
+}
+
+/// Moves all events of a server with one shard from memory to chunks. No request does that
+/// directly, but the erasure of a deleted session ends with a flush.
+pub(super) fn flush(target: &Target) -> Result<(), String> {
+    let mut client = Client::connect(target.address)?;
+    let mut send = |line, body| client.json(&target.request(line, body));
+    send("POST /v1/sessions", r#"{"id":"flush"}"#)?;
+    send("DELETE /v1/sessions/flush", "")?;
+    until("the server has flushed", || {
+        Ok(send("GET /v1/deletions/flush", "")?["erased_at"].is_string())
+    })
 }
 
 /// The size of the files below `dir` whose names begin with `prefix`.

@@ -2,10 +2,10 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use crate::options::{
-    Answers, ArchiveCost, Common, Footprint, Layout, ObjectStore, Store, Way, Writes,
+    Answers, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store, Way, Writes,
 };
 use crate::report::Report;
-use crate::scenario::{answers, archive_cost, footprint, smoke};
+use crate::scenario::{answers, archive_cost, footprint, idle_chats, smoke};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -167,6 +167,22 @@ fn the_cost_of_an_archive_is_counted_in_both_layouts() {
     assert_eq!(both("lost events"), [460.0, 0.0], "{}", report.table());
     let [plain, packed] = both("kept/token");
     assert!(0.0 < packed && packed < plain / 4.0, "{}", report.table());
+}
+
+#[test]
+fn idle_chats_are_measured_until_the_node_is_full() {
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let run = |chats, memory: &str| {
+        let (chats, session_memory) = (NonZeroU32::new(chats).unwrap(), memory.to_owned());
+        idle_chats::run(&IdleChats { chats, session_memory }, &common(Some(server.clone())))
+    };
+    let report = run(200, "64MB").unwrap();
+    has(&report, "killed and started", &["memory/chat", "newest of all, first"]);
+    assert!(0.0 < report.median("filled", "counted/chat").unwrap(), "{}", report.table());
+    assert!(run(100_000, "1MB").unwrap_err().contains("the node took only"));
 }
 
 #[test]
