@@ -52,6 +52,8 @@ impl Progress {
         counts.printed = now;
         let Counts { sessions, events, hint, .. } = &*counts;
         let (command, seconds) = (self.command, now.as_secs());
-        Some(format!("{command}: {sessions} sessions and {events} events after {seconds} s{hint}"))
+        // `delete` handles no events.
+        let events = if *events == 0 { String::new() } else { format!(" and {events} events") };
+        Some(format!("{command}: {sessions} sessions{events} after {seconds} s{hint}"))
     }
 }

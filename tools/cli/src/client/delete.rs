@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::base::failure::Failure;
+use crate::base::progress::Progress;
 use crate::base::{output, text};
 use crate::client::remote::{Client, Server, escape};
 use search::Search;
@@ -62,6 +63,7 @@ impl Delete {
             None if self.metadata.is_empty() => self.named(&client)?,
             None => self.found(&client)?,
         };
+        let progress = Progress::new("delete");
         let (mut failed, mut missing) = (0, 0);
         for target in &targets {
             match self.delete(&client, target) {
@@ -72,6 +74,7 @@ impl Delete {
                     output::note(&format!("{}: {failure}", target.id));
                 }
             }
+            progress.add(1, 0);
         }
         if 0 < missing {
             output::note(&format!(

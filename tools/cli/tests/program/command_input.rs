@@ -138,6 +138,25 @@ fn deleting_by_metadata_finds_numbers_and_follows_forks() {
 }
 
 #[test]
+fn an_interrupted_deletion_is_completed_by_repeating_it() {
+    let server = Server::start_with(&[]);
+    let api = server.api();
+    let ids = ["first", "second", "third"].map(|name| api.session(name));
+    let list = ids.iter().map(|id| format!("{}\n", api.row(id))).collect::<String>();
+    let file = server.directory().join("deleted.jsonl");
+    std::fs::write(&file, list).unwrap();
+    let delete = || command(&server, &["delete", "--from", file.to_str().unwrap()]);
+    // The command ends when it cannot print its first deletion.
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    assert_eq!(delete().stdout(full).output().unwrap().status.code(), Some(1));
+    let statuses = || ids.each_ref().map(|id| api.get(&format!("/v1/sessions/{id}")).status);
+    assert_eq!(statuses(), [404, 200, 200]);
+    let ended = run(delete(), b"");
+    assert_eq!((ended.status, ended.out.lines().count()), (Some(0), 3), "{}", ended.errors);
+    assert_eq!(statuses(), [404; 3]);
+}
+
+#[test]
 fn a_file_of_settings_may_come_from_windows_or_from_a_shell() {
     let directory = Directory::new();
     let (path, data) = (directory.path().join("settings"), directory.path().join("data"));
