@@ -11,7 +11,7 @@ use model::ids::{Micros, SessionId};
 
 use super::folder::Folder;
 use super::history::History;
-use super::name::Name;
+use super::name::{EXTENSION, Name};
 use super::packs;
 use super::part::Frame;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
@@ -36,7 +36,7 @@ pub struct Catalog {
 
 type Held = (Rc<str>, Frame);
 /// The names in some whole folders, and where the next folders begin.
-type Folders = (BTreeMap<String, Vec<Name>>, Option<String>);
+type Folders = (BTreeMap<String, Vec<String>>, Option<String>);
 
 /// A page of sessions, in the order of their folders.
 #[derive(Debug, Default)]
@@ -179,7 +179,10 @@ impl Catalog {
         for folder in self.parts.borrow().range(from..).map(|part| part.0).take_while(is_here) {
             folders.entry(folder.clone()).or_default();
         }
+        let mut page = Histories { next: next.clone(), ..Histories::default() };
+        page.damaged.extend(folders.iter().flat_map(|(folder, names)| misnamed(folder, names)));
         let reads = folders.into_iter().map(async |(folder, names)| {
+            let names = names.iter().filter_map(|name| Name::parse(name)).collect();
             let parts = self.parts_of(&folder);
             (folder.clone(), living(bucket, marked, folder, names, parts).await)
         });
@@ -191,7 +194,6 @@ impl Catalog {
         };
         let (ahead, reads) = join(ahead, reads).await;
         self.ahead.replace(ahead);
-        let mut page = Histories { next: next.clone(), ..Histories::default() };
         for (folder, read) in reads {
             match read {
                 Ok(history) => page.sessions.extend(history),
@@ -202,6 +204,15 @@ impl Catalog {
         page.sessions.sort_by_cached_key(|history| keys::name(history.life.session()));
         Ok(page)
     }
+}
+
+/// Describes the objects that readers skip for their names. One may hold a session's newest events.
+fn misnamed(folder: &str, names: &[String]) -> impl Iterator<Item = String> {
+    let names =
+        names.iter().filter(|name| name.ends_with(EXTENSION) && Name::parse(name).is_none());
+    names.map(move |name| {
+        Trouble::damaged(&format!("{folder}{name}"), "its name is malformed").to_string()
+    })
 }
 
 /// The history of the life without a mark. An id has several such lives only if a cluster was
@@ -228,12 +239,12 @@ async fn living(
 }
 
 async fn list_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Folders, Trouble> {
-    let mut folders: BTreeMap<String, Vec<Name>> = BTreeMap::new();
+    let mut folders: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut after = after.map(str::to_owned);
     loop {
         let mut listing = bucket.list(keys::PACKED, after.as_deref()).await?;
         for (folder, name) in listing.keys.iter().filter_map(|key| key.rsplit_once('/')) {
-            folders.entry(format!("{folder}/")).or_default().extend(Name::parse(name));
+            folders.entry(format!("{folder}/")).or_default().push(name.to_owned());
         }
         if !listing.more {
             return Ok((folders, None));

@@ -73,6 +73,23 @@ fn verify_finds_a_changed_bit_in_a_packed_archive() {
 }
 
 #[test]
+fn verify_and_restore_report_an_object_with_a_malformed_name() {
+    let archive = Archive::packed();
+    let mut server = filled(&archive);
+    archive.await_objects(&IDS);
+    server.kill();
+    fs::write(archive.path("events/v2/cw/.DS_Store"), "").unwrap();
+    archive.command(&["verify"]).says(0, "\"faults\":0");
+    // One key is beside a session's objects, and the other is alone in its folder.
+    let keys = ["events/v2/cw/renamed.ndjson.zst", "events/v2/dQ/renamed.ndjson.zst"];
+    fs::create_dir(archive.path("events/v2/dQ")).unwrap();
+    keys.iter().for_each(|key| fs::write(archive.path(key), "").unwrap());
+    let found = archive.command(&["verify"]).says(1, "\"faults\":2,\"sessions\":2").output;
+    assert!(keys.iter().all(|key| found.contains(key)), "{found}");
+    archive.restore(&Server::start_with(&[]), &[]).says(1, "imported=2").says(1, keys[0]);
+}
+
+#[test]
 fn repack_converts_an_archive_beside_its_server() {
     let archive = Archive::new();
     let mut old = filled(&archive);
