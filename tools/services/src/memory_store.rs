@@ -96,6 +96,8 @@ enum Hold {
     None,
     /// The writes with this key id whose bodies match.
     Writes(String, fn(&[u8]) -> bool),
+    /// The requests with this in their target.
+    Targets(String),
     All,
 }
 
@@ -109,6 +111,7 @@ impl Hold {
                     && matches(&request.body)
                     && signature.contains(&format!("Credential={key_id}/"))
             }
+            Hold::Targets(with) => request.target.contains(with),
             Hold::All => true,
         }
     }
@@ -195,6 +198,11 @@ impl MemoryStore {
     /// Delays some writes of a client until [`MemoryStore::release`], even if it disconnects.
     pub fn hold_writes(&self, key_id: &str, matches: fn(&[u8]) -> bool) {
         self.inner().hold = Hold::Writes(key_id.to_owned(), matches);
+    }
+
+    /// Delays the requests with this in their target in the same way.
+    pub fn hold_targets(&self, with: &str) {
+        self.inner().hold = Hold::Targets(with.to_owned());
     }
 
     /// Delays all requests in the same way.

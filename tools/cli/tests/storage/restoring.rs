@@ -5,6 +5,7 @@ mod both;
 mod chats;
 mod checking;
 mod deleted;
+mod interrupted;
 mod metadata;
 mod records;
 mod redacted;

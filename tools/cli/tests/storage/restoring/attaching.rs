@@ -16,7 +16,7 @@ use crate::harness::operator::{ask, left, metric, run};
 use crate::harness::server::Server;
 use crate::harness::session::loose;
 
-fn in_bucket(store: &MemoryStore, layout: &str) -> Archive {
+pub(super) fn in_bucket(store: &MemoryStore, layout: &str) -> Archive {
     Archive { directory: Directory::new(), settings: Vec::new() }
         .with("STARCITE_S3_BUCKET", "events")
         .with("STARCITE_S3_ENDPOINT", &store.url())
@@ -25,7 +25,7 @@ fn in_bucket(store: &MemoryStore, layout: &str) -> Archive {
         .with("STARCITE_ARCHIVE_LAYOUT", layout)
 }
 
-fn await_ownership(server: &Server, ownership: &str) {
+pub(super) fn await_ownership(server: &Server, ownership: &str) {
     await_that(ownership, || ask(server, "/ops/status")["archive"]["ownership"] == ownership);
 }
 
