@@ -9,7 +9,7 @@ use crate::harness::archive::{CRAMPED, borrowed, evicted, fill, local, replay, s
 use crate::harness::authority::Authority;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
-use crate::harness::operator::metric;
+use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
@@ -128,6 +128,29 @@ fn without_archive(server: &Server, id: &str, events: &[Value]) {
 
 fn evicted_bytes(server: &Server) -> f64 {
     metric(&server.api(), "starcite_archive_evicted_bytes_total")
+}
+
+/// Takes half a minute: a node gives eviction that long before it reports the cause.
+#[test]
+fn a_node_that_stays_above_its_bound_is_degraded_and_says_why() {
+    let server = Server::start_with(&[("STARCITE_DISK_MAX_SIZE", "1MB")]);
+    let api = server.api();
+    fill(&api, &api.session("large"), 1, 300);
+    let cause = "above its disk bound (STARCITE_DISK_MAX_SIZE)";
+    let mut said = (0, String::new());
+    until("the status names the bound", || {
+        // The log costs less to poll than a command.
+        if server.log().contains(cause) {
+            said = run(&server, &["status"]);
+        }
+        said.1.contains(cause)
+    });
+    let (status, text) = said;
+    assert!(status == 1 && text.contains("degraded: 1 node"), "{text}");
+    assert!(text.contains("cannot evict enough: it has no archive to evict events to"), "{text}");
+    until("the metric names the cause", || {
+        metric(&api, "starcite_problem{cause=\"disk_over_bound\"}") == 1.0
+    });
 }
 
 #[test]
