@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use serde_json::{Value, json};
-use services::MemoryStore;
+use services::{MemoryStore, Postgres};
 
 use crate::harness::archive::{CRAMPED, local, s3};
 use crate::harness::deletion::has_text;
@@ -53,6 +53,7 @@ struct Archive {
 enum Place {
     Directory(Directory),
     Bucket(MemoryStore),
+    Database(&'static str),
 }
 
 impl Archive {
@@ -65,6 +66,14 @@ impl Archive {
         let bucket = store.bucket("events");
         let environment = s3(&bucket).map(|(name, value)| (name, value.to_owned())).to_vec();
         Archive::new(environment, layout, Place::Bucket(store.clone()))
+    }
+
+    /// A database has no layouts, so the server ignores that setting.
+    fn postgres(database: &'static str) -> Archive {
+        let url = Postgres::shared().database(database);
+        let environment =
+            vec![("STARCITE_ARCHIVE_ADAPTER", "postgres".to_owned()), ("DATABASE_URL", url)];
+        Archive::new(environment, "v1", Place::Database(database))
     }
 
     fn new(mut environment: Vec<(&'static str, String)>, layout: &str, place: Place) -> Archive {
@@ -83,16 +92,24 @@ impl Archive {
     }
 
     fn path(&self) -> PathBuf {
-        let Place::Directory(directory) = &self.place else { panic!("a bucket has no path") };
+        let Place::Directory(directory) = &self.place else { panic!("it is no directory") };
         directory.path().join("archive")
     }
 
-    /// Whether any object has a text, compressed or not.
+    /// Whether any object or row has a text, compressed or not.
     fn has_text(&self, text: &str) -> bool {
         match &self.place {
             Place::Directory(directory) => has_text(directory.path(), text),
             Place::Bucket(store) => {
                 store.bodies().iter().any(|it| histories::stored_text::find(it, text).is_some())
+            }
+            Place::Database(database) => {
+                let tables = "select query_to_xml(format('select t::text from %I t', tablename), \
+                              true, false, '') from pg_tables where schemaname = 'public'";
+                let rows = Postgres::shared().query(database, tables);
+                // A row shows a column of bytes in hexadecimal.
+                let hex: Vec<String> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
+                rows.contains(text) || rows.contains(&hex.concat())
             }
         }
     }

@@ -11,6 +11,7 @@ use services::{Lists, MemoryStore, Rules};
 use super::{Archive, COLD, append, await_evicted, create, evicted, in_both_layouts, read};
 use crate::harness::archive::CRAMPED;
 use crate::harness::operator::{metric, run};
+use crate::harness::server::Server;
 use crate::harness::wait::until;
 
 in_both_layouts! {
@@ -94,10 +95,8 @@ fn an_active_chat_opens_without_the_archive(layout: &str) {
     assert!(page("last=100").expect(200)["events"].as_array().unwrap()[..] == events[416..]);
 }
 
-#[test]
-fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
-    let store = MemoryStore::start(Rules { lists: Lists::Full, ..Rules::PLAIN });
-    let archive = Archive::bucket(&store, "packed");
+/// A server that has evicted the idle chats `opened` and `appended`, of 30 events each.
+fn with_idle_chats(archive: &Archive) -> Server {
     let server = archive.start(&CRAMPED);
     let api = server.api();
     let (at, ids) = ("2026-01-01T00:00:00Z", ["opened", "appended"]);
@@ -119,15 +118,22 @@ fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
     let (status, said) = run(&server, &["import", file.to_str().unwrap()]);
     assert_eq!(status, 0, "{said}");
     await_evicted(&api, "appended");
+    let evicted_bytes = || metric(&api, "starcite_archive_evicted_bytes_total");
+    until("both chats have left", || 60.0 * 70.0 < evicted_bytes());
+    server
+}
 
+#[test]
+fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
+    let store = MemoryStore::start(Rules { lists: Lists::Full, ..Rules::PLAIN });
+    // The comparison before an eviction reads the archive too, so the count begins afterwards.
+    let server = with_idle_chats(&Archive::bucket(&store, "packed"));
+    let api = server.api();
     // The names of a session's objects have its id in Base64.
     let reads = |name: &str| {
         let requests = store.take_all_requests().into_iter();
         requests.filter(|it| it.starts_with("GET") && it.contains(name)).collect::<Vec<_>>()
     };
-    let evicted_bytes = || metric(&api, "starcite_archive_evicted_bytes_total");
-    // The comparison before an eviction reads the archive too.
-    until("both chats have left", || 60.0 * 70.0 < evicted_bytes());
     let lookups = || metric(&api, "starcite_archive_read_cache_lookups_total");
     until("the chat is opened from the archive", || {
         let before = lookups();
@@ -146,4 +152,22 @@ fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
     assert_eq!(appended["seq"], 31);
     store.release();
     assert_eq!(read(&api, "appended").len(), 31);
+}
+
+#[test]
+fn an_idle_chat_leaves_whole_for_postgres_and_reads_back() {
+    let server = with_idle_chats(&Archive::postgres("idle_chats"));
+    let api = server.api();
+    let lookups = || metric(&api, "starcite_archive_read_cache_lookups_total");
+    until("the newest event comes from the archive", || {
+        let before = lookups();
+        assert_eq!(api.events_page("opened", "cursor=29")["events"][0]["seq"], 30);
+        before < lookups()
+    });
+    append(&api, "appended", 1, "later");
+    for (id, count) in [("opened", 30), ("appended", 31)] {
+        let events = read(&api, id);
+        assert!(events.iter().map(|event| event["seq"].as_u64()).eq((1..=count).map(Some)));
+        assert!(events[..30].iter().all(|event| event["payload"] == json!({"id": id})));
+    }
 }

@@ -1,11 +1,16 @@
 //! After its receipt, a redacted text is in no file of a node or of the archive.
 
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread;
+
 use serde_json::json;
 use services::{MemoryStore, Rules};
 
-use super::{Archive, COLD, append, create, evicted, in_both_layouts, read};
+use super::{Archive, COLD, append, evicted, in_both_layouts, read};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::load::{Ends, await_events, load};
+use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
@@ -47,7 +52,16 @@ fn redact(api: &Api, id: &str, from: u64, to: u64) {
 
 fn text_leaves_a_cluster_whose_nodes_are_killed(layout: &str) {
     let store = MemoryStore::start(Rules::PLAIN);
-    let archive = Archive::bucket(&store, layout);
+    check_cluster(&Archive::bucket(&store, layout));
+}
+
+#[test]
+fn text_leaves_postgres_and_a_cluster_whose_nodes_are_killed() {
+    check_cluster(&Archive::postgres("redacted_under_load"));
+}
+
+/// Redacts a chat while a client appends to it, and each node is killed in turn.
+fn check_cluster(archive: &Archive) {
     let mut cluster = Cluster::stopped(3);
     for node in &mut cluster.nodes {
         node.add_environment(&archive.with(&[AT_ONCE, ("STARCITE_CORES", "1")]));
@@ -55,7 +69,7 @@ fn text_leaves_a_cluster_whose_nodes_are_killed(layout: &str) {
     }
     let mut cluster = cluster.started();
     let api = cluster.nodes[0].api();
-    create(&api, "chat");
+    until("the chat is created", || api.post("/v1/sessions", &json!({"id": "chat"})).status != 503);
     for (count, text) in [(250, "before"), (12, SECRET), (5, "after")] {
         append(&api, "chat", count, text);
     }
@@ -64,17 +78,26 @@ fn text_leaves_a_cluster_whose_nodes_are_killed(layout: &str) {
     assert!(archive.has_text(SECRET));
     until("all nodes have it", || cluster.nodes.iter().all(|node| has_text(node.data(), SECRET)));
 
-    // Each node misses a redaction, and one of them dies as the leader with its steps undone.
-    for (node, from) in [(0, 251), (1, 255), (2, 259)] {
-        cluster.kill(node);
-        redact(&cluster.nodes[(node + 1) % 3].api(), "chat", from, from + 3);
-        cluster.restart(node);
-    }
-    let api = cluster.nodes[0].api();
-    assert_eq!(api.await_redacted("chat")["ranges"], json!([{"from": 251, "to": 262}]));
-    assert!(cluster.nodes.iter().all(|node| !has_text(node.data(), SECRET)));
+    let addresses: Vec<_> = cluster.nodes.iter().map(Server::address).collect();
+    let (stop, appended) = (AtomicBool::new(false), AtomicU64::new(0));
+    let receipt = thread::scope(|scope| {
+        let _ends = Ends(&stop);
+        scope.spawn(|| load(&addresses, &["chat".to_owned()], &stop, &appended));
+        // Each node misses a redaction, and one of them dies as the leader with its steps undone.
+        for (node, from) in [(0, 251), (1, 255), (2, 259)] {
+            await_events(&appended, 3);
+            cluster.kill(node);
+            redact(&cluster.nodes[(node + 1) % 3].api(), "chat", from, from + 3);
+            cluster.restart(node);
+        }
+        cluster.nodes[0].api().await_redacted("chat")
+    });
     assert!(!archive.has_text(SECRET));
-    let events = read(&api, "chat");
+    assert!(cluster.nodes.iter().all(|node| !has_text(node.data(), SECRET)));
+    assert_eq!(receipt["ranges"], json!([{"from": 251, "to": 262}]));
+    let events = read(&cluster.nodes[0].api(), "chat");
+    let numbers = events.iter().filter_map(|event| event["payload"]["n"].as_u64());
+    assert!(numbers.eq(1..=appended.into_inner()), "each append is there once");
     assert!(events[..250] == before[..250] && events[262..267] == before[262..]);
     archive.await_events("chat", &events);
     assert!(archive.says(&["verify"]).contains("\"faults\":0"));
