@@ -25,6 +25,17 @@ pub(crate) fn load(
     stop: &AtomicBool,
     n: &AtomicU64,
 ) {
+    paced_load(addresses, sessions, stop, n, Duration::ZERO);
+}
+
+/// The same with a pause after each round, which leaves CPU to the nodes' background work.
+pub(crate) fn paced_load(
+    addresses: &[std::net::SocketAddr],
+    sessions: &[String],
+    stop: &AtomicBool,
+    n: &AtomicU64,
+    pause: Duration,
+) {
     while !stop.load(Ordering::Relaxed) {
         let next = n.load(Ordering::Relaxed) + 1;
         for session in sessions {
@@ -44,6 +55,7 @@ pub(crate) fn load(
             }
         }
         n.store(next, Ordering::Relaxed);
+        thread::sleep(pause);
     }
 }
 

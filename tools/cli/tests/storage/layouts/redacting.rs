@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::json;
 use services::{MemoryStore, Rules};
@@ -9,7 +10,7 @@ use services::{MemoryStore, Rules};
 use super::{Archive, COLD, append, evicted, in_both_layouts, read};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
-use crate::harness::load::{Ends, await_events, load};
+use crate::harness::load::{Ends, await_events, paced_load};
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -20,6 +21,8 @@ in_both_layouts! {
 }
 
 const SECRET: &str = "the key that was pasted";
+/// Several appends arrive in each flush interval of the archive.
+const APPEND_PAUSE: Duration = Duration::from_millis(25);
 
 fn evicted_text_goes_once_no_fork_shows_it(layout: &str) {
     let archive = Archive::local(layout);
@@ -82,7 +85,8 @@ fn check_cluster(archive: &Archive) {
     let (stop, appended) = (AtomicBool::new(false), AtomicU64::new(0));
     let receipt = thread::scope(|scope| {
         let _ends = Ends(&stop);
-        scope.spawn(|| load(&addresses, &["chat".to_owned()], &stop, &appended));
+        scope
+            .spawn(|| paced_load(&addresses, &["chat".to_owned()], &stop, &appended, APPEND_PAUSE));
         // Each node misses a redaction, and one of them dies as the leader with its steps undone.
         for (node, from) in [(0, 251), (1, 255), (2, 259)] {
             await_events(&appended, 3);
