@@ -51,7 +51,8 @@ function finish() {
   console.log(`lag ${1000 * (sorted[Math.floor(0.99 * sorted.length)] ?? 0)}`)
 }
 
-const clients = plan.urls.map(url => new Starcite(url))
+const streamUploads = process.env.STARCITE_BENCH_BATCHES === undefined
+const clients = plan.urls.map(url => new Starcite(url, { streamUploads }))
 const runs = []
 for (const [answer, id] of plan.sessions.entries()) {
   runs.push(await clients[answer % clients.length].session(id).begin())

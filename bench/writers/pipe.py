@@ -33,7 +33,8 @@ def report(line: str) -> None:
 class Answers:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
-        self._clients = [AsyncStarcite(url) for url in plan["urls"]]
+        streams = "STARCITE_BENCH_BATCHES" not in os.environ
+        self._clients = [AsyncStarcite(url, stream_uploads=streams) for url in plan["urls"]]
         self._origin = asyncio.ensure_future(asyncio.to_thread(sys.stdin.readline))
         self._starting = asyncio.Lock()
         self._lags = array("d")

@@ -15,6 +15,11 @@ export interface ClientOptions {
   retryMs?: number
   /** After how long without a sign a connection is taken for dead; 15,000 if absent. Live streams have one every 5,000. */
   silenceMs?: number
+  /**
+   * Whether `run.pipe` writes through a streamed request, which takes less CPU than batches. For servers: every proxy on
+   * the way must pass on a request's body as it arrives.
+   */
+  streamUploads?: boolean
   /** In place of the runtime's own. `follow`, `answer` and `changes` need `response.body`. */
   fetch?: typeof fetch
 }

@@ -33,6 +33,8 @@
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
 const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
+/** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
+const UPLOAD_LENGTH = 300_000
 /** The server's default and limit for the events of a page. */
 const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
@@ -216,6 +218,8 @@ async function create(connection, { id, fork, signal, ...about } = {}) {
 class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
+  /** @type {Waiting | undefined} */ #latest
+  /** @type {Upload | undefined} */ #upload
   #run
   /** @type {Connection} @internal */ _connection
   /** @type {string} @internal */ _path
@@ -226,7 +230,7 @@ class Writer {
   constructor(connection, path, run) {
     this._connection = connection
     this._path = path
-    this.#run = run === undefined ? "" : `"run":${run},`
+    this.#run = run
   }
 
   /** @param {string} method @param {string} rest of the path @param {Asked} [asked] @internal */
@@ -262,8 +266,23 @@ class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean }} Call
-   * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
+   * Appends a part of a stream. In an upload it settles only after `_endUpload`, or when the upload reaches a bound.
+   * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
+   */
+  _appendPart(type, payload) {
+    const json = members({ type, payload })
+    return this.#enqueue({ events: [json], isStreamed: this._connection.streamsUploads && json.length < UPLOAD_LENGTH })
+  }
+
+  /** Ends the upload after the parts so far, so that the server acknowledges them. @internal */
+  _endUpload() {
+    if (this.#latest) this.#latest.endsUpload = true
+    this.#upload?.wake()
+  }
+
+  /**
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, isStreamed?: boolean }} Call
+   * @typedef {Call & { isAlone: boolean, endsUpload?: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
   #enqueue(call) {
@@ -271,8 +290,9 @@ class Writer {
     // Each of these applies to a whole request, so the call cannot share one.
     const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close)
     const receipts = new Promise((resolve, reject) => {
-      this.#queue.push({ ...call, isAlone, resolve, reject })
+      this.#queue.push((this.#latest = { ...call, isAlone, resolve, reject }))
     })
+    this.#upload?.wake()
     // By its turn, the event may have gone with an earlier one.
     this._idle = this._idle.then(() => this.#sendNext())
     return unless(signal, receipts)
@@ -280,6 +300,7 @@ class Writer {
 
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
+    if (this.#queue[0]?.isStreamed) return this.#sendUpload()
     let length = 0
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
       for (const json of events) length += json.length + 100
@@ -287,6 +308,25 @@ class Writer {
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
     if (batch.length !== 0) await this.#send(batch)
+  }
+
+  /** Streams the parts at the head of the queue, and those that follow them. */
+  async #sendUpload() {
+    const upload = (this.#upload = new Upload(this.#queue, this._connection.silenceMs))
+    const query = { run: this.#run, producer_id: randomId() }
+    const { events, error } = await this._request("POST", "/append", { query, upload }).catch(error => ({
+      events: error.details?.events,
+      error,
+    }))
+    upload.end()
+    this.#upload = undefined
+    for (const { resolve } of upload.parts.slice(0, events ?? 0)) resolve()
+    const rest = upload.parts.slice(events ?? 0)
+    if (rest.length === 0) return
+    if (error && (error.status !== 400 || events === undefined)) return rest.forEach(({ reject }) => reject(error))
+    // A reader's stop or an invalid part has ended the upload. With the same producer, a late try cannot repeat the rest.
+    this.#producer = { id: query.producer_id, seq: events + 1 }
+    await this.#send(rest)
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -319,7 +359,8 @@ class Writer {
     const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
-    const body = this.#run + closing + (isBatch || 1 < events.length ? list() : events[0])
+    const run = this.#run === undefined ? "" : `"run":${this.#run},`
+    const body = run + closing + (isBatch || 1 < events.length ? list() : events[0])
     const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
     if (expectedSeq === undefined) return post()
     return post(`"expected_seq":${expectedSeq},`).catch(async error => {
@@ -335,6 +376,81 @@ class Writer {
     })
   }
 }
+
+/**
+ * The body of one streamed request. It takes parts from a writer's queue as they come, until another call is next or it
+ * reaches a bound. The server acknowledges parts only at the end, so the upload keeps them for a retry.
+ * @internal
+ */
+class Upload {
+  /** @type {Waiting[]} */ parts = []
+  length = 0
+  /** Settles when the body is complete. @type {Promise<void>} */ ended
+  #queue
+  #timer
+  #onEnd = () => {}
+  #isAwake = false
+  /** Absent after the end. @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
+  /** Absent after the first try. @type {ReadableStream<Uint8Array> | undefined} */ #stream
+
+  /** @param {Waiting[]} queue @param {number} durationMsMax only a response shows that the connection is alive */
+  constructor(queue, durationMsMax) {
+    this.#queue = queue
+    this.ended = new Promise(resolve => (this.#onEnd = resolve))
+    // Uploads that start together should not end together.
+    this.#timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
+    this.#stream = new ReadableStream({
+      start: controller => void (this.#controller = controller),
+      cancel: () => ((this.#controller = undefined), this.end()),
+    })
+    this.#write()
+  }
+
+  /** The stream for the first try. A retry sends the parts so far as a text, and later parts wait for the next upload. */
+  body() {
+    const stream = this.#stream
+    this.#stream = undefined
+    if (stream) return stream
+    this.end()
+    return ndjson(this.parts)
+  }
+
+  /** Looks at the queue after this turn of the event loop, so that all parts that are ready share a chunk. */
+  wake() {
+    if (this.#isAwake) return
+    this.#isAwake = true
+    soon(() => this.#write())
+  }
+
+  end() {
+    clearTimeout(this.#timer)
+    this.#controller?.close()
+    this.#controller = undefined
+    this.#onEnd()
+  }
+
+  #write() {
+    this.#isAwake = false
+    if (!this.#controller) return
+    const [queue, parts, start] = [this.#queue, this.parts, this.parts.length]
+    const isComplete = () => parts.length === BATCH_EVENTS || parts.at(-1)?.endsUpload
+    while (!isComplete() && queue[0]?.isStreamed && this.length + queue[0].events[0].length < UPLOAD_LENGTH) {
+      this.length += queue[0].events[0].length
+      parts.push(/** @type {Waiting} */ (queue.shift()))
+    }
+    if (start < parts.length) this.#controller.enqueue(utf8(ndjson(parts.slice(start))))
+    if (isComplete() || queue.length !== 0) this.end()
+  }
+}
+
+/** @param {Waiting[]} parts */
+const ndjson = parts => parts.map(({ events }) => `{${events[0]}}\n`).join("")
+
+/** @param {string} text */
+const utf8 = text => new TextEncoder().encode(text)
+
+/** Browsers have no `setImmediate`. @param {() => void} callback */
+const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
 
 /** One session. */
 export class Session extends Writer {
@@ -684,6 +800,7 @@ export class Run extends Writer {
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
     const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    const flush = () => (this._endUpload(), sent)
     try {
       while (!refusal) {
         // A model that hangs cannot keep a reader from stopping it.
@@ -693,16 +810,16 @@ export class Run extends Writer {
         if ((part ?? "") === "") continue
         const payload = typeof part === "string" ? { text: part } : part
         if (typeof payload.text === "string") whole += payload.text
-        sent = this.append(type, payload).then(() => {}, error => void (refusal ??= error))
+        sent = this._appendPart(type, payload).then(() => {}, error => void (refusal ??= error))
         // A model that is faster than the server waits for it.
-        if (++count % BATCH_EVENTS === 0) await sent
+        if (++count % BATCH_EVENTS === 0) await flush()
       }
     } catch (error) {
       if (!this.isStopped) throw error
     } finally {
       // It waits for the part that was asked for last.
       parts.return().catch(() => {})
-      await sent
+      await flush()
     }
     if (refusal) throw refusal
     return whole
@@ -710,6 +827,7 @@ export class Run extends Writer {
 
   /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
   async end({ status = this.isStopped ? "stopped" : "done", reason, signal } = {}) {
+    this._endUpload()
     await this._idle
     this.#over.abort()
     await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
@@ -816,6 +934,8 @@ class Connection {
   constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
     this.#options = { url, retryMs, silenceMs, ...options }
     this.hasToken = options.token !== undefined
+    this.streamsUploads = Boolean(options.streamUploads)
+    this.silenceMs = silenceMs
   }
 
   /**
@@ -823,6 +943,7 @@ class Connection {
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]
+   * @property {Upload} [upload] in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
    * @property {number} [silenceMs]
@@ -908,7 +1029,7 @@ class Connection {
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
-  async *#send(method, path, { query = {}, body, accept, signal, onLife, waitMs = 0, ...own }) {
+  async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
     const { url, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
     const asked = typeof given === "function" ? this.#ask(given) : given
@@ -919,6 +1040,10 @@ class Connection {
     /** @type {Record<string, string>} */
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
+    if (upload) headers["content-type"] = "application/x-ndjson"
+    const content = upload?.body() ?? text
+    // `fetch` would keep a copy of the stream for a redirect or a prompt.
+    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
 
     const [request, cut] = [`${method} ${path}`, new AbortController()]
     /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
@@ -930,10 +1055,12 @@ class Connection {
     /** @type {Response} */ let response
     signal?.throwIfAborted()
     try {
-      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: text, signal: cut.signal })
+      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      // The server owes no response before the end of the body.
+      if (upload) await Promise.race([sent, upload.ended])
       const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
       // A slow line may take a second for 50 KB.
-      response = await within(opened, silenceMs + waitMs + (text?.length ?? 0) / 50)
+      response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)

@@ -4,26 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import json
+import random
 import secrets
 from asyncio import wrap_future
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from inspect import isawaitable
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Callable, Literal, cast
 from urllib.parse import quote
+from weakref import WeakKeyDictionary
 
 import httpx
 
 from . import _core as core
 from . import types as t
-from ._background import AsyncRepeated, Block, async_close, async_start
+from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_start
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
-from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request
+from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request, Upload
 from ._text import Parts
 
 if TYPE_CHECKING:
@@ -34,22 +37,32 @@ PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
 #: How many connections stay open for the next appends of runs.
 IDLE_POOLS_MAX = 100
+#: How often an upload checks whether the server has responded early, or the connection has ended.
+UPLOAD_CHECK_SECONDS = 0.2
 
 
 class AsyncStarcite:
     """A server or a cluster.
 
     `token` is a text, or a function that is asked for one: at first, and whenever the server says that the last one has
-    expired. Requests are repeated for `retry_seconds`, where that cannot do anything twice."""
+    expired. Requests are repeated for `retry_seconds`, where that cannot do anything twice.
 
-    def __init__(self, url: str, token: core.AsyncToken = None, *, retry_seconds: float = 60.0) -> None:
-        self._token, self._retry_seconds = token, retry_seconds
+    With `stream_uploads`, `run.pipe` writes through a streamed request, which takes less CPU than batches. Every proxy
+    on the way must then pass on a request's body as it arrives."""
+
+    def __init__(
+        self, url: str, token: core.AsyncToken = None, *, retry_seconds: float = 60.0, stream_uploads: bool = False
+    ) -> None:
+        self._token, self._retry_seconds, self._streams_uploads = token, retry_seconds, stream_uploads
         self._known_token: str | None = None
         self._has_token = token is not None
         self._url, self._tls = url, httpx.create_ssl_context()
         self._http = self._connect()
         #: The pools that no run is appending through. The main pool is used first, because it has a warm connection.
-        self._idle = deque([self._http])
+        #: An upload must know its connection, so it needs a pool that has only one.
+        self._idle = deque([] if stream_uploads else [self._http])
+        #: The network stream of each such pool.
+        self._connections: WeakKeyDictionary[httpx.AsyncClient, Any] = WeakKeyDictionary()
 
     def _connect(self) -> httpx.AsyncClient:
         headers = {"user-agent": f"starcite-python/{core.VERSION}"}
@@ -77,6 +90,14 @@ class AsyncStarcite:
                 self._idle.appendleft(http)
             else:
                 await http.aclose()
+
+    async def _trace(self, http: httpx.AsyncClient, event: str, details: Mapping[str, Any]) -> None:
+        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
+            self._connections[http] = details["return_value"]
+
+    def _has_input(self, http: httpx.AsyncClient) -> bool:
+        """Whether the pool's connection has a response or has ended. httpx reads only after it has sent the body."""
+        return http in self._connections and bool(self._connections[http].get_extra_info("is_readable"))
 
     async def __aenter__(self) -> AsyncStarcite:
         return self
@@ -237,6 +258,7 @@ class AsyncStarcite:
         seconds: float | None = None,
         is_for_run: bool = False,
         lease_token: str | None = None,
+        upload: _AsyncUpload | None = None,
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -244,10 +266,14 @@ class AsyncStarcite:
         while True:
             token = lease_token or await self._ask_token()
             headers, timeout = core.headers(token), seconds or core.ANSWER_SECONDS
+            if upload is not None:
+                headers["content-type"] = "application/x-ndjson"
             try:
                 async with self._pool(is_for_run) as http:
+                    sent = content if upload is None else upload.body(partial(self._has_input, http))
+                    traced = {"trace": partial(self._trace, http)} if is_for_run and self._streams_uploads else None
                     response = await http.request(
-                        method, path, content=content, params=query, headers=headers, timeout=timeout
+                        method, path, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
                     )
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
@@ -369,6 +395,37 @@ class _AsyncLease:
                     await http.post(f"{self._path}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
 
 
+class _AsyncUpload:
+    """The body of one streamed request. It takes parts from the outbox as they come, until another call is next or it
+    reaches a bound. The server acknowledges parts only at the end, so the outbox keeps them for a retry."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox, self._is_first_try = outbox, True
+        self.arrival = AsyncSignal(UPLOAD_CHECK_SECONDS)
+
+    def body(self, has_input: Callable[[], bool]) -> AsyncIterable[bytes] | bytes:
+        """A stream for the first try. A retry sends the parts so far, and later parts wait for the next upload."""
+        is_first_try, self._is_first_try = self._is_first_try, False
+        return self._chunks(has_input) if is_first_try else b"".join(self._outbox.lines())
+
+    async def _chunks(self, has_input: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
+        count, checked_at = 0, monotonic()
+        # Only a response shows that the connection is alive. Uploads that start together should not end together.
+        ends_at = checked_at + core.ANSWER_SECONDS * random.uniform(0.5, 1.0)
+        while True:
+            is_open = self._outbox.extend()
+            if lines := self._outbox.lines(count):
+                count += len(lines)
+                yield b"".join(lines)
+            if not is_open:
+                return
+            await self.arrival.wait()
+            if checked_at + UPLOAD_CHECK_SECONDS <= (now := monotonic()):
+                checked_at = now
+                if ends_at <= now or has_input():
+                    return
+
+
 class _AsyncWriter:
     """Sends the events of one handle in the background."""
 
@@ -376,6 +433,7 @@ class _AsyncWriter:
         self._client, self._session = client, session
         self._outbox, self._is_for_run = Outbox(run), run is not None
         self._sending: asyncio.Task[None] | None = None
+        self._upload: _AsyncUpload | None = None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
 
@@ -385,6 +443,22 @@ class _AsyncWriter:
         # With a token the server recognizes producers alone.
         producer = key if self._client._has_token else None
         return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq))
+
+    def put_part(self, event: Mapping[str, Any]) -> Pending:
+        """Takes a part of a stream. In an upload it is done only after `end_upload`, or at the upload's bounds."""
+        # An upload has no epoch, and cannot honour a key.
+        if not self._client._streams_uploads or "producer_epoch" in event or "idempotency_key" in event:
+            return self.put(event)
+        return self._enqueue(Pending([event], is_streamed=not self.is_stopped))
+
+    def end_upload(self) -> None:
+        """Ends the upload after the parts so far, so that the server acknowledges them."""
+        self._outbox.end_upload()
+        self._wake_upload()
+
+    def _wake_upload(self) -> None:
+        if (upload := self._upload) is not None:
+            upload.arrival.set()
 
     def put_batch(self, events: Iterable[t.BatchEvent], key: str | None, expected_seq: int | None) -> Pending:
         """Takes events that stay in one request."""
@@ -399,15 +473,20 @@ class _AsyncWriter:
     def _enqueue(self, pending: Pending) -> Pending:
         if self._outbox.put(pending):
             self._sending = async_start(self._send)
+        self._wake_upload()
         return pending
 
     async def flush(self) -> None:
         """Waits until the server has answered all that was put."""
+        self.end_upload()
         if self._sending is not None:
             await asyncio.wait([self._sending])
 
     async def _send(self) -> None:
         while (request := self._outbox.next()) is not None:
+            if isinstance(request, Upload):
+                await self._send_upload(request)
+                continue
             try:
                 answer = await self._post(request)
                 receipts, stops = answer["events"], answer.get("stop", False)
@@ -417,6 +496,24 @@ class _AsyncWriter:
             else:
                 self.is_stopped = self.is_stopped or stops
                 self._outbox.stored(receipts)
+
+    async def _send_upload(self, request: Upload) -> None:
+        path, self._upload = session_path(self._session, "append"), _AsyncUpload(self._outbox)
+        try:
+            answer = await self._client._request(
+                "POST", path, query=request.query, upload=self._upload, is_for_run=True
+            )
+            count, stops = answer["events"], answer.get("stop", False)
+        except StarciteError as error:
+            # Batches find an invalid part, so that it fails alone.
+            is_invalid = error.status == 400 and "events" in error.details
+            self._outbox.uploaded(error.details.get("events", 0), None if is_invalid else error)
+        except BaseException as error:
+            self._outbox.uploaded(0, error)
+        else:
+            self.is_stopped = self.is_stopped or stops
+            self._outbox.uploaded(count)
+        self._upload = None
 
     async def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
@@ -782,7 +879,8 @@ class AsyncRun:
 
     async def pipe(self, stream: AsyncIterable[Any], type: str = "token", **fields: Unpack[t.EventInput]) -> str:
         """Stores the parts of a stream as they come, and returns their text. A part is a text or bytes in UTF-8, which
-        become `{"text": ...}`, or a payload. Those that come while a request is under way share the next one."""
+        become `{"text": ...}`, or a payload. Those that come while a request is under way share the next one, unless
+        the client has `stream_uploads`."""
         parts = Parts()
         sent: deque[Pending] = deque()
         try:
@@ -790,12 +888,14 @@ class AsyncRun:
                 payload = parts.payload(part)
                 if payload is None:
                     continue
-                sent.append(self._writer.put({"type": type, "payload": payload, **fields}))
+                sent.append(self._writer.put_part({"type": type, "payload": payload, **fields}))
                 while sent and (sent[0].done() or len(sent) > BATCH_EVENTS_MAX):
                     await self._stored(sent.popleft())
+            self._writer.end_upload()
             while sent:
                 await self._stored(sent.popleft())
         except BaseException:
+            self._writer.end_upload()
             # A model would go on writing.
             await async_close(stream)
             raise

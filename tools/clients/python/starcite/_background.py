@@ -63,6 +63,38 @@ def start(function: Callable[[], None]) -> threading.Thread:
     return thread
 
 
+class AsyncSignal:
+    """Wakes the one who waits: when it is set, and after `seconds` at the latest."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds, self._event, self._has_timer = seconds, asyncio.Event(), False
+        self.set = self._event.set
+
+    async def wait(self) -> None:
+        # A timer serves many waits, because one for each would cost more than the wait.
+        if not self._has_timer:
+            self._has_timer = True
+            asyncio.get_running_loop().call_later(self._seconds, self._time_out)
+        await self._event.wait()
+        self._event.clear()
+
+    def _time_out(self) -> None:
+        self._has_timer = False
+        self.set()
+
+
+class Signal:
+    """The same for a thread."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds, self._event = seconds, threading.Event()
+        self.set = self._event.set
+
+    def wait(self) -> None:
+        self._event.wait(self._seconds)
+        self._event.clear()
+
+
 class AsyncRepeated:
     """Calls a function every so many seconds."""
 
