@@ -128,6 +128,7 @@ export declare class Starcite {
 export type Call = options.BatchOptions & {
     events: string[];
     isBatch?: boolean;
+    upload?: Upload;
 };
 export type Waiting = Call & {
     isAlone: boolean;
@@ -150,6 +151,22 @@ declare class Writer {
      * @returns {Promise<Receipt[]>}
      */
     appendBatch(batch: readonly options.BatchEvent[], { key, expectedSeq, close, signal }?: options.BatchOptions): Promise<Receipt[]>;
+}
+/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+declare class Upload {
+    #private;
+    /** @type {string[]} */ events: string[];
+    length: number;
+    /** Resolves when it takes no more parts. @type {Promise<void>} */
+    ended: Promise<void>;
+    /** Takes a part, unless the upload has ended or is full. @param {string} json */
+    add(json: string): boolean;
+    end(): void;
+    /**
+     * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
+     * @param {number} durationMsMax only a response shows that the connection is alive
+     */
+    body(durationMsMax: number): string | ReadableStream<any>;
 }
 /** One session. */
 export declare class Session extends Writer {
@@ -237,6 +254,10 @@ export type Query = Record<string, string | number | boolean | string[] | undefi
 export type Asked = {
     query?: Query;
     body?: object | string;
+    /**
+     * in place of `body`
+     */
+    upload?: Upload;
     accept?: string;
     signal?: AbortSignal;
     silenceMs?: number;

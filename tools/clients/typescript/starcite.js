@@ -218,8 +218,8 @@ async function create(connection, { id, fork, signal, ...about } = {}) {
 class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
-  /** @type {Waiting | undefined} */ #latest
-  /** @type {Upload | undefined} */ #upload
+  /** That of the latest call. @type {Upload | undefined} */ #upload
+  /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
   #run
   /** @type {Connection} @internal */ _connection
   /** @type {string} @internal */ _path
@@ -266,33 +266,37 @@ class Writer {
   }
 
   /**
-   * Appends a part of a stream. In an upload it settles only after `_endUpload`, or when the upload reaches a bound.
+   * Appends a part of a stream. The parts of an upload share one promise, which settles only after the upload's end.
    * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
    */
   _appendPart(type, payload) {
     const json = members({ type, payload })
-    return this.#enqueue({ events: [json], isStreamed: this._connection.streamsUploads && json.length < UPLOAD_LENGTH })
+    if (this.#upload?.add(json)) return this.#uploaded
+    const upload = this._connection.streamsUploads ? new Upload() : undefined
+    if (!upload?.add(json)) return this.#enqueue({ events: [json] })
+    return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
   }
 
-  /** Ends the upload after the parts so far, so that the server acknowledges them. @internal */
+  /** Ends the upload, so that the server acknowledges its parts. @internal */
   _endUpload() {
-    if (this.#latest) this.#latest.endsUpload = true
-    this.#upload?.wake()
+    this.#upload?.end()
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, isStreamed?: boolean }} Call
-   * @typedef {Call & { isAlone: boolean, endsUpload?: boolean, resolve: Function, reject: Function }} Waiting
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload }} Call
+   * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
   #enqueue(call) {
-    const { key, expectedSeq, close, isBatch, signal } = call
+    const { key, expectedSeq, close, isBatch, signal, upload } = call
+    // Later parts must not overtake this call.
+    this._endUpload()
+    this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
-    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close)
+    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || upload)
     const receipts = new Promise((resolve, reject) => {
-      this.#queue.push((this.#latest = { ...call, isAlone, resolve, reject }))
+      this.#queue.push({ ...call, isAlone, resolve, reject })
     })
-    this.#upload?.wake()
     // By its turn, the event may have gone with an earlier one.
     this._idle = this._idle.then(() => this.#sendNext())
     return unless(signal, receipts)
@@ -300,33 +304,30 @@ class Writer {
 
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
-    if (this.#queue[0]?.isStreamed) return this.#sendUpload()
     let length = 0
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
       for (const json of events) length += json.length + 100
       return 0 < place && (isAlone || this.#queue[0].isAlone || place === BATCH_EVENTS || BATCH_LENGTH < length)
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
-    if (batch.length !== 0) await this.#send(batch)
+    if (batch[0]?.upload) await this.#sendUpload(batch[0], batch[0].upload)
+    else if (batch.length !== 0) await this.#send(batch)
   }
 
-  /** Streams the parts at the head of the queue, and those that follow them. */
-  async #sendUpload() {
-    const upload = (this.#upload = new Upload(this.#queue, this._connection.silenceMs))
+  /** @param {Waiting} call @param {Upload} upload */
+  async #sendUpload(call, upload) {
     const query = { run: this.#run, producer_id: randomId() }
-    const { events, error } = await this._request("POST", "/append", { query, upload }).catch(error => ({
+    const { events = 0, error } = await this._request("POST", "/append", { query, upload }).catch(error => ({
       events: error.details?.events,
       error,
     }))
     upload.end()
-    this.#upload = undefined
-    for (const { resolve } of upload.parts.slice(0, events ?? 0)) resolve()
-    const rest = upload.parts.slice(events ?? 0)
-    if (rest.length === 0) return
-    if (error && (error.status !== 400 || events === undefined)) return rest.forEach(({ reject }) => reject(error))
-    // A reader's stop or an invalid part has ended the upload. With the same producer, a late try cannot repeat the rest.
+    const rest = upload.events.slice(events)
+    if (rest.length === 0) return call.resolve([])
+    if (error) return call.reject(error)
+    // A reader's stop has ended the upload. With the same producer, a try that arrives late cannot store the rest again.
     this.#producer = { id: query.producer_id, seq: events + 1 }
-    await this.#send(rest)
+    await this.#send([{ ...call, events: rest }])
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -377,77 +378,64 @@ class Writer {
   }
 }
 
-/**
- * The body of one streamed request. It takes parts from a writer's queue as they come, until another call is next or it
- * reaches a bound. The server acknowledges parts only at the end, so the upload keeps them for a retry.
- * @internal
- */
+/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
 class Upload {
-  /** @type {Waiting[]} */ parts = []
+  /** @type {string[]} */ events = []
   length = 0
-  /** Settles when the body is complete. @type {Promise<void>} */ ended
-  #queue
-  #timer
+  #isOpen = true
   #onEnd = () => {}
-  #isAwake = false
-  /** Absent after the end. @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
-  /** Absent after the first try. @type {ReadableStream<Uint8Array> | undefined} */ #stream
+  /** Resolves when it takes no more parts. @type {Promise<void>} */
+  ended = new Promise(resolve => (this.#onEnd = resolve))
+  #sentCount = 0
+  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
 
-  /** @param {Waiting[]} queue @param {number} durationMsMax only a response shows that the connection is alive */
-  constructor(queue, durationMsMax) {
-    this.#queue = queue
-    this.ended = new Promise(resolve => (this.#onEnd = resolve))
-    // Uploads that start together should not end together.
-    this.#timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
-    this.#stream = new ReadableStream({
-      start: controller => void (this.#controller = controller),
-      cancel: () => ((this.#controller = undefined), this.end()),
-    })
-    this.#write()
-  }
-
-  /** The stream for the first try. A retry sends the parts so far as a text, and later parts wait for the next upload. */
-  body() {
-    const stream = this.#stream
-    this.#stream = undefined
-    if (stream) return stream
-    this.end()
-    return ndjson(this.parts)
-  }
-
-  /** Looks at the queue after this turn of the event loop, so that all parts that are ready share a chunk. */
-  wake() {
-    if (this.#isAwake) return
-    this.#isAwake = true
-    soon(() => this.#write())
+  /** Takes a part, unless the upload has ended or is full. @param {string} json */
+  add(json) {
+    if (!this.#isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
+    // All parts of this turn of the event loop share a chunk.
+    if (this.#controller && this.#sentCount === this.events.length) soon(() => this.#write())
+    this.events.push(json)
+    this.length += json.length
+    return true
   }
 
   end() {
-    clearTimeout(this.#timer)
+    if (!this.#isOpen) return
+    this.#isOpen = false
+    this.#write()
     this.#controller?.close()
     this.#controller = undefined
     this.#onEnd()
   }
 
+  /**
+   * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
+   * @param {number} durationMsMax only a response shows that the connection is alive
+   */
+  body(durationMsMax) {
+    if (this.#sentCount !== 0) this.end()
+    if (!this.#isOpen) return ndjson(this.events)
+    // Uploads that start together should not end together.
+    const timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
+    this.ended.then(() => clearTimeout(timer))
+    return new ReadableStream({
+      start: controller => {
+        this.#controller = controller
+        this.#write()
+      },
+      cancel: () => void (this.#controller = undefined),
+    })
+  }
+
   #write() {
-    this.#isAwake = false
-    if (!this.#controller) return
-    const [queue, parts, start] = [this.#queue, this.parts, this.parts.length]
-    const isComplete = () => parts.length === BATCH_EVENTS || parts.at(-1)?.endsUpload
-    while (!isComplete() && queue[0]?.isStreamed && this.length + queue[0].events[0].length < UPLOAD_LENGTH) {
-      this.length += queue[0].events[0].length
-      parts.push(/** @type {Waiting} */ (queue.shift()))
-    }
-    if (start < parts.length) this.#controller.enqueue(utf8(ndjson(parts.slice(start))))
-    if (isComplete() || queue.length !== 0) this.end()
+    if (!this.#controller || this.#sentCount === this.events.length) return
+    this.#controller.enqueue(new TextEncoder().encode(ndjson(this.events.slice(this.#sentCount))))
+    this.#sentCount = this.events.length
   }
 }
 
-/** @param {Waiting[]} parts */
-const ndjson = parts => parts.map(({ events }) => `{${events[0]}}\n`).join("")
-
-/** @param {string} text */
-const utf8 = text => new TextEncoder().encode(text)
+/** @param {string[]} events */
+const ndjson = events => `{${events.join("}\n{")}}\n`
 
 /** Browsers have no `setImmediate`. @param {() => void} callback */
 const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
@@ -800,6 +788,7 @@ export class Run extends Writer {
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
     const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
     try {
       while (!refusal) {
@@ -810,7 +799,8 @@ export class Run extends Writer {
         if ((part ?? "") === "") continue
         const payload = typeof part === "string" ? { text: part } : part
         if (typeof payload.text === "string") whole += payload.text
-        sent = this._appendPart(type, payload).then(() => {}, error => void (refusal ??= error))
+        const stored = this._appendPart(type, payload)
+        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
         // A model that is faster than the server waits for it.
         if (++count % BATCH_EVENTS === 0) await flush()
       }
@@ -935,7 +925,6 @@ class Connection {
     this.#options = { url, retryMs, silenceMs, ...options }
     this.hasToken = options.token !== undefined
     this.streamsUploads = Boolean(options.streamUploads)
-    this.silenceMs = silenceMs
   }
 
   /**
@@ -1041,7 +1030,7 @@ class Connection {
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
     if (upload) headers["content-type"] = "application/x-ndjson"
-    const content = upload?.body() ?? text
+    const content = upload?.body(silenceMs) ?? text
     // `fetch` would keep a copy of the stream for a redirect or a prompt.
     const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
 

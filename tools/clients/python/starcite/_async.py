@@ -258,7 +258,7 @@ class AsyncStarcite:
         seconds: float | None = None,
         is_for_run: bool = False,
         lease_token: str | None = None,
-        upload: _AsyncUpload | None = None,
+        upload: _AsyncUploadBody | None = None,
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -270,7 +270,7 @@ class AsyncStarcite:
                 headers["content-type"] = "application/x-ndjson"
             try:
                 async with self._pool(is_for_run) as http:
-                    sent = content if upload is None else upload.body(partial(self._has_input, http))
+                    sent = content if upload is None else upload.next(partial(self._has_input, http))
                     traced = {"trace": partial(self._trace, http)} if is_for_run and self._streams_uploads else None
                     response = await http.request(
                         method, path, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
@@ -395,45 +395,48 @@ class _AsyncLease:
                     await http.post(f"{self._path}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
 
 
-class _AsyncUpload:
-    """The body of one streamed request. It takes parts from the outbox as they come, until another call is next or it
-    reaches a bound. The server acknowledges parts only at the end, so the outbox keeps them for a retry."""
+class _AsyncUploadBody:
+    """What each attempt of an upload sends."""
 
-    def __init__(self, outbox: Outbox) -> None:
-        self._outbox, self._is_first_try = outbox, True
-        self.arrival = AsyncSignal(UPLOAD_CHECK_SECONDS)
+    def __init__(self, upload: Upload) -> None:
+        self._upload, self._is_first = upload, True
 
-    def body(self, has_input: Callable[[], bool]) -> AsyncIterable[bytes] | bytes:
-        """A stream for the first try. A retry sends the parts so far, and later parts wait for the next upload."""
-        is_first_try, self._is_first_try = self._is_first_try, False
-        return self._chunks(has_input) if is_first_try else b"".join(self._outbox.lines())
+    def next(self, has_input: Callable[[], bool]) -> AsyncIterable[bytes] | bytes:
+        """A stream for the first attempt. A retry sends the parts so far, and later parts go in the next upload."""
+        is_first, self._is_first = self._is_first, False
+        if is_first and self._upload.is_open:
+            return self._chunks(has_input)
+        self._upload.end()
+        return b"\n".join([*self._upload.texts, b""])
 
     async def _chunks(self, has_input: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
+        upload, change = self._upload, AsyncSignal(UPLOAD_CHECK_SECONDS)
+        upload.on_change = change.set
         count, checked_at = 0, monotonic()
         # Only a response shows that the connection is alive. Uploads that start together should not end together.
         ends_at = checked_at + core.ANSWER_SECONDS * random.uniform(0.5, 1.0)
         while True:
-            is_open = self._outbox.extend()
-            if lines := self._outbox.lines(count):
-                count += len(lines)
-                yield b"".join(lines)
+            # In this order, no part is missed.
+            is_open, texts = upload.is_open, upload.texts[count:]
+            if texts:
+                count += len(texts)
+                yield b"\n".join([*texts, b""])
             if not is_open:
                 return
-            await self.arrival.wait()
+            await change.wait()
             if checked_at + UPLOAD_CHECK_SECONDS <= (now := monotonic()):
                 checked_at = now
                 if ends_at <= now or has_input():
-                    return
+                    upload.end()
 
 
 class _AsyncWriter:
     """Sends the events of one handle in the background."""
 
     def __init__(self, client: AsyncStarcite, session: str, run: int | None = None) -> None:
-        self._client, self._session = client, session
+        self._client, self._session, self._run = client, session, run
         self._outbox, self._is_for_run = Outbox(run), run is not None
         self._sending: asyncio.Task[None] | None = None
-        self._upload: _AsyncUpload | None = None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
 
@@ -445,20 +448,17 @@ class _AsyncWriter:
         return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq))
 
     def put_part(self, event: Mapping[str, Any]) -> Pending:
-        """Takes a part of a stream. In an upload it is done only after `end_upload`, or at the upload's bounds."""
-        # An upload has no epoch, and cannot honour a key.
+        """Takes a part of a stream. The parts of an upload share one result, which comes only after its end."""
+        # An upload has no epoch and no keys.
         if not self._client._streams_uploads or "producer_epoch" in event or "idempotency_key" in event:
             return self.put(event)
-        return self._enqueue(Pending([event], is_streamed=not self.is_stopped))
+        if (upload := self._outbox.upload) is not None and upload.add(event):
+            return upload
+        upload = Upload()
+        return self._enqueue(upload) if upload.add(event) else self.put(event)
 
     def end_upload(self) -> None:
-        """Ends the upload after the parts so far, so that the server acknowledges them."""
         self._outbox.end_upload()
-        self._wake_upload()
-
-    def _wake_upload(self) -> None:
-        if (upload := self._upload) is not None:
-            upload.arrival.set()
 
     def put_batch(self, events: Iterable[t.BatchEvent], key: str | None, expected_seq: int | None) -> Pending:
         """Takes events that stay in one request."""
@@ -473,7 +473,6 @@ class _AsyncWriter:
     def _enqueue(self, pending: Pending) -> Pending:
         if self._outbox.put(pending):
             self._sending = async_start(self._send)
-        self._wake_upload()
         return pending
 
     async def flush(self) -> None:
@@ -497,23 +496,18 @@ class _AsyncWriter:
                 self.is_stopped = self.is_stopped or stops
                 self._outbox.stored(receipts)
 
-    async def _send_upload(self, request: Upload) -> None:
-        path, self._upload = session_path(self._session, "append"), _AsyncUpload(self._outbox)
+    async def _send_upload(self, upload: Upload) -> None:
+        path, query = session_path(self._session, "append"), parameters(run=self._run, producer_id=upload.id)
         try:
-            answer = await self._client._request(
-                "POST", path, query=request.query, upload=self._upload, is_for_run=True
-            )
+            body = _AsyncUploadBody(upload)
+            answer = await self._client._request("POST", path, query=query, upload=body, is_for_run=True)
             count, stops = answer["events"], answer.get("stop", False)
-        except StarciteError as error:
-            # Batches find an invalid part, so that it fails alone.
-            is_invalid = error.status == 400 and "events" in error.details
-            self._outbox.uploaded(error.details.get("events", 0), None if is_invalid else error)
         except BaseException as error:
-            self._outbox.uploaded(0, error)
+            count = error.details.get("events", 0) if isinstance(error, StarciteError) else 0
+            self._outbox.uploaded(upload, count, error)
         else:
             self.is_stopped = self.is_stopped or stops
-            self._outbox.uploaded(count)
-        self._upload = None
+            self._outbox.uploaded(upload, count)
 
     async def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
@@ -888,8 +882,12 @@ class AsyncRun:
                 payload = parts.payload(part)
                 if payload is None:
                     continue
-                sent.append(self._writer.put_part({"type": type, "payload": payload, **fields}))
-                while sent and (sent[0].done() or len(sent) > BATCH_EVENTS_MAX):
+                pending = self._writer.put_part({"type": type, "payload": payload, **fields})
+                if not sent or sent[-1] is not pending:
+                    sent.append(pending)
+                # One upload is under way while the next one fills.
+                most = 2 if isinstance(pending, Upload) else BATCH_EVENTS_MAX
+                while sent and (sent[0].done() or len(sent) > most):
                     await self._stored(sent.popleft())
             self._writer.end_upload()
             while sent:

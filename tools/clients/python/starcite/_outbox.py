@@ -8,9 +8,9 @@ import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple
 
-from ._core import StarciteError, parameters
+from ._core import StarciteError
 from .types import Event, Receipt
 
 #: The server's limits for one request.
@@ -41,7 +41,6 @@ class Pending(Future):  # type: ignore[type-arg]
         key: str | None = None,
         producer: str | None = None,
         expected_seq: int | None = None,
-        is_streamed: bool = False,
     ) -> None:
         """The server recognizes a retry by `producer` or `key`. Without both, the outbox is the producer."""
         super().__init__()
@@ -49,10 +48,37 @@ class Pending(Future):  # type: ignore[type-arg]
         self.key, self.producer, self.expected_seq = key, producer, expected_seq
         #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
         self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
-        self.size = sum(map(len, self.texts)) + EVENT_BYTES_EXTRA * len(events)
-        #: Whether it goes in an upload, which returns no receipts.
-        self.is_streamed = is_streamed and not self.is_alone and self.size <= UPLOAD_BYTES_MAX
-        self.ends_upload = False
+
+
+class Upload(Pending):
+    """The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry."""
+
+    def __init__(self) -> None:
+        super().__init__([])
+        # A caller that is cancelled must not take back parts that others have added.
+        self.set_running_or_notify_cancel()
+        self.is_open, self._size, self._lock = True, 0, threading.Lock()
+        #: Wakes the sender.
+        self.on_change: Callable[[], None] = lambda: None
+        #: The producer, once the upload is under way.
+        self.id: str | None = None
+
+    def add(self, event: Mapping[str, Any]) -> bool:
+        """Takes a part, unless the upload has ended or is full."""
+        text = _encode(event)
+        with self._lock:
+            size = self._size + len(text) + 1
+            if not self.is_open or len(self.texts) == BATCH_EVENTS_MAX or size > UPLOAD_BYTES_MAX:
+                return False
+            self.texts.append(text)
+            self._size = size
+        self.on_change()
+        return True
+
+    def end(self) -> None:
+        with self._lock:
+            self.is_open = False
+        self.on_change()
 
 
 class Request(NamedTuple):
@@ -74,12 +100,6 @@ class Request(NamedTuple):
         return all(event.get(name) == value for name, value in self.marks.items())
 
 
-class Upload(NamedTuple):
-    """One streamed request to append. `Outbox.lines` has its body."""
-
-    query: dict[str, str]
-
-
 class Outbox:
     """The events of one writer in the order of the calls. Those that come while a request is under way go together in
     the next one.
@@ -91,7 +111,8 @@ class Outbox:
         self._lock = threading.Lock()
         self._queue: deque[Pending] = deque()
         self._calls: list[Pending] = []
-        self._size = 0
+        #: The latest call, if that is an upload.
+        self.upload: Upload | None = None
         self._is_busy = False
         self._most = BATCH_EVENTS_MAX
         self._begin()
@@ -103,28 +124,29 @@ class Outbox:
     def put(self, call: Pending) -> bool:
         """Returns whether no sender is running. The caller must start one then."""
         with self._lock:
+            # Later parts must not overtake this call.
+            self.end_upload()
+            self.upload = call if isinstance(call, Upload) else None
             self._queue.append(call)
             was_busy, self._is_busy = self._is_busy, True
         return not was_busy
 
     def end_upload(self) -> None:
-        """Ends the upload after the calls so far."""
-        with self._lock:
-            if calls := self._queue or self._calls:
-                calls[-1].ends_upload = True
+        """Ends the upload, so that the server acknowledges its parts."""
+        if (upload := self.upload) is not None:
+            upload.end()
 
     def next(self) -> Request | Upload | None:
         """The next request; `None` if there is nothing to send any more."""
         with self._lock:
-            self._calls, self._size = [], 0
-            self._take()
+            self._calls = self._take()
             self._is_busy = bool(self._calls)
         if not self._calls:
             return None
         first = self._calls[0]
-        if first.is_streamed:
-            self._begin()
-            return Upload(parameters(run=self._run, producer_id=self._producer))
+        if isinstance(first, Upload) and first.id is None:
+            first.id = secrets.token_urlsafe(12)
+            return first
         texts = [text for call in self._calls for text in call.texts]
         producer, number = first.producer, 1
         if producer is None and first.key is None:
@@ -138,52 +160,20 @@ class Outbox:
         run = b"" if self._run is None else b',"run":%d' % self._run
         return Request(b'{"events":[' + b",".join(texts) + b"]" + run + b"}", first.expected_seq, marks)
 
-    def extend(self) -> bool:
-        """Adds the calls that have come to the upload. Returns whether it can take more."""
-        with self._lock:
-            self._take()
-            return not self._queue and not self._is_complete()
-
-    def lines(self, start: int = 0) -> list[bytes]:
-        """The events of the upload, without the first `start`."""
-        return [call.texts[0] + b"\n" for call in self._calls[start:]]
-
-    def _take(self) -> None:
-        while self._queue and (not self._calls or self._fits(self._queue[0])):
-            call = self._queue.popleft()
+    def _take(self) -> list[Pending]:
+        calls: list[Pending] = []
+        size = 0
+        while self._queue:
+            call = self._queue[0]
+            size += sum(len(text) + EVENT_BYTES_EXTRA for text in call.texts)
+            is_full = len(calls) == self._most or size > BATCH_BYTES_MAX
+            if calls and (is_full or call.is_alone or calls[0].is_alone):
+                break
+            self._queue.popleft()
             # A cancelled call has no caller that waits for it.
             if call.running() or call.set_running_or_notify_cancel():
-                self._calls.append(call)
-                self._size += call.size
-            elif call.ends_upload and self._calls:
-                self._calls[-1].ends_upload = True
-
-    def _fits(self, call: Pending) -> bool:
-        is_upload = self._calls[0].is_streamed
-        has_room = self._size + call.size <= (UPLOAD_BYTES_MAX if is_upload else BATCH_BYTES_MAX)
-        return has_room and not call.is_alone and (call.is_streamed or not is_upload) and not self._is_complete()
-
-    def _is_complete(self) -> bool:
-        first, last = self._calls[0], self._calls[-1]
-        return len(self._calls) == self._most or first.is_alone or (first.is_streamed and last.ends_upload)
-
-    def uploaded(self, count: int, error: BaseException | None = None) -> None:
-        """Notes that the upload has stored `count` events. The rest fails with the error, or goes in a batch."""
-        self._most = min(2 * self._most, BATCH_EVENTS_MAX)
-        rest = self._calls[count:]
-        for call in self._calls[:count]:
-            call.set_result([])
-        if error is not None:
-            self._begin()
-            for call in rest:
-                call.set_exception(error)
-            return
-        # With the same producer, an attempt that arrives late cannot store the rest again.
-        self._next = count + 1
-        for call in rest:
-            call.is_streamed = False
-        with self._lock:
-            self._queue.extendleft(reversed(rest))
+                calls.append(call)
+        return calls
 
     def stored(self, receipts: list[Receipt]) -> None:
         """Notes that the request was carried out."""
@@ -191,6 +181,21 @@ class Outbox:
         left = iter(receipts)
         for call in self._calls:
             call.set_result([next(left) for _ in call.texts])
+
+    def uploaded(self, upload: Upload, count: int, error: BaseException | None = None) -> None:
+        """Notes that the server has stored `count` parts. The rest fails with the error, or goes in a batch."""
+        upload.end()
+        del upload.texts[:count]
+        if not upload.texts:
+            upload.set_result([])
+        elif error is not None:
+            upload.set_exception(error)
+        else:
+            # A reader's stop has ended it. With the same producer, an attempt that arrives late cannot store the rest.
+            assert upload.id is not None
+            self._producer, self._next = upload.id, count + 1
+            with self._lock:
+                self._queue.appendleft(upload)
 
     def refused(self, error: BaseException) -> None:
         """Records that the request was refused, or that its outcome is unknown."""
