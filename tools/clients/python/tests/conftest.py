@@ -159,7 +159,7 @@ class _Connection:
                     time.sleep(0.01)
                 if is_request:
                     if b" HTTP/1.1\r\n" in data:
-                        self._is_append = data.startswith(b"POST") and b"/append " in data
+                        self._is_append = data.startswith(b"POST") and b"/append" in data.partition(b"\r\n")[0]
                 elif self._is_append and self._network.answers_to_lose > 0:
                     self._network.answers_to_lose -= 1
                     break
@@ -270,10 +270,12 @@ Connect = Callable[..., Starcite]
 KINDS = ["sync", "async"]
 
 
-def make(loop: Loop, kind: str, url: str, token: core.Token = None, retry_seconds: float = 30) -> Starcite:
+def make(
+    loop: Loop, kind: str, url: str, token: core.Token = None, retry_seconds: float = 30, stream_uploads: bool = False
+) -> Starcite:
     if kind == "sync":
-        return Starcite(url, token, retry_seconds=retry_seconds)
-    return blocking(AsyncStarcite(url, token, retry_seconds=retry_seconds), loop)
+        return Starcite(url, token, retry_seconds=retry_seconds, stream_uploads=stream_uploads)
+    return blocking(AsyncStarcite(url, token, retry_seconds=retry_seconds, stream_uploads=stream_uploads), loop)
 
 
 @pytest.fixture(scope="session", params=KINDS)
