@@ -33,6 +33,8 @@
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
 const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
+/** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
+const UPLOAD_LENGTH = 300_000
 /** The server's default and limit for the events of a page. */
 const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
@@ -216,6 +218,8 @@ async function create(connection, { id, fork, signal, ...about } = {}) {
 class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
+  /** That of the latest call. @type {Upload | undefined} */ #upload
+  /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
   #run
   /** @type {Connection} @internal */ _connection
   /** @type {string} @internal */ _path
@@ -226,7 +230,7 @@ class Writer {
   constructor(connection, path, run) {
     this._connection = connection
     this._path = path
-    this.#run = run === undefined ? "" : `"run":${run},`
+    this.#run = run
   }
 
   /** @param {string} method @param {string} rest of the path @param {Asked} [asked] @internal */
@@ -262,14 +266,34 @@ class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean }} Call
+   * Appends a part of a stream. The parts of an upload share one promise, which settles only after the upload's end.
+   * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
+   */
+  _appendPart(type, payload) {
+    const json = members({ type, payload })
+    if (this.#upload?.add(json)) return this.#uploaded
+    const upload = this._connection.streamsUploads ? new Upload() : undefined
+    if (!upload?.add(json)) return this.#enqueue({ events: [json] })
+    return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
+  }
+
+  /** Ends the upload, so that the server acknowledges its parts. @internal */
+  _endUpload() {
+    this.#upload?.end()
+  }
+
+  /**
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
   #enqueue(call) {
-    const { key, expectedSeq, close, isBatch, signal } = call
+    const { key, expectedSeq, close, isBatch, signal, upload } = call
+    // Later parts must not overtake this call.
+    this._endUpload()
+    this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
-    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close)
+    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || upload)
     const receipts = new Promise((resolve, reject) => {
       this.#queue.push({ ...call, isAlone, resolve, reject })
     })
@@ -286,7 +310,24 @@ class Writer {
       return 0 < place && (isAlone || this.#queue[0].isAlone || place === BATCH_EVENTS || BATCH_LENGTH < length)
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
-    if (batch.length !== 0) await this.#send(batch)
+    if (batch[0]?.upload) await this.#sendUpload(batch[0], batch[0].upload)
+    else if (batch.length !== 0) await this.#send(batch)
+  }
+
+  /** @param {Waiting} call @param {Upload} upload */
+  async #sendUpload(call, upload) {
+    const query = { run: this.#run, producer_id: randomId() }
+    const { events = 0, error } = await this._request("POST", "/append", { query, upload }).catch(error => ({
+      events: error.details?.events,
+      error,
+    }))
+    upload.end()
+    const rest = upload.events.slice(events)
+    if (rest.length === 0) return call.resolve([])
+    if (error) return call.reject(error)
+    // A reader's stop has ended the upload. With the same producer, a try that arrives late cannot store the rest again.
+    this.#producer = { id: query.producer_id, seq: events + 1 }
+    await this.#send([{ ...call, events: rest }])
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -319,7 +360,8 @@ class Writer {
     const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
-    const body = this.#run + closing + (isBatch || 1 < events.length ? list() : events[0])
+    const run = this.#run === undefined ? "" : `"run":${this.#run},`
+    const body = run + closing + (isBatch || 1 < events.length ? list() : events[0])
     const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
     if (expectedSeq === undefined) return post()
     return post(`"expected_seq":${expectedSeq},`).catch(async error => {
@@ -335,6 +377,68 @@ class Writer {
     })
   }
 }
+
+/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+class Upload {
+  /** @type {string[]} */ events = []
+  length = 0
+  #isOpen = true
+  #onEnd = () => {}
+  /** Resolves when it takes no more parts. @type {Promise<void>} */
+  ended = new Promise(resolve => (this.#onEnd = resolve))
+  #sentCount = 0
+  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
+
+  /** Takes a part, unless the upload has ended or is full. @param {string} json */
+  add(json) {
+    if (!this.#isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
+    // All parts of this turn of the event loop share a chunk.
+    if (this.#controller && this.#sentCount === this.events.length) soon(() => this.#write())
+    this.events.push(json)
+    this.length += json.length
+    return true
+  }
+
+  end() {
+    if (!this.#isOpen) return
+    this.#isOpen = false
+    this.#write()
+    this.#controller?.close()
+    this.#controller = undefined
+    this.#onEnd()
+  }
+
+  /**
+   * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
+   * @param {number} durationMsMax only a response shows that the connection is alive
+   */
+  body(durationMsMax) {
+    if (this.#sentCount !== 0) this.end()
+    if (!this.#isOpen) return ndjson(this.events)
+    // Uploads that start together should not end together.
+    const timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
+    this.ended.then(() => clearTimeout(timer))
+    return new ReadableStream({
+      start: controller => {
+        this.#controller = controller
+        this.#write()
+      },
+      cancel: () => void (this.#controller = undefined),
+    })
+  }
+
+  #write() {
+    if (!this.#controller || this.#sentCount === this.events.length) return
+    this.#controller.enqueue(new TextEncoder().encode(ndjson(this.events.slice(this.#sentCount))))
+    this.#sentCount = this.events.length
+  }
+}
+
+/** @param {string[]} events */
+const ndjson = events => `{${events.join("}\n{")}}\n`
+
+/** Browsers have no `setImmediate`. @param {() => void} callback */
+const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
 
 /** One session. */
 export class Session extends Writer {
@@ -684,6 +788,8 @@ export class Run extends Writer {
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
     const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    /** @type {Promise<unknown> | undefined} */ let latest
+    const flush = () => (this._endUpload(), sent)
     try {
       while (!refusal) {
         // A model that hangs cannot keep a reader from stopping it.
@@ -693,16 +799,17 @@ export class Run extends Writer {
         if ((part ?? "") === "") continue
         const payload = typeof part === "string" ? { text: part } : part
         if (typeof payload.text === "string") whole += payload.text
-        sent = this.append(type, payload).then(() => {}, error => void (refusal ??= error))
+        const stored = this._appendPart(type, payload)
+        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
         // A model that is faster than the server waits for it.
-        if (++count % BATCH_EVENTS === 0) await sent
+        if (++count % BATCH_EVENTS === 0) await flush()
       }
     } catch (error) {
       if (!this.isStopped) throw error
     } finally {
       // It waits for the part that was asked for last.
       parts.return().catch(() => {})
-      await sent
+      await flush()
     }
     if (refusal) throw refusal
     return whole
@@ -710,6 +817,7 @@ export class Run extends Writer {
 
   /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
   async end({ status = this.isStopped ? "stopped" : "done", reason, signal } = {}) {
+    this._endUpload()
     await this._idle
     this.#over.abort()
     await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
@@ -816,6 +924,7 @@ class Connection {
   constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
     this.#options = { url, retryMs, silenceMs, ...options }
     this.hasToken = options.token !== undefined
+    this.streamsUploads = Boolean(options.streamUploads)
   }
 
   /**
@@ -823,6 +932,7 @@ class Connection {
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]
+   * @property {Upload} [upload] in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
    * @property {number} [silenceMs]
@@ -908,7 +1018,7 @@ class Connection {
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
-  async *#send(method, path, { query = {}, body, accept, signal, onLife, waitMs = 0, ...own }) {
+  async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
     const { url, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
     const asked = typeof given === "function" ? this.#ask(given) : given
@@ -919,6 +1029,10 @@ class Connection {
     /** @type {Record<string, string>} */
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
+    if (upload) headers["content-type"] = "application/x-ndjson"
+    const content = upload?.body(silenceMs) ?? text
+    // `fetch` would keep a copy of the stream for a redirect or a prompt.
+    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
 
     const [request, cut] = [`${method} ${path}`, new AbortController()]
     /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
@@ -930,10 +1044,12 @@ class Connection {
     /** @type {Response} */ let response
     signal?.throwIfAborted()
     try {
-      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: text, signal: cut.signal })
+      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      // The server owes no response before the end of the body.
+      if (upload) await Promise.race([sent, upload.ended])
       const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
       // A slow line may take a second for 50 KB.
-      response = await within(opened, silenceMs + waitMs + (text?.length ?? 0) / 50)
+      response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)

@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple
 
 from ._core import StarciteError
 from .types import Event, Receipt
@@ -18,11 +18,15 @@ BATCH_EVENTS_MAX = 1_000
 BATCH_BYTES_MAX = 8_000_000
 #: Room for the producer's name and number, and a comma.
 EVENT_BYTES_EXTRA = 100
+#: Many proxies limit a body to 1 MB.
+UPLOAD_BYTES_MAX = 1_000_000
+
+_JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def _encode(members: Mapping[str, Any]) -> bytes:
     present = {name: value for name, value in members.items() if value is not None}
-    text = json.dumps(present, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    text = _JSON.encode(present)
     # UTF-8 has no form for half a surrogate pair, and Python's escape for it is that of JSON.
     return text.encode(errors="backslashreplace")
 
@@ -44,6 +48,37 @@ class Pending(Future):  # type: ignore[type-arg]
         self.key, self.producer, self.expected_seq = key, producer, expected_seq
         #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
         self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
+
+
+class Upload(Pending):
+    """The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry."""
+
+    def __init__(self) -> None:
+        super().__init__([])
+        # A caller that is cancelled must not take back parts that others have added.
+        self.set_running_or_notify_cancel()
+        self.is_open, self._size, self._lock = True, 0, threading.Lock()
+        #: Wakes the sender.
+        self.on_change: Callable[[], None] = lambda: None
+        #: The producer, once the upload is under way.
+        self.id: str | None = None
+
+    def add(self, event: Mapping[str, Any]) -> bool:
+        """Takes a part, unless the upload has ended or is full."""
+        text = _encode(event)
+        with self._lock:
+            size = self._size + len(text) + 1
+            if not self.is_open or len(self.texts) == BATCH_EVENTS_MAX or size > UPLOAD_BYTES_MAX:
+                return False
+            self.texts.append(text)
+            self._size = size
+        self.on_change()
+        return True
+
+    def end(self) -> None:
+        with self._lock:
+            self.is_open = False
+        self.on_change()
 
 
 class Request(NamedTuple):
@@ -76,6 +111,8 @@ class Outbox:
         self._lock = threading.Lock()
         self._queue: deque[Pending] = deque()
         self._calls: list[Pending] = []
+        #: The latest call, if that is an upload.
+        self.upload: Upload | None = None
         self._is_busy = False
         self._most = BATCH_EVENTS_MAX
         self._begin()
@@ -87,11 +124,19 @@ class Outbox:
     def put(self, call: Pending) -> bool:
         """Returns whether no sender is running. The caller must start one then."""
         with self._lock:
+            # Later parts must not overtake this call.
+            self.end_upload()
+            self.upload = call if isinstance(call, Upload) else None
             self._queue.append(call)
             was_busy, self._is_busy = self._is_busy, True
         return not was_busy
 
-    def next(self) -> Request | None:
+    def end_upload(self) -> None:
+        """Ends the upload, so that the server acknowledges its parts."""
+        if (upload := self.upload) is not None:
+            upload.end()
+
+    def next(self) -> Request | Upload | None:
         """The next request; `None` if there is nothing to send any more."""
         with self._lock:
             self._calls = self._take()
@@ -99,6 +144,9 @@ class Outbox:
         if not self._calls:
             return None
         first = self._calls[0]
+        if isinstance(first, Upload) and first.id is None:
+            first.id = secrets.token_urlsafe(12)
+            return first
         texts = [text for call in self._calls for text in call.texts]
         producer, number = first.producer, 1
         if producer is None and first.key is None:
@@ -133,6 +181,21 @@ class Outbox:
         left = iter(receipts)
         for call in self._calls:
             call.set_result([next(left) for _ in call.texts])
+
+    def uploaded(self, upload: Upload, count: int, error: BaseException | None = None) -> None:
+        """Notes that the server has stored `count` parts. The rest fails with the error, or goes in a batch."""
+        upload.end()
+        del upload.texts[:count]
+        if not upload.texts:
+            upload.set_result([])
+        elif error is not None:
+            upload.set_exception(error)
+        else:
+            # A reader's stop has ended it. With the same producer, an attempt that arrives late cannot store the rest.
+            assert upload.id is not None
+            self._producer, self._next = upload.id, count + 1
+            with self._lock:
+                self._queue.appendleft(upload)
 
     def refused(self, error: BaseException) -> None:
         """Records that the request was refused, or that its outcome is unknown."""
