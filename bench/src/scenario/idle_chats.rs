@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use model::config;
+use model::error::Code;
 use model::metric::Metric;
 
 use crate::client::blocking::Client;
@@ -198,7 +199,7 @@ impl Workload for Chats<'_> {
         let writer = &mut self.writers[client];
         let json = || serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
         if !(200..300).contains(&status) {
-            self.is_full |= json()["error"] == "session_store_backpressure";
+            self.is_full |= json()["error"] == Code::SessionStoreBackpressure.name();
             return Verdict::of(status);
         }
         if writer.step == 2 {
