@@ -108,7 +108,7 @@ impl Machine {
             && cursor.next().0 == step.first.0.to_native()
             && let Some(keeper) = self.keeper_of(slot).or_else(|| self.new_keeper(slot, step))
         {
-            self.fill_keeper(keeper, step, last);
+            self.fill_keeper(keeper, step, last, self.sessions.get(slot).last_at);
         }
         if self.next_step(slot) == NextStep::Finish {
             self.hand_over(slot);
@@ -139,9 +139,12 @@ impl Machine {
         Some(keeper)
     }
 
-    fn fill_keeper(&mut self, slot: Slot, step: &ArchivedKeepShared, last: Seq) {
+    fn fill_keeper(&mut self, slot: Slot, step: &ArchivedKeepShared, last: Seq, last_at: Micros) {
         let id = self.sessions.id(slot).clone();
         let keeper = self.change(id.as_str(), slot);
+        // A living session can share newer events during the copy. A redaction's mark in an archive
+        // spares events that are younger than the redaction, whose time follows from this one.
+        keeper.last_at = keeper.last_at.max(last_at);
         for (_, event) in (keeper.last_seq.next().0..=last.0).zip(step.events.iter()) {
             keeper.push_json(event);
         }
