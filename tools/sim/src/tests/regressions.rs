@@ -152,6 +152,11 @@ regressions! {
     /// A leader restarted between the erasure of a block and its checkpoint. Its only follower
     /// needed a snapshot with that block, and the deletion needed that follower.
     an_erased_block_holds_up_no_snapshot "5500058 features=all packed=on drill=on",
+    /// A keeper got events that were younger than the keeper, and its redactions spared them in the
+    /// archive.
+    a_keeper_redacts_events_that_came_during_its_copy "5700118 features=all packed=on drill=on",
+    /// The audit of a restore ignored that an event renews a TTL in the layout `v1`.
+    an_event_renews_the_ttl_of_a_restored_session "5700225 features=all packed=on drill=on",
     /// A clock was set back, and the archive ordered two states by the times of their reads.
     a_clock_that_goes_back_hides_no_change
         "10 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \

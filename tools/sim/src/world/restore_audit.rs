@@ -8,7 +8,7 @@ use model::ask::{Ask, ContextQuery, Query};
 use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep};
-use model::ids::{ArchiveId, Seq, SessionId};
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::history::History;
@@ -66,7 +66,13 @@ impl World {
             let document = at_once(Objects::new(self.archive_store.frozen(), 1).session(id));
             let document = document.map_err(|trouble| trouble.to_string())?;
             let archived = document.map(|document| document.row(row.last_seq)).transpose()?;
-            let state = |row: &SessionRow| (row.created_at, row.version, row.expires_at);
+            // A restore counts a TTL from the last event, which no document has.
+            let renewed = row.ttl_seconds.zip(row.last_event_at);
+            let renewed = renewed.map(|(ttl, at)| Micros(at.0 + u64::from(ttl) * 1_000_000));
+            let archived =
+                archived.map(|it| SessionRow { expires_at: it.expires_at.max(renewed), ..it });
+            let state =
+                |row: &SessionRow| (row.created_at, row.version, row.expires_at, row.ttl_seconds);
             if archived.as_ref().map(state) != Some(state(&row)) {
                 return Err(format!("the archive has {archived:?} for {row:?}"));
             }
