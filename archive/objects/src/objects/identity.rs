@@ -135,12 +135,15 @@ pub(super) async fn owner(
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
+/// Returns the layout that it has found.
 pub(super) async fn replace_owner(
     bucket: &impl Bucket,
     found: Option<OwnerNote>,
     note: OwnerNote,
-) -> Result<(), Trouble> {
+) -> Result<Layout, Trouble> {
+    let mut layout = Layout::V1;
     let changed = async |label: Label| {
+        layout = label.layout;
         if label.layout != Layout::V1 {
             return Ok((label.owner == found).then_some(Label { owner: Some(note), ..label }));
         }
@@ -151,7 +154,8 @@ pub(super) async fn replace_owner(
         }
         Ok(None)
     };
-    change(bucket, changed).await
+    change(bucket, changed).await?;
+    Ok(layout)
 }
 
 fn vanished() -> Trouble {

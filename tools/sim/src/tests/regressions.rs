@@ -157,6 +157,9 @@ regressions! {
     a_keeper_redacts_events_that_came_during_its_copy "5700118 features=all packed=on drill=on",
     /// The audit of a restore ignored that an event renews a TTL in the layout `v1`.
     an_event_renews_the_ttl_of_a_restored_session "5700225 features=all packed=on drill=on",
+    /// A forced takeover began just after the switch to `packed`, and kept reading the owner of the
+    /// layout `v1`.
+    a_takeover_notices_a_switch_of_the_layout "5800040 features=all packed=on drill=on",
     /// A clock was set back, and the archive ordered two states by the times of their reads.
     a_clock_that_goes_back_hides_no_change
         "10 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
