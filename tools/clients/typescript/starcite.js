@@ -218,7 +218,7 @@ async function create(connection, { id, fork, signal, ...about } = {}) {
 class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
-  /** That of the latest call. @type {Upload | undefined} */ #upload
+  /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
   /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
   #run
   /** @type {Connection} @internal */ _connection
@@ -317,17 +317,21 @@ class Writer {
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
     const query = { run: this.#run, producer_id: randomId() }
-    const { events = 0, error } = await this._request("POST", "/append", { query, upload }).catch(error => ({
-      events: error.details?.events,
-      error,
-    }))
+    const { events = 0, error } = await this._request("POST", "/append", { query, upload })
+      .then(({ events }) => ({ events, error: undefined }))
+      .catch(error => ({ events: error.details?.events, error }))
     upload.end()
     const rest = upload.events.slice(events)
     if (rest.length === 0) return call.resolve([])
-    if (error) return call.reject(error)
-    // A reader's stop has ended the upload. With the same producer, a try that arrives late cannot store the rest again.
+    if (error && !isInvalid(error)) return call.reject(error)
+    // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
+    // arrives late cannot store the rest again.
     this.#producer = { id: query.producer_id, seq: events + 1 }
-    await this.#send([{ ...call, events: rest }])
+    /** @type {unknown[]} */ const errors = []
+    const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
+    await this.#send(rest.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    if (errors.length === 0) call.resolve([])
+    else call.reject(errors[0])
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -339,8 +343,7 @@ class Writer {
     } catch (error) {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
-      const isInvalid = error instanceof StarciteError && [400, 413].includes(error.status)
-      if (!isInvalid || batch.length === 1) return batch.forEach(({ reject }) => reject(error))
+      if (!isInvalid(error) || batch.length === 1) return batch.forEach(({ reject }) => reject(error))
       // One event is wrong, so the server has taken none. Halving the batch finds it.
       const half = batch.length >> 1
       await this.#send(batch.slice(0, half))
@@ -1207,6 +1210,9 @@ const pause = (ms, signal) => {
   /** @type {any} */ let timer
   return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
 }
+
+/** Whether the server has refused a request for its content. @param {unknown} error */
+const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)

@@ -64,7 +64,7 @@ def start(function: Callable[[], None]) -> threading.Thread:
 
 
 class AsyncSignal:
-    """Wakes the one who waits: when it is set, and after `seconds` at the latest."""
+    """Wakes the waiter: when it is set, and after `seconds` at the latest."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds, self._event, self._has_timer = seconds, asyncio.Event(), False

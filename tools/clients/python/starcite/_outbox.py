@@ -31,6 +31,11 @@ def _encode(members: Mapping[str, Any]) -> bytes:
     return text.encode(errors="backslashreplace")
 
 
+def _is_invalid(error: BaseException) -> bool:
+    """Whether the server has refused a request for its content."""
+    return isinstance(error, StarciteError) and error.status in (400, 413)
+
+
 class Pending(Future):  # type: ignore[type-arg]
     """The events of one call on their way to the server. Its result is their receipts."""
 
@@ -60,8 +65,8 @@ class Upload(Pending):
         self.is_open, self._size, self._lock = True, 0, threading.Lock()
         #: Wakes the sender.
         self.on_change: Callable[[], None] = lambda: None
-        #: The producer, once the upload is under way.
-        self.id: str | None = None
+        #: The producer.
+        self.id = secrets.token_urlsafe(12)
 
     def add(self, event: Mapping[str, Any]) -> bool:
         """Takes a part, unless the upload has ended or is full."""
@@ -79,6 +84,14 @@ class Upload(Pending):
         with self._lock:
             self.is_open = False
         self.on_change()
+
+    def settle(self, parts: Sequence[Pending]) -> None:
+        """Takes the outcome of its last parts, which were sent in batches."""
+        errors = [error for part in parts if (error := part.exception()) is not None]
+        if errors:
+            self.set_exception(errors[0])
+        else:
+            self.set_result([])
 
 
 class Request(NamedTuple):
@@ -144,8 +157,7 @@ class Outbox:
         if not self._calls:
             return None
         first = self._calls[0]
-        if isinstance(first, Upload) and first.id is None:
-            first.id = secrets.token_urlsafe(12)
+        if isinstance(first, Upload):
             return first
         texts = [text for call in self._calls for text in call.texts]
         producer, number = first.producer, 1
@@ -188,19 +200,21 @@ class Outbox:
         del upload.texts[:count]
         if not upload.texts:
             upload.set_result([])
-        elif error is not None:
+        elif error is not None and not _is_invalid(error):
             upload.set_exception(error)
         else:
-            # A reader's stop has ended it. With the same producer, an attempt that arrives late cannot store the rest.
-            assert upload.id is not None
+            # A reader's stop or an invalid part has ended it. With the same producer, an attempt that arrives late
+            # cannot store the rest again.
             self._producer, self._next = upload.id, count + 1
+            parts = [Pending([json.loads(text)]) for text in upload.texts]
+            parts[-1].add_done_callback(lambda _: upload.settle(parts))
             with self._lock:
-                self._queue.appendleft(upload)
+                self._queue.extendleft(reversed(parts))
 
     def refused(self, error: BaseException) -> None:
         """Records that the request was refused, or that its outcome is unknown."""
         self._begin()
-        if len(self._calls) > 1 and isinstance(error, StarciteError) and error.status in (400, 413):
+        if len(self._calls) > 1 and _is_invalid(error):
             # One event is wrong. Smaller requests find it, so that it fails alone.
             self._most = len(self._calls) // 2
             with self._lock:
