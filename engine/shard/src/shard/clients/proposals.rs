@@ -9,6 +9,7 @@ use model::context::{Action, Change};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
+use model::run::Appends;
 use raft::NodeId;
 
 use crate::effect::Ticket;
@@ -126,6 +127,11 @@ impl Shard {
             Command::SetHidden(_) | Command::Close(_) | Command::MoveTenant(_) => true,
             Command::Context(change) => is_of_state(change),
             Command::NumberedContext(numbered) => is_of_state(&numbered.change),
+            Command::AppendWith(with) if with.closes => match &with.events {
+                Appends::Lines(lines) => lines.lines.is_empty(),
+                Appends::Stream(append) => append.messages.is_empty(),
+                Appends::One(_) | Appends::Batch(_) => false,
+            },
             _ => false,
         };
         let sessions = &self.machine.sessions;
