@@ -135,7 +135,7 @@ pub(super) async fn owner(
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
-/// Returns the layout that it has found.
+/// Returns the archive's layout.
 pub(super) async fn replace_owner(
     bucket: &impl Bucket,
     found: Option<OwnerNote>,
