@@ -55,8 +55,8 @@ pub struct Objects<B> {
     open: RefCell<OpenObjects>,
     identity: RefCell<Option<Identity>>,
     is_upgraded: Cell<bool>,
-    /// Whether a write has found the owner outside of the layout `v1`, which `identity` may not know
-    /// yet.
+    /// Whether a write has found the owner outside of the layout `v1`, which `identity` may not
+    /// know yet.
     has_owner_moved: Cell<bool>,
     /// The listing that was used last comes first.
     folders: RefCell<VecDeque<Listing>>,
