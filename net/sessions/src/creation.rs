@@ -105,8 +105,11 @@ pub async fn begin(
             Ok(Some(row)) if copy.continues(&row) => {
                 (copy.life, copy.stored) = (row.life(), Some(row.last_seq));
             }
-            Ok(Some(row)) if copy.stored.is_none() && std::mem::take(&mut may_replace) => {
-                replace(client, &row, &copy.made.creator).await?;
+            Ok(found) if copy.stored.is_none() && std::mem::take(&mut may_replace) => {
+                // An abandoned copy may have expired since it caused the conflict.
+                if let Some(row) = found {
+                    replace(client, &row, &copy.made.creator).await?;
+                }
             }
             Ok(_) | Err(_) => return Err(Code::SessionExists.into()),
         }
@@ -204,11 +207,15 @@ pub async fn replace(
     row: &SessionRow,
     creator: &Principal,
 ) -> Result<(), Problem> {
-    if row.is_unfinished_copy() && row.creator == *creator && abandon(client, row).await.is_ok() {
+    if row.is_unfinished_copy() && row.creator == *creator {
+        // This is refused if the copy has grown, or has just expired. The checks tell which.
+        let _ = abandon(client, row).await;
         for _ in 0..EXPIRY_CHECKS {
             match holder(client, &row.id).await? {
                 None => return Ok(()),
-                Some(now) if now.is_unfinished_copy() => rt::sleep(EXPIRY_PAUSE).await,
+                Some(now) if now.is_unfinished_copy() && now.ttl_seconds == Some(0) => {
+                    rt::sleep(EXPIRY_PAUSE).await;
+                }
                 Some(_) => break,
             }
         }
