@@ -92,15 +92,24 @@ async fn carry_out(
         Code::SessionNotFound => creation.has_key,
         _ => false,
     };
-    if outcome.as_ref().is_err_and(may_exist)
-        && let Some(row) = creation::holder(client, &creation.create.session).await?
-    {
-        if row.is_unfinished_copy() {
-            creation::replace(client, &row, &creation.create.creator).await?;
-            outcome = creation.send(client, members).await;
-        } else if creation.has_key && row.creator == creation.create.creator {
-            creation.compare(&row)?;
-            return Ok((StatusCode::OK, row));
+    if outcome.as_ref().is_err_and(may_exist) {
+        match creation::holder(client, &creation.create.session).await? {
+            Some(row) if row.is_unfinished_copy() => {
+                creation::replace(client, &row, &creation.create.creator).await?;
+                outcome = creation.send(client, members).await;
+            }
+            Some(row) if creation.has_key && row.creator == creation.create.creator => {
+                creation.compare(&row)?;
+                return Ok((StatusCode::OK, row));
+            }
+            // An abandoned copy may have expired since it caused the conflict.
+            None if outcome
+                .as_ref()
+                .is_err_and(|problem| problem.code() == Code::SessionExists) =>
+            {
+                outcome = creation.send(client, members).await;
+            }
+            Some(_) | None => {}
         }
     }
     Ok((StatusCode::CREATED, outcome?))
