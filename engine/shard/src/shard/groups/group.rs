@@ -69,10 +69,10 @@ pub(crate) struct Group {
     /// Whether no leader has been known for so long that the group's tails were closed.
     /// Invariant: only with `leaderless_since`.
     pub(crate) leaderless_too_long: bool,
-    /// The last leadership transfer: target, term and time.
-    /// Invariant: the target is never this node, and this node led in that term. It has no meaning
-    /// in a later term.
-    pub(crate) offered: Option<(NodeId, Term, u64)>,
+    /// The target and the time of the last leadership transfer, until the target is seen to lead. A
+    /// transfer can fail and still depose the leader, so every voter remembers it across terms.
+    /// Invariant: the target is never this node.
+    pub(crate) offered: Option<(NodeId, u64)>,
     /// Whether this node assumes that it was removed from the group. It may have been disconnected
     /// when that happened, so it cannot know. Invariant: only with `leaderless_and_unwanted_since`.
     pub(crate) presumed_removed: bool,

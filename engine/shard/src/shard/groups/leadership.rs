@@ -78,7 +78,7 @@ impl Shard {
             assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
             let group = &mut self.groups[slot];
             if group.node.transfer(transferee).is_ok() {
-                group.offered = Some((transferee, group.node.status().term, now.monotonic));
+                group.offered = Some((transferee, now.monotonic));
                 left -= 1;
                 self.facts.leaderships_given += 1;
                 self.wake(slot);
@@ -120,10 +120,8 @@ impl Shard {
 
 /// Whether a recent transfer to a node did not succeed.
 fn has_declined(group: &Group, node: NodeId, now: Now) -> bool {
-    let term = group.node.status().term;
-    group.offered.is_some_and(|(transferee, offered_in, at)| {
-        let ago = now.monotonic.saturating_sub(at);
-        transferee == node && offered_in == term && ago < DECLINED_MS * 1_000
+    group.offered.is_some_and(|(transferee, at)| {
+        transferee == node && now.monotonic.saturating_sub(at) < DECLINED_MS * 1_000
     })
 }
 

@@ -194,6 +194,9 @@ impl Shard {
                     return;
                 }
                 if self.machine.divisions.exists(group) {
+                    if matches!(message.body, Body::VoteRequest { transferred: true, .. }) {
+                        self.groups[slot].offered = Some((from, now.monotonic));
+                    }
                     self.raft_message(slot, message);
                 } else {
                     self.message_before_division(slot, message);
@@ -234,6 +237,7 @@ impl Shard {
         }
         group.node.step(message);
         let status = group.node.status();
+        group.offered.take_if(|(transferee, _)| status.leader == Some(*transferee));
         if let Some(committed) = leader_committed
             && status.term == term
             && status.leader == Some(from)

@@ -154,6 +154,35 @@ fn who_does_not_take_a_group_is_not_handed_it_at_every_look() {
 }
 
 #[test]
+fn a_transfer_that_only_deposes_the_leader_is_not_repeated_at_once() {
+    let mut net = spread();
+    let group = GroupId(2);
+    let last = replicas(group, &[NameTag(1), NameTag(2), NameTag(3)], 3)[2];
+    // The transferee syncs its new term slowly, so its messages arrive after the transfer's end.
+    net.holds = |message| match message {
+        PeerMessage::Raft { message, .. } => matches!(
+            message.body,
+            Body::VoteRequest { .. } | Body::PreVoteRequest { .. } | Body::AppendRejected { .. }
+        ),
+        _ => false,
+    };
+    let wanted = OperatorTargets { preferred: vec![(group, last)], ..targets(2, &[1, 2, 3], &[]) };
+    net.want(&wanted);
+    net.pass(1_500);
+    assert_eq!(net.append_all("the transferee lacks this"), 0);
+    net.holds = |_| false;
+    let late = std::mem::take(&mut net.held);
+    assert!(!late.is_empty(), "the transferee has campaigned");
+    for (from, to, message) in late {
+        net.give(to, Input::Peer { from, message });
+    }
+    net.pass(2_500);
+    assert_ne!(tag(net.leaders()[&group.0]), last);
+    net.pass(6_000);
+    assert_eq!(tag(net.leaders()[&group.0]), last, "it is offered the group again");
+}
+
+#[test]
 fn a_draining_node_hands_over_to_another_voter() {
     let mut net = spread();
     let draining = node(1, 1);
