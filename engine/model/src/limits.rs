@@ -517,6 +517,8 @@ pub const LIST_LIMIT_DEFAULT: u32 = 100;
 /// Names that a list skips in one turn, of sessions that it need not check: about a tenth of a
 /// millisecond.
 pub const LIST_NAMES_PER_TURN: usize = 4_096;
+/// The same if a list by activity compares only times, which are adjacent in memory.
+pub const LIST_TIMES_PER_TURN: usize = 128 * 1_024;
 /// The same if an index leads from one name to the next: they are not adjacent in memory.
 pub const LIST_KEYED_PER_TURN: usize = 1_024;
 /// Texts of a session's metadata in the index for lists. A session with more has at least 8 KiB of

@@ -1,7 +1,8 @@
-//! Serves readers from the applied state: tails, pages and watches.
+//! Serves readers from the applied state: tails, pages, lists and watches.
 
 mod activity;
 pub(crate) mod block_pages;
+pub(crate) mod lists;
 pub(crate) mod pages;
 pub(crate) mod tails;
 pub(crate) mod watches;

@@ -4,6 +4,17 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(u32);
 
+impl Slot {
+    pub(crate) fn at(index: usize) -> Slot {
+        Slot(u32::try_from(index).expect("four thousand million sessions in a shard"))
+    }
+
+    /// Its place among all slots, from 0.
+    pub(crate) fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
 /// Values in one page. Growth allocates a page and moves nothing; a single vector would copy
 /// everything while appends wait.
 const PAGE: usize = 1024;
@@ -34,8 +45,12 @@ impl<T> Slab<T> {
         let before = (self.pages.len() - 1) * PAGE;
         let page = self.pages.last_mut().expect("there is a page with room");
         page.push(Some(value));
-        let place = before + page.len() - 1;
-        Slot(u32::try_from(place).expect("four thousand million sessions in a shard"))
+        Slot::at(before + page.len() - 1)
+    }
+
+    /// The number of slots, including the free ones.
+    pub(crate) fn slots(&self) -> usize {
+        self.pages.last().map_or(0, |last| (self.pages.len() - 1) * PAGE + last.len())
     }
 
     /// Frees a slot.
@@ -46,8 +61,12 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn get(&self, slot: Slot) -> &T {
-        let place = slot.0 as usize;
-        self.pages[place / PAGE][place % PAGE].as_ref().expect("the slot is in use")
+        self.get_if(slot).expect("the slot is in use")
+    }
+
+    /// The value of a slot that may have been freed.
+    pub(crate) fn get_if(&self, slot: Slot) -> Option<&T> {
+        self.pages[slot.index() / PAGE][slot.index() % PAGE].as_ref()
     }
 
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut T {
@@ -60,7 +79,6 @@ impl<T> Slab<T> {
     }
 
     fn place(&mut self, slot: Slot) -> &mut Option<T> {
-        let place = slot.0 as usize;
-        &mut self.pages[place / PAGE][place % PAGE]
+        &mut self.pages[slot.index() / PAGE][slot.index() % PAGE]
     }
 }

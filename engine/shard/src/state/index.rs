@@ -2,6 +2,7 @@
 //! session's id. They are stored in runs of a few hundred pairs, so a change moves few of them. The
 //! index is built from the sessions and is never written to disk.
 
+pub(crate) mod activity_times;
 pub(crate) mod list_keys;
 
 use std::iter::Peekable;

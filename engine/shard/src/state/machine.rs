@@ -276,7 +276,7 @@ impl Machine {
 
     /// Returns a session to change it. A running flush captures its state first.
     pub(crate) fn change(&mut self, id: &str, slot: Slot) -> &mut Session {
-        let session = self.sessions.get_mut(slot);
+        let session = self.sessions.change(slot);
         self.capture.take(id, slot, session);
         for frames in self.frames.values_mut() {
             frames.take(id, slot, session);

@@ -10,6 +10,7 @@ use model::ids::SessionId;
 use crate::base::allocation::{allocated, allocated_for};
 use crate::state::extras::Extras;
 use crate::state::index::Name;
+use crate::state::index::activity_times::ACTIVITY_TIME_BYTES;
 use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::{INDEX_ENTRY_BYTES, Slot};
@@ -20,7 +21,7 @@ pub(crate) fn fixed_bytes(id: &str) -> u64 {
     let slots = size_of::<Session>() + size_of::<Name>() + 2 * size_of::<Slot>();
     // The nodes of a tree are half full if the ids ascend.
     let indexed = 2 * (size_of::<SessionId>() + INDEX_ENTRY_BYTES);
-    (slots + indexed + 2 * allocated(id.len())) as u64
+    (slots + indexed + ACTIVITY_TIME_BYTES + 2 * allocated(id.len())) as u64
 }
 
 /// Bytes of a creator that is not the default.
@@ -66,8 +67,9 @@ impl Machine {
         self.sessions.get(slot).text_bytes() + self.sessions.key_bytes(slot)
     }
 
-    /// Updates the counted bytes of a session that may have changed.
+    /// Updates the counted bytes and the time of activity of a session that may have changed.
     pub(crate) fn recount(&mut self, slot: Slot) {
+        self.sessions.note_time(slot);
         let key_bytes = self.sessions.key_bytes(slot);
         let session = self.sessions.get_mut(slot);
         let bytes = (session.state_bytes() + key_bytes) as u64;

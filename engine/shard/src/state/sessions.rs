@@ -3,12 +3,13 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Range, RangeInclusive};
 
-use model::ids::SessionId;
+use model::ids::{Micros, SessionId};
 
 use crate::base::slab::Slab;
 pub(crate) use crate::base::slab::Slot;
+use crate::state::index::activity_times::ActivityTimes;
 use crate::state::index::list_keys::{Key, Keys, ListFilter, Shown, Wanted};
 use crate::state::index::{KeyIndex, Name};
 use crate::state::session::Session;
@@ -28,6 +29,7 @@ pub(crate) struct Sessions {
     slab: Slab<Session>,
     names: Slab<Name>,
     keys: KeyIndex,
+    times: ActivityTimes,
     indexed: Indexed,
     /// Deleted sessions that still have their slots, since a running flush or snapshot may need
     /// their former state.
@@ -130,7 +132,9 @@ impl Sessions {
         self.born += 1;
         session.born = self.born;
         let (shown, keys) = (Shown::of(&session), Keys::of(&session));
+        let last_at = session.last_at;
         let slot = self.slab.push(session);
+        self.times.insert(slot, last_at);
         let named = self.names.push(Name { id: id.clone(), keys });
         assert!(named == slot, "both know the same sessions");
         if self.indexed.has(id.as_str()) {
@@ -151,6 +155,7 @@ impl Sessions {
             let keys: Vec<Key> = self.names.get(slot).keys.indexed().collect();
             keys.into_iter().for_each(|key| self.keys.remove((key, slot), &self.names));
         }
+        self.times.remove(slot);
         self.gone.insert(slot);
         slot
     }
@@ -206,6 +211,23 @@ impl Sessions {
         self.slab.get_mut(slot)
     }
 
+    /// Returns a session for a change that may include its time of activity. Lists by activity
+    /// check the session until [`Sessions::note_time`] is called.
+    pub(crate) fn change(&mut self, slot: Slot) -> &mut Session {
+        self.times.update(slot, None);
+        self.slab.get_mut(slot)
+    }
+
+    /// Records a session's time of activity after a change.
+    pub(crate) fn note_time(&mut self, slot: Slot) {
+        self.times.update(slot, Some(self.slab.get(slot).last_at));
+    }
+
+    /// The number of slots, including the free ones.
+    pub(crate) fn slots(&self) -> usize {
+        self.slab.slots()
+    }
+
     /// The session in a slot, if there is one.
     pub(crate) fn get_mut_if(&mut self, slot: Slot) -> Option<&mut Session> {
         self.slab.get_mut_if(slot)
@@ -256,10 +278,7 @@ impl Sessions {
         query: &'a ListFilter,
         cursor: Option<&str>,
     ) -> Box<dyn Iterator<Item = Candidate<'a>> + 'a> {
-        let count = |wanted: &&Wanted| {
-            wanted.found_by().iter().map(|key| self.keys.count(*key)).sum::<usize>()
-        };
-        let Some(rarest) = query.wanted().iter().min_by_key(count) else {
+        let Some(rarest) = query.wanted().iter().min_by_key(|wanted| self.count(wanted)) else {
             let candidate = move |(id, entry): (&'a SessionId, &'a Entry)| {
                 let may_be = query.shows(entry.shown);
                 Candidate { id, slot: entry.slot, may_be }
@@ -277,5 +296,31 @@ impl Sessions {
         }
         let found = self.keys.with_any(rarest.found_by(), cursor, &self.names);
         Box::new(found.map(candidate))
+    }
+
+    /// Whether [`Sessions::candidates`] would return so many that passing all slots is faster.
+    pub(crate) fn has_many_candidates(&self, query: &ListFilter) -> bool {
+        /// Checking a candidate takes about as long as passing this many slots whose keys differ.
+        const SLOTS_PER_CANDIDATE: usize = 8;
+        let is_common = |wanted| self.slots() <= self.count(wanted) * SLOTS_PER_CANDIDATE;
+        !self.are_indexed() || query.wanted().iter().all(is_common)
+    }
+
+    /// The session in the last of some slots that may have been last active within a range.
+    pub(crate) fn last_active_within(
+        &self,
+        query: &ListFilter,
+        slots: Range<usize>,
+        times: RangeInclusive<Micros>,
+    ) -> Option<Candidate<'_>> {
+        let slot = self.times.last_within(slots, &times)?;
+        let name = self.names.get(slot);
+        let may_be = query.admits(&name.keys) && query.shows(Shown::of(self.get(slot)));
+        Some(Candidate { id: &name.id, slot, may_be })
+    }
+
+    /// About how many sessions meet a condition.
+    fn count(&self, wanted: &Wanted) -> usize {
+        wanted.found_by().iter().map(|key| self.keys.count(*key)).sum()
     }
 }

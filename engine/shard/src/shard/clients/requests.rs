@@ -21,7 +21,8 @@ use raft::NodeId;
 use crate::base::sabotage::Sabotage;
 use crate::effect::{TailId, Ticket};
 use crate::readers::block_pages::BlockPages;
-use crate::readers::pages::{Lists, Pages};
+use crate::readers::lists::Lists;
+use crate::readers::pages::Pages;
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, Read};
 use crate::state::context::not_found;
@@ -122,7 +123,7 @@ impl Shard {
         match ask.what {
             What::See(Query::List(list)) => {
                 let groups = self.groups_that(|group| self.is_listed(group.id));
-                let reply = self.queries.lists.open(ticket, list, groups);
+                let reply = self.queries.lists.open(ticket, list, groups, &self.machine.sessions);
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
             What::See(Query::Unarchived(unarchived)) => {

@@ -1,5 +1,6 @@
 //! What commands do to sessions: the contract's order of decisions.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use model::api::{Event, List, ListOrder, RecentPlace, Reply, SessionRow, Visibility};
@@ -12,6 +13,7 @@ use model::ids::Seq;
 use crate::effect::{Effect, FromShard};
 use crate::state::index::list_keys::ListFilter;
 use crate::state::session::{DedupeEntry, DedupeTable};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{World, append, create, id};
 
 fn world() -> World {
@@ -302,6 +304,45 @@ fn many_sessions() -> World {
     }
     world.run();
     world
+}
+
+#[test]
+fn pages_by_activity_equal_the_sorted_sessions_and_check_few_of_them() {
+    let mut world = many_sessions();
+    for round in 0..3_000_u32 {
+        let name = format!("s{:05}", round * 7_919 % 20_000);
+        match round % 10 {
+            0 => drop(world.ask(delete(&name))),
+            // It takes the slot of a deleted session.
+            1 => drop(world.ask(create(&format!("new{round}")))),
+            _ => drop(world.ask(Command::Append(append(&name, None, "x")))),
+        }
+        // Three sessions share each time.
+        if round % 3 == 0 {
+            world.run();
+            world.now.wall.0 += 1;
+        }
+    }
+    world.run();
+    let sessions = &world.shard.machine.sessions;
+    let shown = sessions.after(None).filter(|(_, slot)| !sessions.get(*slot).hidden);
+    let mut sorted: Vec<_> =
+        shown.map(|(id, slot)| (Reverse(sessions.get(slot).last_at), id.to_string())).collect();
+    sorted.sort_unstable();
+    let (mut listed, mut place) = (Vec::new(), None);
+    loop {
+        let (names, next) = recent(&mut world, List { limit: 1_000, ..List::default() }, place);
+        listed.extend(names.split(' ').map(str::to_owned));
+        place = next;
+        if place.is_none() {
+            break;
+        }
+    }
+    assert!(listed.iter().eq(sorted.iter().map(|(_, id)| id)));
+    let newest = List { limit: 20, order: ListOrder::Recent(None), ..List::default() };
+    let (names, turns) = list_in_turns(&mut world, Query::List(newest));
+    assert_eq!(names, listed[..20]);
+    assert!(turns <= 4, "{turns} turns");
 }
 
 /// How many sessions a list must pass for a page of five: at the start, and behind a cursor far

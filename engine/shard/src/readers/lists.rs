@@ -1,0 +1,291 @@
+//! Lists of sessions. A list takes more than one turn if it must check many sessions.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::{Range, RangeInclusive};
+
+use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
+use model::doubling::HashRange;
+use model::error::{Code, Refusal};
+use model::ids::{GroupId, Micros, SessionId};
+use model::intent::{FEED_STATE, INTENT_SESSION};
+use model::json::has_members;
+use model::limits::{
+    LIST_KEYED_PER_TURN, LIST_NAMES_PER_TURN, LIST_PARTS_BESIDE_WRITES, LIST_SCAN_BYTES_PER_TURN,
+    LIST_SCAN_PER_TURN, LIST_TIMES_PER_TURN, LISTS_PER_SHARD, PAGE_BYTES_MAX,
+};
+
+use crate::effect::Ticket;
+use crate::state::index::list_keys::ListFilter;
+use crate::state::session::Session;
+use crate::state::sessions::{Candidate, Sessions, Slot};
+
+/// Lists in progress. Each checks some sessions a turn.
+#[derive(Debug, Default)]
+pub(crate) struct Lists {
+    scans: VecDeque<Scan>,
+}
+
+#[derive(Debug)]
+struct Scan {
+    ticket: Ticket,
+    list: List,
+    /// The groups led here when it began, ascending: others' sessions are not shown.
+    groups: Vec<GroupId>,
+    rows: Vec<SessionRow>,
+    bytes: usize,
+    /// In a list by activity, the first ones of the sessions that were looked at: one more than the
+    /// page has.
+    recent: BTreeSet<(Reverse<Micros>, SessionId, Slot)>,
+    /// If the list searches the times of activity, the number of slots that it has yet to pass. If
+    /// not, the list follows the ids, and its cursor is the last id that it has passed.
+    slots_left: Option<usize>,
+}
+
+/// What a list may still do in this turn.
+#[derive(Debug)]
+struct Allowance {
+    passes: usize,
+    checks: usize,
+    bytes: usize,
+}
+
+impl Allowance {
+    /// Counts a session, with its size if the list has checked it. Returns whether the turn ends.
+    fn spend(&mut self, checked: Option<usize>) -> bool {
+        self.passes -= 1;
+        if let Some(size) = checked {
+            self.checks -= 1;
+            self.bytes = self.bytes.saturating_sub(size);
+        }
+        self.passes == 0 || self.checks == 0 || self.bytes == 0
+    }
+}
+
+/// The state of a list after a turn.
+#[derive(Debug, Clone, Copy)]
+enum Progress {
+    Unfinished,
+    /// A further session belongs to the next page.
+    PageFull,
+    AllPassed,
+}
+
+impl Lists {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.scans.is_empty()
+    }
+
+    /// Begins a list of the sessions of some groups, unless too many lists are in progress.
+    pub(crate) fn open(
+        &mut self,
+        ticket: Ticket,
+        list: List,
+        groups: Vec<GroupId>,
+        sessions: &Sessions,
+    ) -> Option<Reply> {
+        assert!(groups.is_sorted(), "groups are looked up by search");
+        if LISTS_PER_SHARD <= self.scans.len() {
+            let refusal = Refusal::from(Code::EventStoreBackpressure);
+            return Some(refusal.into());
+        }
+        let is_by_time = matches!(list.order, ListOrder::Recent(_))
+            && sessions.has_many_candidates(&ListFilter::by(&list));
+        self.scans.push_back(Scan {
+            ticket,
+            list,
+            groups,
+            rows: Vec::new(),
+            bytes: 0,
+            recent: BTreeSet::new(),
+            slots_left: is_by_time.then(|| sessions.slots()),
+        });
+        None
+    }
+
+    /// Has the lists of a group's sessions go on with both of its halves.
+    pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
+        for Scan { groups, .. } in &mut self.scans {
+            if groups.binary_search(&parent).is_ok() {
+                groups.insert(groups.partition_point(|group| *group < child), child);
+            }
+        }
+    }
+
+    /// Continues the list that has waited longest. It checks fewer sessions while writes are in
+    /// flight. When a list ends, `led` gives the ranges of the groups that this node still leads.
+    pub(crate) fn work(
+        &mut self,
+        sessions: &Sessions,
+        has_writes: bool,
+        led: impl Fn(GroupId) -> Option<HashRange>,
+    ) -> Option<(Ticket, Reply)> {
+        let mut scan = self.scans.pop_front()?;
+        let query = ListFilter::by(&scan.list);
+        let is_keyed = !query.wanted().is_empty();
+        let passes = if is_keyed { LIST_KEYED_PER_TURN } else { LIST_NAMES_PER_TURN };
+        let parts = if has_writes { LIST_PARTS_BESIDE_WRITES } else { 1 };
+        let allowance = Allowance {
+            passes: passes / parts,
+            checks: LIST_SCAN_PER_TURN / parts,
+            bytes: LIST_SCAN_BYTES_PER_TURN / parts,
+        };
+        let progress = match scan.slots_left {
+            Some(left) => {
+                let slots = left.saturating_sub(LIST_TIMES_PER_TURN / parts)..left;
+                scan.pass_times(sessions, &query, slots, allowance)
+            }
+            None => scan.pass_ids(sessions, &query, allowance),
+        };
+        let more = match progress {
+            Progress::Unfinished => {
+                self.scans.push_back(scan);
+                return None;
+            }
+            Progress::PageFull => true,
+            Progress::AllPassed => scan.take_recent(sessions),
+        };
+        Some(scan.end(more, led))
+    }
+}
+
+impl Scan {
+    fn pass_ids(
+        &mut self,
+        sessions: &Sessions,
+        query: &ListFilter,
+        mut allowance: Allowance,
+    ) -> Progress {
+        let cursor = self.list.cursor.take();
+        for Candidate { id, slot, may_be } in sessions.candidates(query, cursor.as_deref()) {
+            let session = may_be.then(|| sessions.get(slot));
+            if let Some(session) = session.filter(|session| self.wants(id, session)) {
+                if matches!(self.list.order, ListOrder::Recent(_)) {
+                    self.rank(id, slot, session);
+                } else if !self.add_row(id, session) {
+                    return Progress::PageFull;
+                }
+            }
+            if allowance.spend(session.map(|session| size(id, session))) {
+                self.list.cursor = Some(id.as_str().into());
+                return Progress::Unfinished;
+            }
+        }
+        Progress::AllPassed
+    }
+
+    /// Passes slots in descending order. Later slots mostly hold newer sessions, so the page soon
+    /// fills, and its oldest time then rules out nearly all other sessions.
+    fn pass_times(
+        &mut self,
+        sessions: &Sessions,
+        query: &ListFilter,
+        mut slots: Range<usize>,
+        mut allowance: Allowance,
+    ) -> Progress {
+        let mut left = slots.start;
+        while let Some(candidate) = sessions.last_active_within(query, slots.clone(), self.times())
+        {
+            let Candidate { id, slot, may_be } = candidate;
+            let session = may_be.then(|| sessions.get(slot));
+            if let Some(session) = session.filter(|session| self.wants(id, session)) {
+                self.rank(id, slot, session);
+            }
+            slots.end = slot.index();
+            if allowance.spend(session.map(|session| size(id, session))) {
+                left = slots.end;
+                break;
+            }
+        }
+        self.slots_left = Some(left);
+        if left == 0 { Progress::AllPassed } else { Progress::Unfinished }
+    }
+
+    /// The times of activity with which a further session can still get on the page.
+    fn times(&self) -> RangeInclusive<Micros> {
+        let is_full = (self.list.limit as usize) < self.recent.len();
+        let earliest = self.recent.last().filter(|_| is_full).map_or(Micros(0), |last| last.0.0);
+        match &self.list.order {
+            ListOrder::Recent(Some(place)) => earliest..=place.active_at,
+            ListOrder::Recent(None) | ListOrder::ById => earliest..=Micros(u64::MAX),
+        }
+    }
+
+    /// Keeps a session if it is among the first ones of a list by activity.
+    fn rank(&mut self, id: &SessionId, slot: Slot, session: &Session) {
+        if let ListOrder::Recent(Some(place)) = &self.list.order
+            && !place.is_before(session.last_at, id.as_str())
+        {
+            return;
+        }
+        self.recent.insert((Reverse(session.last_at), id.clone(), slot));
+        if self.list.limit as usize + 1 < self.recent.len() {
+            self.recent.pop_last();
+        }
+    }
+
+    fn wants(&self, id: &SessionId, session: &Session) -> bool {
+        let is_internal = id.as_str() == INTENT_SESSION
+            || (self.list.metadata.is_empty() && id.as_str().starts_with(FEED_STATE));
+        let visible = match self.list.visibility {
+            Visibility::Active => !session.hidden,
+            Visibility::Hidden => session.hidden,
+            Visibility::All | Visibility::WithExpired => true,
+        };
+        // Keys are hashes, so a list may meet an expired session under the key of another one.
+        let is_wanted = !session.is_expired() || self.list.visibility == Visibility::WithExpired;
+        visible
+            && !is_internal
+            && is_wanted
+            && session.kind().is_none()
+            && self.groups.binary_search(&session.group).is_ok()
+            && self.list.tenant.as_deref().is_none_or(|tenant| session.is_of(tenant))
+            && self.list.creators.as_ref().is_none_or(|creators| session.is_made_by(creators))
+            && self.list.forked_from.as_ref().is_none_or(|origin| {
+                session.forked_from().is_some_and(|from| from.session == *origin)
+            })
+            && self.list.descendants_of.as_ref().is_none_or(|ancestor| {
+                let fork = session.stream_settings().and_then(|stream| stream.fork.as_ref());
+                fork.is_some_and(|fork| fork.ancestors.contains(ancestor))
+            })
+            && has_members(session.metadata(), &self.list.metadata)
+    }
+
+    /// Makes rows of the sessions that a list by activity has found; whether there are more.
+    fn take_recent(&mut self, sessions: &Sessions) -> bool {
+        let limit = self.list.limit as usize;
+        let is_longer = limit < self.recent.len();
+        for (_, id, slot) in std::mem::take(&mut self.recent).into_iter().take(limit) {
+            // It may have been deleted since the list looked at it.
+            if sessions.find(id.as_str()) != Some(slot) {
+                continue;
+            }
+            if !self.add_row(&id, sessions.get(slot)) {
+                return true;
+            }
+        }
+        is_longer
+    }
+
+    /// Adds a row, or returns `false` if it belongs to the next page. A page has at least one.
+    fn add_row(&mut self, id: &SessionId, session: &Session) -> bool {
+        let bytes = self.bytes + size(id, session);
+        let is_full = self.rows.len() == self.list.limit as usize
+            || (!self.rows.is_empty() && PAGE_BYTES_MAX < bytes);
+        if !is_full {
+            self.bytes = bytes;
+            self.rows.push(session.row(id.as_str()));
+        }
+        !is_full
+    }
+
+    fn end(self, more: bool, led: impl Fn(GroupId) -> Option<HashRange>) -> (Ticket, Reply) {
+        let groups = self.groups.into_iter().filter_map(led).collect();
+        (self.ticket, Reply::Sessions { rows: self.rows, more, groups })
+    }
+}
+
+/// About the bytes of a session's row.
+fn size(id: &SessionId, session: &Session) -> usize {
+    id.as_str().len() + session.text_bytes()
+}
