@@ -60,7 +60,8 @@ const SHUTDOWN_TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// A day. A longer timeout is a mistake in the unit.
 const IDLE_TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// Passes over all files that come more often would slow everything else down.
-const ERASE_WITHIN_MIN: Duration = Duration::from_secs(1);
+const PASS_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const SCRUB_INTERVAL_DEFAULT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// More than a node can serve.
 const TENANT_REQUESTS_PER_SECOND_MAX: u32 = 1_000_000_000;
 /// A core's number must fit the high bits of tickets and tail ids. This leaves room.
@@ -91,6 +92,8 @@ pub struct ServeConfig {
     pub session_store_bytes: u64,
     /// The time within which nothing is left of a deleted session on nodes that run.
     pub erase_within: Duration,
+    /// The time within which the node checks each stored block of events; `None` for never.
+    pub scrub_interval: Option<Duration>,
     /// Open connections, for the whole node.
     pub connections_max: u32,
     /// Milliseconds that a connection may stay open without a request.
@@ -233,6 +236,7 @@ impl ServeConfig {
             event_store_bytes: reader.event_store_bytes(memory)?,
             session_store_bytes: reader.session_store_bytes(memory)?,
             erase_within: reader.erase_within()?,
+            scrub_interval: reader.scrub_interval()?,
             connections_max: reader
                 .bounded(&MAX_CONNECTIONS, 1, u32::MAX)?
                 .unwrap_or(CONNECTIONS_DEFAULT),
@@ -302,18 +306,31 @@ pub fn harmless(environment: &Environment) -> Vec<String> {
 /// Reads the environment by the table of variables.
 struct Reader<'a>(&'a Environment);
 
+/// Parses the time for a pass over all files.
+fn pass_interval(variable: &Variable, text: &str, examples: &str) -> Result<Duration, Problem> {
+    let read = humantime::parse_duration(text).ok().filter(|time| PASS_INTERVAL_MIN <= *time);
+    read.ok_or_else(|| {
+        let name = variable.name;
+        Problem::new(format!(
+            "{name} must be a duration of at least a second, such as {examples}: {text:?}"
+        ))
+    })
+}
+
 impl<'a> Reader<'a> {
     fn erase_within(&self) -> Result<Duration, Problem> {
         let Some(text) = self.get(&ERASE_WITHIN) else {
             return Ok(Duration::from_micros(ERASE_WITHIN_MICROS));
         };
-        let read = humantime::parse_duration(text).ok().filter(|time| ERASE_WITHIN_MIN <= *time);
-        read.ok_or_else(|| {
-            let name = ERASE_WITHIN.name;
-            Problem::new(format!(
-                "{name} must be a duration of at least a second, such as 12h or 1day: {text:?}"
-            ))
-        })
+        pass_interval(&ERASE_WITHIN, text, "12h or 1day")
+    }
+
+    fn scrub_interval(&self) -> Result<Option<Duration>, Problem> {
+        match self.get(&SCRUB_INTERVAL) {
+            None => Ok(Some(SCRUB_INTERVAL_DEFAULT)),
+            Some("off") => Ok(None),
+            Some(text) => pass_interval(&SCRUB_INTERVAL, text, "7days, or off").map(Some),
+        }
     }
 
     /// A variable's value. An empty text counts as not set. For other kinds, an empty value is

@@ -671,6 +671,13 @@ pub const EVICTION_BLOCKS_MAX: usize = 16;
 pub const EVICTION_PAUSE_MS: u64 = 10_000;
 /// Bytes of the chunks that a shard evicts at a time. A single chunk may exceed it.
 pub const EVICTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// A chunk is small if the blocks that sessions refer to take fewer bytes.
+pub const SMALL_CHUNK_BYTES: u64 = 8 * 1024 * 1024;
+/// Small chunks from which on a shard merges them. A merge ends with a checkpoint, and may rewrite
+/// the result of the merge before it.
+pub const MERGED_CHUNKS_MIN: usize = 32;
+/// Microseconds between two surveys for small chunks: ten minutes.
+pub const MERGE_PAUSE_MICROS: u64 = 10 * 60 * 1_000_000;
 /// Newest events that stay on the disk of a session that is in use.
 pub const IN_USE_KEPT_EVENTS: u64 = 100;
 /// Seconds after its last event for which a session is in use.

@@ -240,10 +240,14 @@ metrics! {
         "Checkpoints published.";
     ChunkReads "starcite_chunk_reads_total" Counter, Count, ["shard"],
         "Blocks of sealed chunks read for replay.";
+    ChunkBlocksScrubbed "starcite_chunk_blocks_scrubbed_total" Counter, Count, ["shard"],
+        "Blocks of sealed chunks that the scrub has checked.";
     ChunkReadFailures "starcite_chunk_read_failures_total" Counter, Count, ["shard"],
         "Blocks of sealed chunks that could not be read or failed their checksum.";
     ChunkBlocksRepaired "starcite_chunk_blocks_repaired_total" Counter, Count, ["shard"],
         "Damaged blocks that were repaired from another node.";
+    ChunksMerged "starcite_chunks_merged_total" Counter, Count, ["shard"],
+        "Small chunks that were merged into larger ones.";
     ChunksToRepack "starcite_chunks_to_repack" Gauge, Count, ["shard"],
         "Chunks of the format before 0.3.0. The node rewrites them once all nodes are upgraded.";
     ChunksRepacked "starcite_chunks_repacked_total" Counter, Count, ["shard"],

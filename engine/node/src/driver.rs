@@ -12,7 +12,7 @@ use model::ids::{Micros, Now, ShardId};
 use model::limits::QUEUE_SLOTS_KEPT;
 use runtime::fatal::ending;
 use runtime::{reactor, rt};
-use shard::effect::{Clients, Effect, FromShard, Input, perform};
+use shard::effect::{Clients, DamagedBlock, Effect, FromShard, Input, perform};
 use shard::shard::Shard;
 
 use crate::inbox::Inbox;
@@ -258,9 +258,9 @@ impl Driver {
         }
     }
 
-    /// All shards repack at the same time, so each may count on its share only.
+    /// All shards may rewrite chunks at the same time, so each may count on its share only.
     fn tell_free_space(&mut self, at: Instant) {
-        let free = self.shard.has_plain_chunks().then(|| self.disk.free_bytes()).flatten();
+        let free = self.shard.needs_free_space().then(|| self.disk.free_bytes()).flatten();
         if let Some(share) = free.map(|free| free / u64::from(self.hub.placement.shards())) {
             self.shard.step(Input::FreeSpace(share), self.clock.now(at));
         }
@@ -287,6 +287,18 @@ impl Driver {
             } else {
                 tracing::info!(shard, "the log can be read again");
             }
+        }
+        if let Some(block) = self.shard.damaged_block()
+            && warned.damaged.as_ref() != Some(block)
+        {
+            warned.damaged = Some(block.clone());
+            tracing::error!(
+                file = %self.disk.path_of(block.file).display(),
+                offset = block.offset,
+                session = block.session.as_str(),
+                cause = block.cause,
+                "a block of events is damaged"
+            );
         }
         let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();
         if std::mem::replace(&mut warned.session_store_is_full, is_full) != is_full {
@@ -356,6 +368,7 @@ struct Warned {
     no_space: Option<Instant>,
     /// Whether a part of the log cannot be read back.
     log_read_fails: bool,
+    damaged: Option<DamagedBlock>,
     session_store_is_full: bool,
     /// Whether the shard is short of CPU.
     is_slow: bool,

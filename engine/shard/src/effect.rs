@@ -397,12 +397,16 @@ pub struct Facts {
     pub checkpoints: u64,
     /// Blocks of chunks read for replay.
     pub chunk_reads: u64,
+    /// Blocks of chunks that the scrub has read.
+    pub blocks_scrubbed: u64,
     /// Blocks of chunks that could not be read or failed their checksum.
     pub chunk_read_failures: u64,
     /// Of those, blocks that were rewritten with events from another replica.
     pub chunk_blocks_repaired: u64,
     /// Plain chunks whose blocks were rewritten as packs.
     pub chunks_repacked: u64,
+    /// Small chunks that a merge has emptied.
+    pub chunks_merged: u64,
     /// Bytes of JSON in the events that have left the disk for the archive.
     pub evicted_bytes: u64,
     /// Blocks that were not evicted since the archive has other events, or lacks some.
@@ -430,6 +434,17 @@ pub struct Facts {
     /// Times a group began to wait for a learner to catch up. Meanwhile it refuses appends that the
     /// log has no room to keep.
     pub learner_waits: u64,
+}
+
+/// A block of a chunk that could not be read or failed its checksum.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedBlock {
+    pub file: FileName,
+    /// The block's first byte in the file.
+    pub offset: u64,
+    /// The session whose events the block holds.
+    pub session: SessionId,
+    pub cause: &'static str,
 }
 
 /// Why a node cannot serve a group that it holds or should hold.

@@ -19,7 +19,7 @@ use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Now, Placement, ShardId};
 use model::limits::{
     ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
-    LOG_KEPT_BYTES_PER_SHARD, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
+    LOG_KEPT_BYTES_PER_SHARD, MERGE_PAUSE_MICROS, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
 };
 use raft::{NodeId, Role};
 
@@ -28,7 +28,9 @@ use crate::base::sabotage::Sabotage;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::stall_detector::StallDetector;
 use crate::cluster::{Cluster, tag};
-use crate::effect::{Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard};
+use crate::effect::{
+    DamagedBlock, Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard,
+};
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Format;
 use crate::files::flush::Flush;
@@ -44,6 +46,7 @@ use crate::shard::disk::eviction::Eviction;
 use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
+use crate::shard::disk::scrub::Scrub;
 use crate::shard::disk::text_erasure::TextErasure;
 use crate::shard::groups::active_groups::ActiveGroups;
 use crate::shard::groups::cleanup::Cleanup;
@@ -97,6 +100,10 @@ pub struct Options {
     pub erase_pause_micros: u64,
     /// Monotonic microseconds for which an expired session is kept.
     pub expired_kept_micros: u64,
+    /// Monotonic microseconds within which the scrub reads each block; `None` for no scrub.
+    pub scrub_interval_micros: Option<u64>,
+    /// Monotonic microseconds between two surveys for small chunks; `None` for no merges.
+    pub merge_pause_micros: Option<u64>,
     pub has_archive: bool,
     /// Earlier archives for which deletions do not wait.
     pub lost_archives: Vec<ArchiveId>,
@@ -131,6 +138,8 @@ impl Options {
             in_use_micros: IN_USE_SECONDS * 1_000_000,
             erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,
             expired_kept_micros: EXPIRED_KEPT_MICROS,
+            scrub_interval_micros: None,
+            merge_pause_micros: Some(MERGE_PAUSE_MICROS),
             has_archive: false,
             lost_archives: Vec::new(),
             cluster,
@@ -198,6 +207,9 @@ pub struct Shard {
     archive_erasure: ArchiveErasure,
     text_erasure: TextErasure,
     keeper_copies: KeeperCopies,
+    scrub: Scrub,
+    /// The block that was last found damaged.
+    damaged: Option<DamagedBlock>,
     files: OldFiles,
 
     // Other nodes.
@@ -262,6 +274,8 @@ impl Shard {
             archive_erasure: ArchiveErasure::default(),
             text_erasure: TextErasure::default(),
             keeper_copies: KeeperCopies::default(),
+            scrub: Scrub::new(options.scrub_interval_micros, options.life),
+            damaged: None,
             files,
             neighbours: Neighbours::new(options.placement),
             targets: OperatorTargets::of(&options.cluster),
@@ -313,6 +327,7 @@ impl Shard {
         self.work_on_import(now);
         self.work_on_index(now);
         self.work_on_repairs(now);
+        self.work_on_scrub();
         self.work_on_eviction(now);
         self.work_on_keepers(now);
         self.work_on_divisions(now);
@@ -510,13 +525,18 @@ impl Shard {
         self.log_reads.has_failed()
     }
 
+    /// The block of a chunk that was last found damaged.
+    pub fn damaged_block(&self) -> Option<&DamagedBlock> {
+        self.damaged.as_ref()
+    }
+
     /// Whether the shard gets too little CPU to lead groups that another node can lead.
     pub fn is_slow(&self) -> bool {
         self.stalls.is_starved() && !self.neighbours.are_slow()
     }
 
     /// Whether it has chunks that it will repack.
-    pub fn has_plain_chunks(&self) -> bool {
+    pub(crate) fn has_plain_chunks(&self) -> bool {
         0 < self.flush.plain_chunks()
     }
 
@@ -596,5 +616,6 @@ impl Shard {
         self.check_erasures(now);
         self.check_cleanup(now);
         self.look_at_times(now);
+        self.scrub.tick(now, self.machine.sessions.slots());
     }
 }

@@ -16,4 +16,5 @@ mod memory;
 mod release;
 mod restoring;
 mod s3_credentials;
+mod scrub;
 mod transfer;

@@ -73,6 +73,8 @@ pub(crate) struct Options {
     pub(crate) drill: bool,
     /// Whether a client leaves sessions that expire.
     pub(crate) expiries: bool,
+    /// Whether the nodes scrub their blocks and merge small chunks, every few seconds.
+    pub(crate) upkeep: bool,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -322,6 +324,7 @@ impl Options {
             is_packed: false,
             drill: false,
             expiries: false,
+            upkeep: false,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -388,6 +391,7 @@ impl Options {
             "redactions" if value == "on" => self.redactions = true,
             "drill" if value == "on" => self.drill = true,
             "expiries" if value == "on" => self.expiries = true,
+            "upkeep" if value == "on" => self.upkeep = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,
             "runs" if value == "on" => self.workers = 4,

@@ -385,6 +385,7 @@ impl World {
         self.check_budget(node, shard);
         self.note_divisions(node, shard);
         self.note_dropped_groups(node, shard);
+        self.count_upkeep(node, shard);
         for op in sinks.ops.drain(..) {
             self.submit(node, shard, op);
         }

@@ -458,3 +458,15 @@ fn inert_variables_are_taken() {
         assert_eq!(found, expected, "{}", variable.name);
     }
 }
+
+#[test]
+fn the_scrub_takes_a_duration_or_is_off() {
+    let seconds = |variables| reads(variables).scrub_interval.map(|interval| interval.as_secs());
+    assert_eq!(seconds(&[]), Some(604_800));
+    assert_eq!(seconds(&[("STARCITE_SCRUB_INTERVAL", "12h")]), Some(43_200));
+    assert_eq!(seconds(&[("STARCITE_SCRUB_INTERVAL", "off")]), None);
+    refuses(
+        &[("STARCITE_SCRUB_INTERVAL", "0s")],
+        "STARCITE_SCRUB_INTERVAL must be a duration of at least a second, such as 7days, or off: \"0s\"",
+    );
+}

@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 29] = [
+const COUNTERS: [(Metric, Count); 31] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -36,9 +36,11 @@ const COUNTERS: [(Metric, Count); 29] = [
     (Metric::TailsTooSlow, |f| f.tails_too_slow),
     (Metric::Checkpoints, |f| f.checkpoints),
     (Metric::ChunkReads, |f| f.chunk_reads),
+    (Metric::ChunkBlocksScrubbed, |f| f.blocks_scrubbed),
     (Metric::ChunkReadFailures, |f| f.chunk_read_failures),
     (Metric::ChunkBlocksRepaired, |f| f.chunk_blocks_repaired),
     (Metric::ChunksRepacked, |f| f.chunks_repacked),
+    (Metric::ChunksMerged, |f| f.chunks_merged),
     (Metric::ErasedBytes, |f| f.erased_bytes),
     (Metric::ErasuresFailed, |f| f.erasures_failed),
     (Metric::ArchiveEvictedBytes, |f| f.evicted_bytes),

@@ -18,7 +18,7 @@ use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TrySendError};
@@ -37,7 +37,7 @@ use runtime::{LogError, LogIo, SyncStrategy};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use shard::aligned::AlignedBuffer;
-use shard::effect::{BatchNumber, Completion, Disk, DiskOp, LogWrite, SegmentNumber};
+use shard::effect::{BatchNumber, Completion, Disk, DiskOp, FileName, LogWrite, SegmentNumber};
 use shard::wal::end;
 
 use crate::inbox::Inbox;
@@ -188,6 +188,10 @@ impl ShardDisk {
     /// Sets whether appends may soon have to wait for the space that a flush frees.
     pub(crate) fn prioritize_flush(&self, is_room_short: bool) {
         self.0.flush_priority.set(is_room_short);
+    }
+
+    pub(crate) fn path_of(&self, file: FileName) -> PathBuf {
+        self.0.dir.file(file)
     }
 
     /// Free bytes on the shard's file system; `None` if the system does not say.

@@ -29,6 +29,8 @@ pub(crate) enum Purpose {
     Eviction(u64),
     /// A copy for a keeper, by the `born` of the session that is read.
     Keeper(u64),
+    /// The scrub, which needs only the checksum.
+    Scrub,
 }
 
 /// A read that a tail, a page or another task waits for.
@@ -133,7 +135,7 @@ impl Reads {
             let bytes = buffer.as_slice().get(skip..end).ok_or("block is cut short")?;
             let mut block =
                 read_block(bytes, shard, pending.life.session().as_str(), pending.extent)?;
-            if !matches!(pending.purpose, Purpose::Blocks(..)) {
+            if !matches!(pending.purpose, Purpose::Blocks(..) | Purpose::Scrub) {
                 block = block.checked(&mut self.decompressor)?;
             }
             let seqs = pending.cursor.next()..=block.last();

@@ -146,7 +146,7 @@ impl Flush {
     }
 
     /// Chunks that hold events, the oldest first.
-    pub(crate) fn chunks(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn chunks(&self) -> impl ExactSizeIterator<Item = u64> {
         self.chunks.keys().copied()
     }
 

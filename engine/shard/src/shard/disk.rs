@@ -1,4 +1,4 @@
-//! The work of a shard on its disk: log, flushes, eviction and erasure.
+//! The work of a shard on its disk: log, flushes, eviction, erasure and the scrub.
 
 pub(crate) mod archive_erasure;
 mod completions;
@@ -7,4 +7,5 @@ pub(crate) mod eviction;
 pub(crate) mod log_reads;
 pub(crate) mod log_writes;
 pub(crate) mod recycling;
+pub(crate) mod scrub;
 pub(crate) mod text_erasure;

@@ -228,6 +228,11 @@ impl Sessions {
         self.slab.slots()
     }
 
+    /// The session in a slot, unless the slot is free or the session is deleted.
+    pub(crate) fn living(&self, slot: Slot) -> Option<&Session> {
+        self.slab.get_if(slot).filter(|_| !self.is_gone(slot))
+    }
+
     /// The session in a slot, if there is one.
     pub(crate) fn get_mut_if(&mut self, slot: Slot) -> Option<&mut Session> {
         self.slab.get_mut_if(slot)

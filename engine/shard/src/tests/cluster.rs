@@ -7,6 +7,7 @@ mod leadership;
 pub(crate) mod operators;
 mod pulses;
 mod route;
+mod scrub;
 mod snapshots;
 mod waiting;
 

@@ -7,6 +7,7 @@ mod eviction;
 mod idle_eviction;
 mod log_end;
 mod log_reads;
+mod merging;
 mod opening;
 mod packing;
 mod restart;

@@ -368,10 +368,8 @@ fn wanted_last(data_dir: &DataDir) -> Intent {
     })
 }
 
-/// The pause between two passes that erase deleted sessions.
-fn erase_pause_micros(config: &ServeConfig) -> u64 {
-    let within = u64::try_from(config.erase_within.as_micros()).unwrap_or(u64::MAX);
-    within / ERASE_PASSES
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Opens all shards, as many concurrently as there are cores, since each holds a segment in memory.
@@ -392,7 +390,8 @@ fn open_shards(
         Options {
             session_bytes_max: config.session_store_bytes / u64::from(shards),
             kept_events: config.archive.kept_events,
-            erase_pause_micros: erase_pause_micros(config),
+            erase_pause_micros: micros(config.erase_within) / ERASE_PASSES,
+            scrub_interval_micros: config.scrub_interval.map(micros),
             lost_archives: config.archive.lost.clone(),
             has_archive: config.archive.adapter != Adapter::None,
             ..Options::new(manifest.placement, shard, log_id, life, hot_bytes_max, cluster.clone())

@@ -6,6 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::harness::server::Server;
+
 /// A file system in a file.
 #[derive(Debug)]
 pub(crate) struct SmallDisk {
@@ -70,4 +72,14 @@ pub(crate) fn flip(path: &Path, offset: usize) {
     file.read_exact_at(&mut byte, offset as u64).expect("it can be read");
     file.write_all_at(&[byte[0] ^ 0x20], offset as u64).expect("it can be written");
     file.sync_all().expect("it can be synced");
+}
+
+/// The chunks of a server's first shard, the oldest first.
+pub(crate) fn chunks(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.data().join("shard-0000")).unwrap();
+    let is_chunk =
+        |path: &PathBuf| path.extension().is_none() && path.to_string_lossy().contains("/chunk-");
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).filter(is_chunk).collect();
+    paths.sort_unstable();
+    paths
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use histories::stored_text;
 use serde_json::{Value, json};
 
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
-use crate::harness::disk::flip;
+use crate::harness::disk::{chunks, flip};
 use crate::harness::http::Request;
 use crate::harness::operator::run;
 use crate::harness::random::{self, noise};
@@ -19,15 +19,6 @@ use crate::harness::session::{Api, loose};
 use crate::harness::wait::until;
 
 const SECRET: &str = "the words of a user";
-
-fn chunks(server: &Server) -> Vec<PathBuf> {
-    let entries = fs::read_dir(server.data().join("shard-0000")).unwrap();
-    let is_chunk =
-        |path: &PathBuf| path.extension().is_none() && path.to_string_lossy().contains("/chunk-");
-    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).filter(is_chunk).collect();
-    paths.sort_unstable();
-    paths
-}
 
 /// The offset of a chunk's directory, as its trailer has it.
 fn directory_of(chunk: &Path) -> usize {

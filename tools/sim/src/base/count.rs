@@ -90,6 +90,8 @@ names! {
         TailResumed "tail resumed",
         TailReplayed "events replayed to a tail",
         Checkpoint "checkpoint published",
+        BlockScrubbed "block scrubbed",
+        ChunkMerged "small chunk merged",
         SegmentRecycled "segment recycled",
         SnapshotOffered "snapshot offered",
         SnapshotPart "part of a snapshot sent",

@@ -147,6 +147,8 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         in_use_micros: 0,
         lost_archives: Vec::new(),
         erase_pause_micros: u64::MAX,
+        scrub_interval_micros: None,
+        merge_pause_micros: None,
         expired_kept_micros: u64::MAX,
         has_archive: false,
         cluster: Cluster {

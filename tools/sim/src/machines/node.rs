@@ -31,6 +31,8 @@ pub(crate) struct Running {
     pub(crate) turns: u64,
     /// How many groups it had dropped after its last turn.
     pub(crate) groups_dropped: u64,
+    pub(crate) blocks_scrubbed: u64,
+    pub(crate) chunks_merged: u64,
 }
 
 /// A client's call or tail at a node.
@@ -59,6 +61,8 @@ impl Process {
     pub(crate) fn new(shards: Vec<Shard>) -> Process {
         let running = |shard| Running {
             groups_dropped: 0,
+            blocks_scrubbed: 0,
+            chunks_merged: 0,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -154,6 +158,7 @@ pub(crate) struct Frame {
     /// The id of its logs.
     pub(crate) log_id: u64,
     pub(crate) has_archive: bool,
+    pub(crate) has_upkeep: bool,
     /// The deliberate bug, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -176,6 +181,8 @@ impl Frame {
             lost_archives: Vec::new(),
             erase_pause_micros: ERASE_PAUSE,
             expired_kept_micros: EXPIRED_KEPT,
+            scrub_interval_micros: self.has_upkeep.then_some(SCRUB_INTERVAL),
+            merge_pause_micros: self.has_upkeep.then_some(MERGE_PAUSE),
             has_archive: self.has_archive,
             cluster: self.cluster.clone(),
             #[cfg(feature = "sabotage")]
@@ -188,6 +195,10 @@ impl Frame {
 const EXPIRED_KEPT: u64 = 5_000_000;
 /// Microseconds between two passes that erase deleted sessions.
 const ERASE_PAUSE: u64 = 500_000;
+/// Microseconds within which the scrub reads each block.
+const SCRUB_INTERVAL: u64 = 2_000_000;
+/// Microseconds between two surveys for small chunks.
+const MERGE_PAUSE: u64 = 300_000;
 
 /// The id of the logs that a node makes on empty disks.
 pub(crate) fn log_id(own: NodeId) -> u64 {

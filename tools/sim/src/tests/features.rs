@@ -112,3 +112,13 @@ fn an_archive_follows_expiries_that_are_taken_back() {
         assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
     }
 }
+
+#[test]
+fn the_scrub_and_merges_run_beside_erasure() {
+    let counters = counts_of(
+        "--seeds 1..3 extras=none deletions=on redactions=on forks=on upgrade=0 upkeep=on",
+    );
+    for place in [Reached::BlockScrubbed, Reached::ChunkMerged, Reached::ErasureAudited] {
+        assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
+    }
+}

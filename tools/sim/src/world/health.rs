@@ -9,6 +9,7 @@ use model::ids::GroupId;
 use model::limits::SEGMENTS_MAX;
 use raft::{Index, Term};
 
+use crate::base::count::Reached;
 use crate::world::World;
 
 impl World {
@@ -38,6 +39,18 @@ impl World {
         over("log segments", segments, 8 * SEGMENTS_MAX as u64 + 2 * lives);
         over("tails", gauges.tails, 4 * waiting);
         over("inputs", inbox as u64, 1 << 20);
+    }
+
+    /// Counts what a shard has scrubbed and merged in its last turn.
+    pub(crate) fn count_upkeep(&mut self, node: usize, shard: u32) {
+        let running = self.nodes[node].running(shard).expect("it has just run");
+        let facts = running.shard.facts();
+        for (place, counted, count) in [
+            (Reached::BlockScrubbed, &mut running.blocks_scrubbed, facts.blocks_scrubbed),
+            (Reached::ChunkMerged, &mut running.chunks_merged, facts.chunks_merged),
+        ] {
+            self.counters.reach_times(place, count - std::mem::replace(counted, count));
+        }
     }
 
     /// Whether a node should host a session's group.

@@ -45,6 +45,7 @@ impl World {
             cluster,
             log_id: self.nodes[node].log_id,
             has_archive: self.options.archive.is_some(),
+            has_upkeep: options.upkeep,
             #[cfg(feature = "sabotage")]
             sabotage: options.sabotage,
         }

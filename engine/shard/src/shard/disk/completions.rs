@@ -3,8 +3,8 @@
 use model::ids::Now;
 use model::packed::Block;
 
-use crate::effect::{Completion, NoSpace};
-use crate::files::block_reads::Purpose;
+use crate::effect::{Completion, DamagedBlock, FileName, NoSpace};
+use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::shard::Shard;
 
@@ -41,12 +41,18 @@ impl Shard {
             }
             Completion::FileRead { read, result } => {
                 let shard = self.options.shard.0;
-                self.facts.chunk_reads += 1;
                 let (read, events) = self.reads.done(shard, read, result);
-                self.facts.chunk_read_failures += u64::from(events.is_err());
+                if read.purpose == Purpose::Scrub {
+                    self.facts.blocks_scrubbed += 1;
+                } else {
+                    self.facts.chunk_reads += 1;
+                }
                 match events {
                     Ok(events) => self.fetched(read.purpose, Ok(events)),
-                    Err(damage) => self.block_lost(read, damage),
+                    Err(damage) => {
+                        self.note_damage(&read, damage);
+                        self.block_lost(read, damage);
+                    }
                 }
             }
             Completion::ArchiveRead { read, result } => {
@@ -81,6 +87,19 @@ impl Shard {
             Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),
             Purpose::Eviction(number) => self.eviction_block_fetched(number, events),
             Purpose::Keeper(born) => self.keeper_copies.fetched(born, events),
+            Purpose::Scrub => self.scrub.read_ended(),
+        }
+    }
+
+    /// Reports a failed read to the operator, unless the block was erased or replaced meanwhile.
+    fn note_damage(&mut self, read: &PendingRead, cause: Damage) {
+        let (sessions, id) = (&self.machine.sessions, read.life.session());
+        let session = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
+        let block = session.and_then(|session| session.block_of(read.extent.first));
+        if block.is_some_and(|(extent, _)| extent == read.extent) {
+            self.facts.chunk_read_failures += 1;
+            let (file, offset) = (FileName::Chunk(read.extent.chunk), read.extent.offset);
+            self.damaged = Some(DamagedBlock { file, offset, session: id.clone(), cause });
         }
     }
 

@@ -13,9 +13,11 @@
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
 //!
 //! The same steps *repack* the plain chunks of earlier releases, once packs may be written: no
-//! event leaves, and adjacent blocks of a session become one pack. A pass of
-//! [erasure](super::erasure) uses them for single blocks, since every copy omits redacted text.
+//! event leaves, and adjacent blocks of a session become one pack. They [merge](merging) small
+//! chunks in the same way. A pass of [erasure](super::erasure) uses them for single blocks, since
+//! every copy omits redacted text.
 
+mod merging;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -30,6 +32,7 @@ use model::limits::{
 };
 use model::packed::Block;
 
+use self::merging::Merging;
 use self::survey::{Evictable, Rule, Survey};
 use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
@@ -81,6 +84,7 @@ pub(crate) struct Eviction {
     repack_at: u64,
     /// Repackings in a row that began and did not succeed.
     repack_attempts: u32,
+    merging: Merging,
     /// The shard's share of the free bytes on the disk, once it is known.
     pub(crate) free_bytes: Option<u64>,
     /// Until when the node counts as above its bound.
@@ -106,10 +110,12 @@ enum Stage {
 /// Chunks that are being emptied.
 #[derive(Debug)]
 struct Sweep {
-    /// `None` for repacking.
+    /// `None` if no event leaves.
     rule: Option<Rule>,
     /// Whether it rewrites only blocks with redacted text.
     removes_text: bool,
+    /// Whether it merges small chunks.
+    merges: bool,
     /// When the next blocks may be read.
     read_at: u64,
     chunks: BTreeSet<u64>,
@@ -178,6 +184,8 @@ struct Move {
 struct Check {
     cursor: Option<SessionId>,
     chunks: BTreeSet<u64>,
+    /// Whether a merge has moved their blocks.
+    are_merged: bool,
 }
 
 impl Eviction {
@@ -187,6 +195,9 @@ impl Eviction {
         // While an eviction is in progress, the measured size does not show how much will be left.
         if matches!(self.stage, Stage::Idle) && self.emptied.is_empty() {
             self.order = Some(order);
+        }
+        if matches!(&self.stage, Stage::Sweep(sweep) if sweep.merges) {
+            self.cut_short();
         }
     }
 
@@ -199,11 +210,11 @@ impl Eviction {
         matches!(self.stage, Stage::Idle)
     }
 
-    /// Has an eviction end after the blocks that it has begun. Those keep their new places, and a
-    /// later eviction takes the others.
+    /// Has an eviction or a merge end after the blocks that it has begun. Those keep their new
+    /// places, and a later sweep takes the others.
     pub(crate) fn cut_short(&mut self) {
         if let Stage::Sweep(sweep) = &mut self.stage
-            && sweep.rule.is_some()
+            && (sweep.rule.is_some() || sweep.merges)
         {
             sweep.waiting.clear();
             sweep.is_visited = true;
@@ -232,7 +243,7 @@ impl Eviction {
     /// so itself.
     pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>) {
         if matches!(self.stage, Stage::Idle) && self.emptied.is_empty() {
-            self.stage = Stage::Check(Check { cursor: None, chunks });
+            self.stage = Stage::Check(Check { cursor: None, chunks, are_merged: false });
         }
     }
 
@@ -388,7 +399,7 @@ impl Shard {
         let rule = match order.filter(|_| !backs_off) {
             Some(order) => Some(Rule { order, kept, now: now.wall, in_use_micros, idle_min: 0 }),
             None if self.may_repack(now) => None,
-            None => return Stage::Idle,
+            None => return self.begin_merge(now),
         };
         if rule.is_none() {
             let doublings = self.eviction.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);
@@ -407,12 +418,16 @@ impl Shard {
         Stage::Survey(Survey::new(rule, chunks))
     }
 
-    /// A start comes first: it needs the disk for the log. So does an eviction, since orders that
-    /// come during a sweep are dropped.
     fn may_repack(&self, now: Now) -> bool {
         self.has_plain_chunks()
-            && self.chunk_format() == Format::Packed
             && self.eviction.repack_at <= now.monotonic
+            && self.may_rewrite_chunks(now)
+    }
+
+    /// Whether work that can wait may rewrite chunks. A start comes first: it needs the disk for
+    /// the log. So does an eviction, since orders that come during a sweep are dropped.
+    fn may_rewrite_chunks(&self, now: Now) -> bool {
+        self.chunk_format() == Format::Packed
             && self.wal.has_begun()
             && self.log_reads.is_over()
             && (!self.eviction.is_wanted(now) || now.monotonic < self.eviction.backoff_until)
@@ -438,7 +453,11 @@ impl Shard {
         }
         // Each sweep ends with a checkpoint of all sessions, which should be the smaller part.
         let rewritten = if survey.rule.is_none() { 2 * self.machine.session_bytes } else { 0 };
-        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX.max(rewritten));
+        let bytes_max = EVICTION_BYTES_MAX.max(rewritten);
+        if survey.merges {
+            return self.merge(survey, bytes_max);
+        }
+        let choice = survey.choose(&self.eviction.unreadable, bytes_max);
         if survey.rule.is_some() {
             self.eviction.held = survey.held(&self.eviction.unreadable);
         }
@@ -483,6 +502,7 @@ impl Shard {
         Box::new(Sweep {
             rule,
             removes_text: false,
+            merges: false,
             read_at: 0,
             chunks,
             cursor: None,
@@ -535,7 +555,8 @@ impl Shard {
             if sweep.moves.is_empty() {
                 self.facts.evicted_bytes += sweep.evicted_bytes;
                 (self.eviction.repack_at, self.eviction.repack_attempts) = (0, 0);
-                return Stage::Check(Check { cursor: None, chunks: sweep.chunks });
+                let (chunks, are_merged) = (sweep.chunks, sweep.merges);
+                return Stage::Check(Check { cursor: None, chunks, are_merged });
             }
         }
         Stage::Sweep(sweep)
@@ -700,6 +721,9 @@ impl Shard {
         self.flush.forget_chunks(&check.chunks);
         if self.chunk_format() == Format::Packed {
             self.facts.chunks_repacked += (plain - self.flush.plain_chunks()) as u64;
+        }
+        if check.are_merged {
+            self.facts.chunks_merged += check.chunks.len() as u64;
         }
         self.eviction.emptied.extend(check.chunks);
         Stage::Idle

@@ -186,6 +186,9 @@ impl Shard {
 
     /// Reads events from the archive if no node can read their block.
     fn read_from_archive(&mut self, read: PendingRead, damage: Damage) {
+        if read.purpose == Purpose::Scrub {
+            return self.fetched(read.purpose, Err(damage));
+        }
         let slot = self.machine.sessions.find(read.life.session().as_str());
         let session = slot.map(|slot| self.machine.sessions.get(slot));
         let session = session.filter(|session| session.life == read.life.number);

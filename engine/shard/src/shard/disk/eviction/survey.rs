@@ -53,8 +53,10 @@ pub(super) struct Evictable {
 /// How much could leave.
 #[derive(Debug)]
 pub(super) struct Survey {
-    /// `None` for repacking.
+    /// `None` if no event leaves.
     pub(super) rule: Option<Rule>,
+    /// Whether it looks for small chunks to merge.
+    pub(super) merges: bool,
     pub(super) cursor: Option<SessionId>,
     pub(super) shares: BTreeMap<u64, Share>,
     /// Bytes that stay. Those that can leave are in the shares.
@@ -66,7 +68,7 @@ pub(super) struct Survey {
 /// Bytes of a chunk's blocks.
 #[derive(Debug, Default)]
 pub(super) struct Share {
-    all: u64,
+    pub(super) all: u64,
     /// Those that could leave, by the idle class of their sessions.
     leaving: BTreeMap<u32, u64>,
 }
@@ -142,7 +144,14 @@ impl Evictable {
 impl Survey {
     pub(super) fn new(rule: Option<Rule>, chunks: Vec<u64>) -> Survey {
         let shares = chunks.into_iter().map(|chunk| (chunk, Share::default())).collect();
-        Survey { rule, cursor: None, shares, staying: ChunkBytes::default(), has_unflushed: false }
+        Survey {
+            rule,
+            merges: false,
+            cursor: None,
+            shares,
+            staying: ChunkBytes::default(),
+            has_unflushed: false,
+        }
     }
 
     pub(super) fn add(&mut self, id: &SessionId, session: &Session, evictable: Evictable) {

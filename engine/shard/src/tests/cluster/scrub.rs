@@ -1,0 +1,102 @@
+//! The scrub finds and repairs damaged blocks that nobody reads.
+
+use model::ids::Seq;
+use raft::NodeId;
+
+use crate::effect::{Facts, FileName};
+use crate::state::session::Extent;
+use crate::tests::cluster::{Net, founders};
+use crate::tests::world::{create, id};
+
+const INTERVAL_MS: u64 = 2_000;
+const SESSIONS: [&str; 3] = ["a", "b", "c"];
+
+/// A cluster whose nodes have several blocks of each session.
+fn filled() -> Net {
+    let mut net = Net::new(1, 64 * 1024);
+    net.pass(1_500);
+    for name in SESSIONS {
+        net.call(&create(name));
+    }
+    for number in 0..150 {
+        for name in SESSIONS {
+            net.append(name, &format!("{number:0500}"));
+        }
+    }
+    net.pass(500);
+    net
+}
+
+impl Net {
+    fn restart_with_scrub(&mut self, own: NodeId) {
+        self.kill(own);
+        let options = &mut self.nodes.get_mut(&own).unwrap().options;
+        options.scrub_interval_micros = Some(INTERVAL_MS * 1_000);
+        self.restart(own);
+    }
+
+    fn facts_of(&self, own: NodeId) -> Facts {
+        self.nodes[&own].shard.as_ref().unwrap().facts()
+    }
+
+    fn extents(&self, own: NodeId) -> Vec<Extent> {
+        let sessions = &self.nodes[&own].shard.as_ref().unwrap().machine.sessions;
+        sessions.after(None).flat_map(|(_, slot)| sessions.get(slot).extents.clone()).collect()
+    }
+
+    fn damage(&mut self, own: NodeId, extent: Extent) {
+        let files = &mut self.nodes.get_mut(&own).unwrap().disk.files;
+        let last = usize::try_from(extent.offset + u64::from(extent.bytes)).unwrap() - 1;
+        files.get_mut(&FileName::Chunk(extent.chunk)).unwrap()[last] ^= 1;
+    }
+}
+
+#[test]
+fn the_scrub_reads_each_block_once_in_an_interval() {
+    let mut net = filled();
+    let own = founders()[1];
+    net.restart_with_scrub(own);
+    net.pass(INTERVAL_MS + INTERVAL_MS / 6);
+    let (before, blocks) = (net.facts_of(own).blocks_scrubbed, net.extents(own).len() as u64);
+    assert!(2 * SESSIONS.len() as u64 <= blocks, "{blocks} blocks");
+    net.pass(3 * INTERVAL_MS);
+    let facts = net.facts_of(own);
+    assert_eq!((facts.blocks_scrubbed - before, facts.chunk_read_failures), (3 * blocks, 0));
+    assert_eq!(net.facts_of(founders()[0]).blocks_scrubbed, 0, "its scrub is off");
+}
+
+#[test]
+fn the_scrub_repairs_every_block_before_the_other_copies_rot() {
+    let mut net = filled();
+    let [first, rotten, third] = founders()[..] else { unreachable!("three nodes") };
+    let whole = SESSIONS.map(|name| net.events(first, name));
+    net.restart_with_scrub(rotten);
+    let damaged = net.extents(rotten);
+    damaged.iter().for_each(|extent| net.damage(rotten, *extent));
+    net.pass(2 * INTERVAL_MS);
+    assert_eq!(net.facts_of(rotten).chunk_blocks_repaired, damaged.len() as u64);
+    for other in [first, third] {
+        net.extents(other).into_iter().for_each(|extent| net.damage(other, extent));
+    }
+    assert!(SESSIONS.map(|name| net.events(rotten, name)) == whole);
+    assert!(SESSIONS.map(|name| net.events(third, name)) == whole, "it can repair the others");
+}
+
+#[test]
+fn the_scrub_names_a_block_that_no_replica_has_and_goes_on() {
+    let mut net = filled();
+    let own = founders()[1];
+    net.restart_with_scrub(own);
+    for node in founders() {
+        let first = net.extents(node)[0];
+        assert_eq!(first.first, Seq(1));
+        net.damage(node, first);
+    }
+    net.pass(3 * INTERVAL_MS);
+    let (facts, lost) = (net.facts_of(own), net.extents(own)[0]);
+    assert!(2 * net.extents(own).len() as u64 <= facts.blocks_scrubbed);
+    assert_eq!(facts.chunk_blocks_repaired, 0);
+    let block = net.nodes[&own].shard.as_ref().unwrap().damaged_block().unwrap();
+    let place = (block.file, block.offset, &block.session);
+    assert_eq!(place, (FileName::Chunk(lost.chunk), lost.offset, &id("a")));
+}

@@ -1,0 +1,126 @@
+//! Small chunks are merged into one.
+
+use histories::stored_text;
+use model::api::Event;
+use model::cluster::PROTOCOL_4;
+use model::limits::{MERGE_PAUSE_MICROS, MERGED_CHUNKS_MIN};
+
+use crate::effect::{FileName, Input};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{World, append};
+
+const SESSIONS: [&str; 2] = ["a", "b"];
+
+/// A shard with so many chunks, each with one event of each session.
+fn with_chunks(count: usize) -> World {
+    let mut world = World::new(1, 1 << 20);
+    SESSIONS.iter().for_each(|name| drop(world.create(name)));
+    for number in 0..count {
+        for name in SESSIONS {
+            world.append(append(name, None, &format!("<text of {name}>{number}"))).unwrap();
+        }
+        world.shard.flush_now();
+        world.run();
+    }
+    assert_eq!(chunks(&world), count);
+    world
+}
+
+fn chunks(world: &World) -> usize {
+    world.disk.files.keys().filter(|name| matches!(name, FileName::Chunk(_))).count()
+}
+
+fn events(world: &mut World, name: &str) -> Vec<Event> {
+    let tail = world.tail(name, 0);
+    world.drain(tail)
+}
+
+fn has_text(world: &World, name: &str) -> bool {
+    let mut files = world.disk.files.values().chain(world.disk.segments.values());
+    files.any(|bytes| stored_text::find(bytes, &format!("<text of {name}>")).is_some())
+}
+
+fn wait_for_merge(world: &mut World) {
+    world.pass(MERGE_PAUSE_MICROS);
+    (0..10).for_each(|_| world.pass(20_000));
+}
+
+/// Starts a merge, and takes some of its steps. Returns whether it is over by then.
+fn merge_some(world: &mut World, steps: usize) -> bool {
+    world.now.monotonic += MERGE_PAUSE_MICROS;
+    for _ in 0..steps {
+        world.now.monotonic += 10_000;
+        world.run_some(1);
+    }
+    chunks(world) == 1
+}
+
+#[test]
+fn enough_small_chunks_become_one_with_one_block_for_each_session() {
+    let mut few = with_chunks(MERGED_CHUNKS_MIN - 1);
+    wait_for_merge(&mut few);
+    assert_eq!(chunks(&few), MERGED_CHUNKS_MIN - 1);
+
+    let mut world = with_chunks(MERGED_CHUNKS_MIN);
+    let all = SESSIONS.map(|name| events(&mut world, name));
+    wait_for_merge(&mut world);
+    assert_eq!((chunks(&world), world.shard.facts().chunks_merged), (1, MERGED_CHUNKS_MIN as u64));
+    let mut world = world.restart();
+    let sessions = &world.shard.machine.sessions;
+    assert!(sessions.after(None).all(|(_, slot)| sessions.get(slot).extents.len() == 1));
+    assert!(SESSIONS.map(|name| events(&mut world, name)) == all);
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_merge_loses_nothing() {
+    let all = events(&mut with_chunks(MERGED_CHUNKS_MIN), "a");
+    for steps in 0..200 {
+        let mut world = with_chunks(MERGED_CHUNKS_MIN);
+        let is_done = merge_some(&mut world, steps);
+        let mut world = world.restart();
+        assert!(events(&mut world, "a") == all, "after {steps} steps");
+        wait_for_merge(&mut world);
+        assert!(chunks(&world) == 1 && events(&mut world, "a") == all, "after {steps} steps");
+        if is_done {
+            return assert!(5 < steps, "{steps}");
+        }
+    }
+    panic!("the merge ends");
+}
+
+#[test]
+fn a_deletion_at_any_step_of_a_merge_leaves_no_text() {
+    let all = events(&mut with_chunks(MERGED_CHUNKS_MIN), "b");
+    for steps in 0..200 {
+        let mut world = with_chunks(MERGED_CHUNKS_MIN);
+        let is_done = merge_some(&mut world, steps);
+        world.answer(delete("a"));
+        wait_for_merge(&mut world);
+        (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+        assert!(!has_text(&world, "a") && has_text(&world, "b"), "after {steps} steps");
+        assert!(events(&mut world, "b") == all, "after {steps} steps");
+        if is_done {
+            return;
+        }
+    }
+    panic!("the merge ends");
+}
+
+#[test]
+fn a_merge_waits_for_room_and_for_the_upgrade() {
+    let mut world = with_chunks(MERGED_CHUNKS_MIN);
+    let all = events(&mut world, "a");
+    world.disk.full_for_files = true;
+    wait_for_merge(&mut world);
+    world.disk.full_for_files = false;
+    world.shard.step(Input::FreeSpace(world.options.segment_bytes), world.now);
+    wait_for_merge(&mut world);
+    assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
+    world.shard.step(Input::FreeSpace(u64::MAX), world.now);
+    world.speak(PROTOCOL_4);
+    wait_for_merge(&mut world);
+    assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
+    let mut world = world.restart();
+    wait_for_merge(&mut world);
+    assert!(chunks(&world) == 1 && events(&mut world, "a") == all);
+}

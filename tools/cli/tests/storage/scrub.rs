@@ -1,0 +1,74 @@
+//! The scrub finds damaged blocks that no client reads.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use crate::harness::cluster::Cluster;
+use crate::harness::deletion::AT_ONCE;
+use crate::harness::disk::{chunks, flip};
+use crate::harness::operator::metric;
+use crate::harness::random::noise;
+use crate::harness::server::Server;
+use crate::harness::session::{Api, loose};
+use crate::harness::wait::until;
+
+const SETTINGS: [(&str, &str); 3] =
+    [("STARCITE_SHARDS", "1"), ("STARCITE_SCRUB_INTERVAL", "1s"), AT_ONCE];
+
+fn idle_chat(api: &Api) -> String {
+    let chat = api.session("chat");
+    let events: Vec<_> = (0..20).map(|seed| loose(&noise(seed, 200))).collect();
+    api.append(&chat, &json!({"events": events})).expect(201);
+    chat
+}
+
+/// Damages a session's block once a flush has written it. Returns the block's chunk.
+fn damage(server: &Server, session: &str) -> PathBuf {
+    let find = |chunk: PathBuf| {
+        Some((memchr::memmem::find(&fs::read(&chunk).ok()?, session.as_bytes())?, chunk))
+    };
+    let mut found = None;
+    until("the session is in a chunk", || {
+        server.api().flush();
+        found = chunks(server).into_iter().rev().find_map(find);
+        found.is_some()
+    });
+    let (place, chunk) = found.unwrap();
+    flip(&chunk, place + 200);
+    chunk
+}
+
+#[test]
+fn a_single_node_reports_the_file_and_the_session_of_a_damaged_block() {
+    let server = Server::start_with(&SETTINGS);
+    let api = server.api();
+    let chat = idle_chat(&api);
+    api.flush();
+    until("the scrub runs", || 0.0 < metric(&api, "starcite_chunk_blocks_scrubbed_total"));
+    assert!(metric(&api, "starcite_chunk_read_failures_total") < 1.0);
+    let chunk = damage(&server, &chat);
+    until("the log names the block", || {
+        let names = |line: &str| line.contains(chunk.to_str().unwrap()) && line.contains(&chat);
+        server.log().lines().any(|line| line.contains("is damaged") && names(line))
+    });
+    until("the alert fires", || 0.0 < metric(&api, "starcite_chunk_read_failures_total"));
+}
+
+#[test]
+fn a_cluster_repairs_the_copies_of_an_idle_session_one_after_the_other() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
+    let cluster = cluster.started();
+    let api = cluster.nodes[0].api();
+    let chat = idle_chat(&api);
+    let events = api.events(&chat);
+    for (number, node) in cluster.nodes.iter().enumerate() {
+        damage(node, &chat);
+        until("the node repairs the block", || {
+            0 < cluster.sum(number, "starcite_chunk_blocks_repaired_total")
+        });
+    }
+    assert!(cluster.nodes.iter().all(|node| node.api().events(&chat) == events));
+}
