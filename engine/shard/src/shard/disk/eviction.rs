@@ -260,6 +260,11 @@ impl Eviction {
         self.mismatched.remove(&slot);
     }
 
+    /// Lets sweeps try a chunk again, since one of its blocks was replaced.
+    pub(crate) fn note_repair(&mut self, chunk: u64) {
+        self.unreadable.remove(&chunk);
+    }
+
     fn writer(&mut self) -> Option<&mut ChunkWriter> {
         match &mut self.stage {
             Stage::Sweep(sweep) => Some(&mut sweep.writer),
@@ -625,8 +630,8 @@ impl Shard {
                 sweep.read.push(OldBlock { events, ..block });
             }
             None => {
-                // The next reader of the block starts its repair. The chunk stays until the next
-                // start.
+                // The next reader of the block starts its repair. The chunk stays until then, or
+                // until the next start.
                 self.eviction.unreadable.insert(block.extent.chunk);
             }
         }

@@ -286,6 +286,12 @@ impl Shard {
 
     /// Adds a repaired block to the new chunk.
     fn keep_block(&mut self, lost: &Lost) {
+        // The pass that erases a session which was deleted meanwhile would miss a later chunk.
+        let sessions = &self.machine.sessions;
+        let slot = sessions.find(lost.session.as_str());
+        if slot.is_none_or(|slot| sessions.get(slot).life != lost.life) {
+            return;
+        }
         if self.repairs.patch.is_none() {
             let identity = self.options.identity();
             let number = self.flush.take_number();
@@ -309,6 +315,7 @@ impl Shard {
             if let Some(place) = known.iter().position(|extent| *extent == before) {
                 known.splice(place..=place, extents);
                 self.machine.recount(slot);
+                self.eviction.note_repair(before.chunk);
                 used += 1;
             }
         }

@@ -1,11 +1,15 @@
 //! The scrub finds and repairs damaged blocks that nobody reads.
 
+use histories::stored_text;
+use model::api::TailOpen;
 use model::ids::Seq;
 use raft::NodeId;
 
-use crate::effect::{Facts, FileName};
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
+use crate::effect::{Facts, FileName, Input, TailId, ToShard};
 use crate::state::session::Extent;
 use crate::tests::cluster::{Net, founders};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{create, id};
 
 const INTERVAL_MS: u64 = 2_000;
@@ -20,7 +24,7 @@ fn filled() -> Net {
     }
     for number in 0..150 {
         for name in SESSIONS {
-            net.append(name, &format!("{number:0500}"));
+            net.append(name, &format!("<text of {name}>{number:0500}"));
         }
     }
     net.pass(500);
@@ -99,4 +103,34 @@ fn the_scrub_names_a_block_that_no_replica_has_and_goes_on() {
     let block = net.nodes[&own].shard.as_ref().unwrap().damaged_block().unwrap();
     let place = (block.file, block.offset, &block.session);
     assert_eq!(place, (FileName::Chunk(lost.chunk), lost.offset, &id("a")));
+}
+
+#[test]
+fn a_repair_that_ends_after_a_deletion_stores_no_text() {
+    let mut net = filled();
+    let own = founders()[1];
+    net.extents(own).into_iter().for_each(|extent| net.damage(own, extent));
+    // The first response of another replica is late.
+    net.holds = |message| match message {
+        PeerMessage::Snapshot { step, .. } => !matches!(step, SnapshotStep::PullEvents { .. }),
+        _ => false,
+    };
+    for (number, name) in [(1 << 40, "a"), (1 << 41, "b")] {
+        let open = TailOpen { session: id(name), cursor: Seq(0) };
+        net.give(own, Input::Client(ToShard::Open { tail: TailId(number), what: open.into() }));
+        net.settle();
+    }
+    net.call(&delete("a"));
+    net.pass(100);
+    let newest = |net: &Net| net.extents(own).iter().map(|extent| extent.chunk).max().unwrap();
+    let before = newest(&net);
+    net.holds = |_| false;
+    let [(from, _, message)] = std::mem::take(&mut net.held).try_into().unwrap();
+    net.give(own, Input::Peer { from, message });
+    net.pass(100);
+    let repaired = net.extents(own)[0];
+    assert!(before < repaired.chunk, "the first block of the living session is repaired");
+    let bytes = &net.nodes[&own].disk.files[&FileName::Chunk(repaired.chunk)];
+    assert!(stored_text::find(bytes, "<text of b>").is_some());
+    assert!(stored_text::find(bytes, "<text of a>").is_none());
 }
