@@ -92,7 +92,7 @@ pub struct ServeConfig {
     pub session_store_bytes: u64,
     /// The time within which nothing is left of a deleted session on nodes that run.
     pub erase_within: Duration,
-    /// The time within which the node checks each stored block of events; `None` for never.
+    /// The interval at which the node checks each stored block of events; `None` for never.
     pub scrub_interval: Option<Duration>,
     /// Open connections, for the whole node.
     pub connections_max: u32,

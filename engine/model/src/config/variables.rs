@@ -164,7 +164,7 @@ settings! {
     ERASE_WITHIN "STARCITE_ERASE_WITHIN" "erase-within" Text, "`1day`"
         "Time within which running nodes erase deleted or redacted text, such as `12h`.";
     SCRUB_INTERVAL "STARCITE_SCRUB_INTERVAL" "scrub-interval" Text, "`7days`"
-        "Time within which a node checks each stored block of events, such as `30days`, or `off`.";
+        "Interval at which a node checks each stored block of events, such as `30days`, or `off`.";
     MAX_CONNECTIONS "STARCITE_MAX_CONNECTIONS" "max-connections" Integer, "`65536`"
         "Maximum number of open connections; lowered to fit the limit of open files.";
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"

@@ -29,8 +29,8 @@ use crate::storage::log_end;
 use crate::storage::offline::OfflineDir;
 use crate::storage::open::{OpenError, corrupt, failed, list};
 
-/// How often the copy of a shard is tried. To make each try fail, the server would have to write
-/// many segments during it.
+/// How often the copy of a shard is tried. A try fails if the server removes a segment or a chunk
+/// before it is copied.
 const TRIES: u32 = 5;
 
 /// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The
@@ -92,7 +92,9 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
         let path = from.file(name);
         link_or_copy(&path, &to.file(name)).map_err(|error| failed(&path, &error))
     };
-    let (files, _) = list(from.path(), layout::parse_file)?;
+    let (mut files, _) = list(from.path(), layout::parse_file)?;
+    // Merges remove the oldest chunks first, so a slow copy stays ahead of them in this order.
+    files.sort_unstable();
     let checkpoint = newest_checkpoint(&files);
     checkpoint.map(link).transpose()?;
     let head = checkpoint.map(|name| read_head(&to.file(name), identity)).transpose()?;

@@ -30,6 +30,8 @@ pub(crate) struct Sessions {
     names: Slab<Name>,
     keys: KeyIndex,
     times: ActivityTimes,
+    /// The session that was last returned for a change. Only its time can be unknown.
+    changed: Option<Slot>,
     indexed: Indexed,
     /// Deleted sessions that still have their slots, since a running flush or snapshot may need
     /// their former state.
@@ -212,8 +214,13 @@ impl Sessions {
     }
 
     /// Returns a session for a change that may include its time of activity. Lists by activity
-    /// check the session until [`Sessions::note_time`] is called.
+    /// check the session until [`Sessions::note_time`] is called, or another session changes.
     pub(crate) fn change(&mut self, slot: Slot) -> &mut Session {
+        if let Some(before) = self.changed.replace(slot)
+            && let Some(session) = self.slab.get_if(before)
+        {
+            self.times.update(before, Some(session.last_at));
+        }
         self.times.update(slot, None);
         self.slab.get_mut(slot)
     }

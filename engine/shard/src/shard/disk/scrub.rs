@@ -27,6 +27,8 @@ pub(crate) struct Scrub {
     /// The slot that is being checked, and the seq after the first event of its last checked block.
     current: Option<(Slot, Seq)>,
     is_reading: bool,
+    /// Whether the start is over. Until then, the log may still delete sessions that are erased.
+    has_begun: bool,
 }
 
 impl Scrub {
@@ -39,6 +41,7 @@ impl Scrub {
             next_slot: random,
             current: None,
             is_reading: false,
+            has_begun: false,
         }
     }
 
@@ -69,6 +72,10 @@ impl Scrub {
 impl Shard {
     /// Begins to read the next block, if one is due.
     pub(crate) fn work_on_scrub(&mut self) {
+        if !self.scrub.has_begun {
+            self.scrub.has_begun = self.is_ready() && self.log_reads.is_over();
+            return;
+        }
         // While repaired blocks are being written, a further one would not be stored.
         if self.scrub.is_reading || self.repairs.unplaced().is_some() {
             return;
