@@ -1,6 +1,6 @@
-//! The scrub reads every block that a session refers to, once in an interval. A block that nobody
-//! reads could otherwise rot on one replica after the other, until no copy is left. A damaged block
-//! takes the same way as for any reader; see `repairs`.
+//! The scrub reads every block that a session refers to, once in an interval. An idle session's
+//! block could otherwise be corrupted on one replica after the other, until no copy is left. The
+//! shard repairs a damaged block as it does for any reader; see `repairs`.
 //!
 //! The scrub visits the slots of the sessions in a circle, evenly spread over the interval, with
 //! one read at a time. Its position is not stored. Each start draws one, so that a node that
