@@ -420,6 +420,9 @@ pub(crate) struct IdleChats {
     /// a node with 4 GB.
     #[arg(long, default_value = "1365MB", value_name = "SIZE")]
     pub(crate) session_memory: String,
+    /// Sets `STARCITE_UNLOAD_IDLE_SESSIONS`.
+    #[arg(long)]
+    pub(crate) unload: bool,
 }
 
 #[derive(Debug, Clone, Args)]

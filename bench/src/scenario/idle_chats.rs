@@ -38,6 +38,7 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     let chats = options.chats.get() as usize;
     report.set("chats", chats);
     report.set("session_memory", options.session_memory.clone());
+    report.set("unload", options.unload);
     let (program, scratch) =
         (server::program(common.server.as_deref())?, Scratch::new(&common.dir)?);
     let mut server = start(&program, scratch.path(), options)?;
@@ -50,6 +51,13 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     let checkpoints = file_bytes(scratch.path(), "checkpoint-").map_err(|it| it.to_string())?;
     figures.push(mebibytes("checkpoint", checkpoints));
     thread::sleep(METRICS_DELAY);
+    if options.unload {
+        let each =
+            |metric| Ok::<_, String>(server.metric(metric)? / f64::from(options.chats.get()));
+        figures.push(Figure::new("tables/chat", Unit::Bytes, each(Metric::TableBytes)?));
+        figures.push(Figure::new("their index/chat", Unit::Bytes, each(Metric::TableIndexBytes)?));
+    }
+    figures.push(mebibytes("peak memory", server.process.memory_peak()?));
     let counted = server.metric(Metric::SessionStoreBytes)? / f64::from(options.chats.get());
     figures.push(Figure::new("counted/chat", Unit::Bytes, counted));
     report.add("filled", figures);
@@ -81,7 +89,9 @@ fn start(program: &Path, dir: &Path, options: &IdleChats) -> Result<Server, Stri
         (config::EVENT_STORE_MAX_SIZE.name, "256MB"),
         (config::SESSION_STORE_MAX_SIZE.name, &options.session_memory),
     ];
-    Server::start_with(program, dir, &environment.map(|(name, value)| (name, value.to_owned())))
+    let unload = options.unload.then_some((config::UNLOAD_IDLE_SESSIONS.name, "true"));
+    let all = environment.into_iter().chain(unload).map(|(name, value)| (name, value.to_owned()));
+    Server::start_with(program, dir, &all.collect::<Vec<_>>())
 }
 
 fn fill(target: &Target, chats: usize) -> Result<(), String> {

@@ -175,14 +175,14 @@ fn idle_chats_are_measured_until_the_node_is_full() {
         println!("skipped: there is no server binary in {}", folder().display());
         return;
     };
-    let run = |chats, memory: &str| {
+    let run = |chats, memory: &str, unload| {
         let (chats, session_memory) = (NonZeroU32::new(chats).unwrap(), memory.to_owned());
-        idle_chats::run(&IdleChats { chats, session_memory }, &common(Some(server.clone())))
+        idle_chats::run(&IdleChats { chats, session_memory, unload }, &common(Some(server.clone())))
     };
-    let report = run(200, "64MB").unwrap();
+    let report = run(200, "64MB", true).unwrap();
     has(&report, "killed and started", &["memory/chat", "newest of all, first"]);
     assert!(0.0 < report.median("filled", "counted/chat").unwrap(), "{}", report.table());
-    assert!(run(100_000, "1MB").unwrap_err().contains("the node took only"));
+    assert!(run(100_000, "1MB", false).unwrap_err().contains("the node took only"));
 }
 
 #[test]

@@ -174,6 +174,12 @@ metrics! {
         "New sessions and longer metadata refused because sessions have reached their memory limit.";
     SessionStoreBytes "starcite_memory_layout_session_store_bytes" Gauge, Bytes, ["shard"],
         "Bytes that sessions hold in memory apart from their events: ids, titles, metadata, producers.";
+    SessionsResident "starcite_sessions_resident" Gauge, Count, ["shard"],
+        "Sessions that are in memory. The others are read from tables on demand.";
+    TableBytes "starcite_table_bytes" Gauge, Bytes, ["shard"],
+        "Bytes of the tables that hold sessions on disk.";
+    TableIndexBytes "starcite_table_index_bytes" Gauge, Bytes, ["shard"],
+        "Bytes of memory for the indexes and filters of those tables.";
     SessionStoreLimitBytes "starcite_memory_layout_session_store_limit_bytes" Gauge, Bytes, [],
         "Limit on the memory of sessions, for the whole node.";
     AppendsDeduped "starcite_appends_deduped_total" Counter, Count, ["shard"],
@@ -248,6 +254,10 @@ metrics! {
         "Damaged blocks that were repaired from another node.";
     ChunksMerged "starcite_chunks_merged_total" Counter, Count, ["shard"],
         "Small chunks that were merged into larger ones.";
+    TableReads "starcite_table_reads_total" Counter, Count, ["shard"],
+        "Pages of tables that were read to find sessions on disk.";
+    TableMerges "starcite_table_merges_total" Counter, Count, ["shard"],
+        "Merges of several tables into one.";
     ChunksToRepack "starcite_chunks_to_repack" Gauge, Count, ["shard"],
         "Chunks of the format before 0.3.0. The node rewrites them once all nodes are upgraded.";
     ChunksRepacked "starcite_chunks_repacked_total" Counter, Count, ["shard"],

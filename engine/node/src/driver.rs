@@ -300,6 +300,15 @@ impl Driver {
                 "a block of events is damaged"
             );
         }
+        if let Some(damage) = self.shard.damaged_table()
+            && warned.damaged_table.replace(damage) != Some(damage)
+        {
+            tracing::error!(
+                file = %self.disk.path_of(damage.file).display(),
+                offset = damage.offset,
+                "a page of a table is damaged: replace this node, or restore it from a backup"
+            );
+        }
         let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();
         if std::mem::replace(&mut warned.session_store_is_full, is_full) != is_full {
             if is_full {
@@ -369,6 +378,7 @@ struct Warned {
     /// Whether a part of the log cannot be read back.
     log_read_fails: bool,
     damaged: Option<DamagedBlock>,
+    damaged_table: Option<shard::TableDamage>,
     session_store_is_full: bool,
     /// Whether the shard is short of CPU.
     is_slow: bool,

@@ -2,6 +2,7 @@
 //! else crosses it, so the same shard runs under io_uring and under a simulator.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::api::Event;
@@ -36,6 +37,8 @@ pub enum FileName {
     Checkpoint(u64),
     /// The state of one group's sessions, installed from another node's snapshot.
     Snapshot(u64),
+    /// Records of sessions, and the keys that find them.
+    Table(u64),
     /// A segment of the log. This name is for reads only.
     Segment(SegmentNumber),
 }
@@ -43,9 +46,10 @@ pub enum FileName {
 impl FileName {
     pub fn number(self) -> u64 {
         match self {
-            FileName::Chunk(number) | FileName::Checkpoint(number) | FileName::Snapshot(number) => {
-                number
-            }
+            FileName::Chunk(number)
+            | FileName::Checkpoint(number)
+            | FileName::Snapshot(number)
+            | FileName::Table(number) => number,
             FileName::Segment(number) => number.0,
         }
     }
@@ -183,9 +187,16 @@ pub struct EraseBlocks {
     pub placement: Placement,
     /// Offsets of blocks that belong to later sessions with the same ids.
     pub kept: BTreeSet<u64>,
+    /// If the file is a table, the values to overwrite. No other field counts then.
+    pub values: Vec<Range<u64>>,
 }
 
 impl EraseBlocks {
+    pub(crate) fn of_table(file: FileName, values: Vec<Range<u64>>, placement: Placement) -> Self {
+        let (sessions, ranges, kept) = Default::default();
+        EraseBlocks { file, sessions, ranges, placement, kept, values }
+    }
+
     /// Whether the blocks of a session are erased, except those that are kept.
     pub(crate) fn covers(&self, session: &SessionId) -> bool {
         let has_left = || {
@@ -407,6 +418,10 @@ pub struct Facts {
     pub chunks_repacked: u64,
     /// Small chunks that a merge has emptied.
     pub chunks_merged: u64,
+    /// Pages of tables that were read for lookups, lists and walks.
+    pub table_reads: u64,
+    /// Merges of tables whose output a checkpoint has named.
+    pub table_merges: u64,
     /// Bytes of JSON in the events that have left the disk for the archive.
     pub evicted_bytes: u64,
     /// Blocks that were not evicted since the archive has other events, or lacks some.
@@ -464,6 +479,11 @@ pub enum Lack {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Gauges {
     pub sessions: u64,
+    /// Of those, the sessions in memory.
+    pub sessions_resident: u64,
+    /// Bytes of the tables' files, and of their indexes and filters in memory.
+    pub table_bytes: u64,
+    pub table_index_bytes: u64,
     /// Deleted sessions of which something may be left.
     pub deletions_pending: u64,
     /// Groups that have left this node, and whose events are yet to be erased from its files.

@@ -7,3 +7,5 @@ pub(crate) mod chunk_writer;
 pub(crate) mod file_writer;
 pub(crate) mod flush;
 pub(crate) mod kept_blocks;
+pub(crate) mod merge;
+pub(crate) mod table_writer;

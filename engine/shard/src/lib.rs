@@ -6,7 +6,8 @@
 //! ```text
 //! gather   wait for an input or the next tick, then take what has arrived
 //! step     shard.step(input, now) for each input: changes state, has no effects
-//! settle   shard.settle(now, &mut effects) once: drains every group, seals one log batch for all of
+//! settle   shard.settle(now, &mut effects) once: drains every group, seals one log batch for all
+//! of
 //!          them, resolves replies, advances tails
 //! perform  effects become calls on Disk and Clients
 //! ```
@@ -22,6 +23,7 @@
 //! | [`cluster`] | what a shard knows of other nodes, and the messages between them |
 //! | [`effect`] | the inputs and effects |
 //! | [`wal`] | the write-ahead log |
+//! | `tables` | sorted files of keys and values, and the cache of their pages |
 //! | `state` | the replicated state: sessions, and what each command does to them |
 //! | `files` | chunks and checkpoints, and the flush that writes them |
 //! | `readers` | tails, pages and watches |
@@ -37,6 +39,7 @@ mod readers;
 pub mod shard;
 mod start;
 mod state;
+mod tables;
 pub mod wal;
 
 pub use base::aligned;
@@ -51,6 +54,7 @@ pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;
 pub use state::divisions::Lineage;
 pub use state::{extras, record, session};
+pub use tables::TableDamage;
 
 #[cfg(test)]
 mod tests;

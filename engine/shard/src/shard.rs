@@ -38,6 +38,7 @@ use crate::readers::tails::Tails;
 use crate::shard::clients::held::Held;
 use crate::shard::clients::id_reuse::IdReuse;
 use crate::shard::clients::keeper_copies::KeeperCopies;
+use crate::shard::clients::parked::Parked;
 use crate::shard::clients::proposals::Proposals;
 use crate::shard::clients::requests::Queries;
 use crate::shard::disk::archive_erasure::ArchiveErasure;
@@ -47,7 +48,9 @@ use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
 use crate::shard::disk::scrub::Scrub;
+use crate::shard::disk::table_merges::TableMerges;
 use crate::shard::disk::text_erasure::TextErasure;
+use crate::shard::disk::unloading::Unloading;
 use crate::shard::groups::active_groups::ActiveGroups;
 use crate::shard::groups::cleanup::Cleanup;
 use crate::shard::groups::dividing::Dividing;
@@ -62,6 +65,7 @@ use crate::shard::warm_up::WarmUp;
 use crate::state::divisions::Lineage;
 use crate::state::encoding::put_session;
 use crate::state::machine::Machine;
+use crate::tables::cache::PageCache;
 use crate::wal::{LogIdentity, Wal};
 
 /// Snapshot numbers of a run start at the newest batch number, shifted by this many bits. They do
@@ -88,6 +92,11 @@ pub struct Options {
     pub hot_bytes_max: u64,
     /// Bytes that sessions may hold beside their events before it refuses new ones.
     pub session_bytes_max: u64,
+    /// Whether idle sessions leave memory, once the cluster has recorded protocol 5. A shard that
+    /// has written tables goes on with them whatever this says.
+    pub unloads_sessions: bool,
+    /// Bytes of sessions from which on idle ones leave; `None` for half of `session_bytes_max`.
+    pub session_cache_bytes: Option<u64>,
     /// Bytes of one log segment; `SEGMENT_BYTES` except in tests.
     pub segment_bytes: u64,
     /// Bytes of applied entries kept in memory for followers that are behind.
@@ -132,6 +141,8 @@ impl Options {
             life,
             hot_bytes_max,
             session_bytes_max: u64::MAX,
+            unloads_sessions: false,
+            session_cache_bytes: None,
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
             kept_events: 0,
@@ -183,6 +194,8 @@ pub struct Shard {
     /// yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
+    /// The slots of groups whose next entry waits for pages of tables.
+    loading_groups: Vec<usize>,
     dividing: Dividing,
     cleanup: Cleanup,
     pub(crate) machine: Machine,
@@ -192,6 +205,7 @@ pub struct Shard {
     proposals: Proposals,
     id_reuse: IdReuse,
     held: Held,
+    parked: Parked,
     queries: Queries,
     tails: Tails,
 
@@ -202,6 +216,9 @@ pub struct Shard {
     recycling: Recycling,
     flush: Flush,
     reads: Reads,
+    pages: PageCache,
+    table_merges: TableMerges,
+    unloading: Unloading,
     pub(crate) eviction: Eviction,
     erasure: Erasure,
     archive_erasure: ArchiveErasure,
@@ -254,6 +271,7 @@ impl Shard {
         };
         let mut shard = Shard {
             active_groups: ActiveGroups::new(&groups, options.cluster.own),
+            loading_groups: Vec::new(),
             dividing,
             cleanup: Cleanup::default(),
             machine,
@@ -261,6 +279,7 @@ impl Shard {
             proposals: Proposals::default(),
             id_reuse: IdReuse::default(),
             held: Held::default(),
+            parked: Parked::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
@@ -269,6 +288,9 @@ impl Shard {
             recycling: Recycling::default(),
             flush,
             reads: Reads::default(),
+            pages: PageCache::default(),
+            table_merges: TableMerges::default(),
+            unloading: Unloading::default(),
             eviction: Eviction::default(),
             erasure: Erasure::default(),
             archive_erasure: ArchiveErasure::default(),
@@ -320,11 +342,13 @@ impl Shard {
     /// slice of background work.
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
+        self.resume_loads(now);
         self.ask_rounds(now);
         self.drain_groups(now);
         self.work_on_lists();
         self.answer_archivers(now);
         self.work_on_import(now);
+        self.resume_exports(now);
         self.work_on_index(now);
         self.work_on_repairs(now);
         self.work_on_scrub();
@@ -335,10 +359,12 @@ impl Shard {
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_removals(now);
+        self.work_on_table_merge(now);
         self.work_on_flush(now);
         self.read_log(now);
         self.write_log(now);
         self.tails.pump(now.monotonic, &mut self.machine, &mut self.reads);
+        self.work_on_residency(now);
         self.turn.ops.append(&mut self.reads.ops);
         self.turn.end(effects);
         let messages = self.tails.messages.drain(..);
@@ -368,6 +394,7 @@ impl Shard {
     /// Counters since the shard was opened.
     pub fn facts(&self) -> Facts {
         Facts {
+            table_reads: self.pages.reads(),
             tail_events: self.tails.events_sent,
             tails_too_slow: self.tails.too_slow,
             ..self.facts
@@ -403,8 +430,12 @@ impl Shard {
             }
         }
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
+        let tables = &self.machine.residency.tables.0;
         Gauges {
-            sessions: self.machine.sessions.len() as u64,
+            sessions: self.machine.session_count(),
+            sessions_resident: self.machine.sessions.len() as u64,
+            table_bytes: tables.iter().map(|table| table.bytes()).sum(),
+            table_index_bytes: tables.iter().map(|table| table.held_bytes()).sum(),
             deletions_pending: self.deletions_pending() as u64,
             leftovers: self.machine.leftovers.len() as u64,
             tails: self.tails.len() as u64,
@@ -486,7 +517,7 @@ impl Shard {
         self.groups.iter().map(|group| &**group.node.membership())
     }
 
-    /// A digest of a group's sessions and events, and the last entry applied to them. Replicas that
+    /// A digest of a group's sessions in memory, and the last entry applied to them. Replicas that
     /// have applied the same entries have the same digest. It does not depend on where events are
     /// stored.
     pub fn digest(&self, group: GroupId) -> (raft::Index, u64) {
@@ -616,6 +647,7 @@ impl Shard {
         self.check_erasures(now);
         self.check_cleanup(now);
         self.look_at_times(now);
-        self.scrub.tick(now, self.machine.sessions.slots());
+        let unloaded = usize::try_from(self.machine.residency.unloaded).unwrap_or(usize::MAX);
+        self.scrub.tick(now, self.machine.sessions.slots() + unloaded);
     }
 }

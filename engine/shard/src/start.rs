@@ -2,4 +2,5 @@
 
 pub mod offline;
 pub mod opening;
+mod records;
 pub mod recovery;

@@ -16,6 +16,7 @@ pub(crate) mod index;
 pub(crate) mod machine;
 pub mod record;
 pub(crate) mod redaction;
+pub(crate) mod residency;
 pub mod session;
 pub(crate) mod session_budget;
 pub(crate) mod sessions;

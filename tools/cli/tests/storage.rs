@@ -10,6 +10,7 @@ mod drill;
 mod erasure;
 mod evicting;
 mod footprint;
+mod idle_sessions;
 mod io_paths;
 mod layouts;
 mod memory;

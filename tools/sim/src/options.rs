@@ -75,6 +75,8 @@ pub(crate) struct Options {
     pub(crate) expiries: bool,
     /// Whether the nodes scrub their blocks and merge small chunks, every few seconds.
     pub(crate) upkeep: bool,
+    /// Bytes of sessions from which on idle ones leave memory; `None` if all stay.
+    pub(crate) cache: Option<u64>,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
     /// Maximum microseconds between an answer and the client's next request.
@@ -325,6 +327,7 @@ impl Options {
             drill: false,
             expiries: false,
             upkeep: false,
+            cache: None,
             think_max: dice.pick(&[5, 50, 200]) * MILLI,
             padding_max: dice.pick(&[0, 100, 1_000, 3_000]),
             acts,
@@ -391,6 +394,7 @@ impl Options {
             "redactions" if value == "on" => self.redactions = true,
             "drill" if value == "on" => self.drill = true,
             "expiries" if value == "on" => self.expiries = true,
+            "cache" if value.parse::<u64>().is_ok() => self.cache = value.parse().ok(),
             "upkeep" if value == "on" => self.upkeep = true,
             "forks" if value == "on" => self.forks = true,
             "deletions" if value == "on" => self.erasers = 2,

@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 31] = [
+const COUNTERS: [(Metric, Count); 33] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -41,6 +41,8 @@ const COUNTERS: [(Metric, Count); 31] = [
     (Metric::ChunkBlocksRepaired, |f| f.chunk_blocks_repaired),
     (Metric::ChunksRepacked, |f| f.chunks_repacked),
     (Metric::ChunksMerged, |f| f.chunks_merged),
+    (Metric::TableReads, |f| f.table_reads),
+    (Metric::TableMerges, |f| f.table_merges),
     (Metric::ErasedBytes, |f| f.erased_bytes),
     (Metric::ErasuresFailed, |f| f.erasures_failed),
     (Metric::ArchiveEvictedBytes, |f| f.evicted_bytes),
@@ -56,13 +58,16 @@ const COUNTERS: [(Metric, Count); 31] = [
     (Metric::LearnerWaits, |f| f.learner_waits),
 ];
 
-const GAUGES: [(Metric, Level); 18] = [
+const GAUGES: [(Metric, Level); 21] = [
     (Metric::Sessions, |l| l.shard.sessions),
     (Metric::GroupsToErase, |l| l.shard.leftovers),
     (Metric::DeletionsPending, |l| l.shard.deletions_pending),
     (Metric::Tails, |l| l.shard.tails),
     (Metric::EventStoreBytes, |l| l.shard.hot_bytes),
     (Metric::SessionStoreBytes, |l| l.shard.session_bytes),
+    (Metric::SessionsResident, |l| l.shard.sessions_resident),
+    (Metric::TableBytes, |l| l.shard.table_bytes),
+    (Metric::TableIndexBytes, |l| l.shard.table_index_bytes),
     (Metric::LogSegments, |l| l.shard.log_segments),
     (Metric::ChunksToRepack, |l| l.shard.chunks_to_repack),
     (Metric::GroupsNotReady, |l| l.shard.groups_not_ready),

@@ -2,11 +2,11 @@
 //! hold if the server had been killed at some moment during the copying, and a node can start from
 //! that.
 //!
-//! Checkpoints, chunks and snapshots are linked, or copied to another file system. The server
-//! changes no file that has a second link. The log is copied up to the last batch of the chain. The
+//! All files but the log are linked, or copied to another file system. The server changes no file
+//! that has a second link. The log is copied up to the last batch of the chain. The
 //! server may remove files after its next checkpoint; if one is missing, the shard is copied anew
 //! from that checkpoint. The same happens if the server has moved and overwritten a block of a
-//! session with redactions before its chunk was copied.
+//! session with redactions, or a record in a table, before the file was copied.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -93,8 +93,12 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
         link_or_copy(&path, &to.file(name)).map_err(|error| failed(&path, &error))
     };
     let (mut files, _) = list(from.path(), layout::parse_file)?;
-    // Merges remove the oldest chunks first, so a slow copy stays ahead of them in this order.
-    files.sort_unstable();
+    // A slow copy stays ahead of merges in this order. They remove the newest tables first, and
+    // the oldest chunks.
+    files.sort_unstable_by_key(|name| match name {
+        FileName::Table(number) => (0, !number),
+        _ => (1, name.number()),
+    });
     let checkpoint = newest_checkpoint(&files);
     checkpoint.map(link).transpose()?;
     let head = checkpoint.map(|name| read_head(&to.file(name), identity)).transpose()?;
@@ -103,7 +107,9 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
     copy_log(from, to, identity, head.as_ref().map(|head| head.floor))?;
     // Snapshots that the log may refer to by now.
     let (later, _) = list(from.path(), layout::parse_file)?;
-    let is_new = |name: &FileName| is_kept(name) && !files.contains(name);
+    let is_new = |name: &FileName| {
+        matches!(name, FileName::Snapshot(_) | FileName::Chunk(_)) && !files.contains(name)
+    };
     later.iter().copied().filter(is_new).try_for_each(link)?;
     let newer = newest_checkpoint(&later).filter(|name| Some(*name) != checkpoint);
     if let Some(name) = newer

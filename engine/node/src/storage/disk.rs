@@ -303,7 +303,7 @@ impl Disk for ShardDisk {
                 let known = self.0.archive.forget(self.0.shard, ask);
                 return known.into_iter().for_each(|it| self.0.inbox.completion(it));
             }
-            DiskOp::EraseBlocks(blocks) => Work::Erase(blocks),
+            DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
         };
         if work.is_answered() {
             self.0.jobs.set(self.0.jobs.get() + 1);

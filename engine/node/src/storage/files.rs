@@ -84,7 +84,7 @@ pub(crate) enum Work {
         bytes: usize,
     },
     /// Overwrite blocks of sessions that were deleted or have left the node.
-    Erase(EraseBlocks),
+    Erase(Box<EraseBlocks>),
 }
 
 impl Work {

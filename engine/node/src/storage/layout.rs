@@ -7,6 +7,7 @@
 //!     log/0000000000000001.log      a segment of the log, named by its number
 //!     chunk-0000000000000001        sealed events
 //!     checkpoint-0000000000000001   all sessions at one moment
+//!     table-0000000000000001        records of sessions, if the checkpoint names tables
 //!     snapshot-0000000000000001     one group's sessions, taken over from another node
 //!     *.tmp                         a file that is not published yet; removed at the next start
 //! ```
@@ -100,6 +101,7 @@ fn file_name(file: FileName) -> String {
     match file {
         FileName::Chunk(number) => format!("chunk-{number:0DIGITS$x}"),
         FileName::Checkpoint(number) => format!("checkpoint-{number:0DIGITS$x}"),
+        FileName::Table(number) => format!("table-{number:0DIGITS$x}"),
         FileName::Snapshot(number) => format!("snapshot-{number:0DIGITS$x}"),
         FileName::Segment(number) => format!("{LOG}/{:0DIGITS$x}{SEGMENT}", number.0),
     }
@@ -112,6 +114,9 @@ pub fn parse_file(name: &str) -> Option<FileName> {
     }
     if let Some(digits) = name.strip_prefix("snapshot-") {
         return parse_number(digits).map(FileName::Snapshot);
+    }
+    if let Some(digits) = name.strip_prefix("table-") {
+        return parse_number(digits).map(FileName::Table);
     }
     name.strip_prefix("checkpoint-").and_then(parse_number).map(FileName::Checkpoint)
 }

@@ -13,6 +13,7 @@ use model::packed::Decompressor;
 use shard::cluster::Cluster;
 use shard::effect::FileName;
 use shard::offline::StoredSessions;
+use shard::recovery::Files;
 use shard::session::Extent;
 use shard::shard::Options;
 use shard::{NodeId, chunk, recovery};
@@ -82,19 +83,22 @@ pub struct OfflineShard {
 const CHUNKS_OPEN_MAX: usize = 64;
 /// Number of segments whose records are in memory at once, if the groups share them evenly.
 const SEGMENTS_AT_ONCE: usize = 4;
+/// The same for the bytes of tables.
+const TABLE_BYTES_AT_ONCE: u64 = 256 * 1024 * 1024;
 
 impl OfflineShard {
-    /// Divides the shard's groups into parts whose log records fit into memory.
+    /// Divides the shard's groups into parts whose log records and sessions fit into memory.
     ///
     /// # Errors
     /// If the log's directory cannot be read.
     pub fn parts(&self) -> Result<Vec<BTreeSet<GroupId>>, OpenError> {
         let groups: Vec<GroupId> = self.options.placement.groups_of(self.options.shard).collect();
-        let parts = list(self.files.dir.log(), layout::parse_segment)?
-            .0
-            .len()
-            .div_ceil(SEGMENTS_AT_ONCE)
-            .max(1);
+        let segments = list(self.files.dir.log(), layout::parse_segment)?.0.len();
+        let tables = list(self.files.dir.path(), layout::parse_file)?.0.into_iter();
+        let tables = tables.filter(|name| matches!(name, FileName::Table(_)));
+        let bytes = tables.map(|name| self.files.length(name)).sum::<Result<u64, _>>()?;
+        let for_tables = usize::try_from(bytes / TABLE_BYTES_AT_ONCE).unwrap_or(usize::MAX);
+        let parts = segments.div_ceil(SEGMENTS_AT_ONCE).max(for_tables).max(1);
         let parts = groups.chunks(groups.len().div_ceil(parts));
         Ok(parts.map(|part| part.iter().copied().collect()).collect())
     }
@@ -122,7 +126,8 @@ impl OfflineShard {
     /// Files that cannot be read or decoded.
     pub fn sessions(&self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, OpenError> {
         let wanted = |group| groups.contains(&group);
-        let read = recovery::read(self.options.clone(), &self.files, wanted, |_| {})?;
+        let mut read = recovery::read(self.options.clone(), &self.files, wanted, |_| {})?;
+        recovery::load_groups(&mut read.opening, &self.files, &groups)?;
         let sessions = read.opening.into_sessions(groups);
         sessions.map_err(|what| corrupt(self.files.dir.log(), &what))
     }

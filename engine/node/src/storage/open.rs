@@ -9,14 +9,17 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use model::error::Fatal;
-use model::ids::ShardId;
+use model::ids::{Placement, SessionId, ShardId};
 use model::limits::{EVENT_STORE_BYTES_PER_SHARD_MIN, SESSION_STORE_BYTES_PER_SHARD_MIN};
 use runtime::direct;
 use shard::NodeId;
+use shard::checkpoint::StoredIn;
 use shard::cluster::Cluster;
 use shard::effect::{FileName, SegmentNumber};
 use shard::recovery::{self, Files, RecoveryReport};
+use shard::session::Session;
 use shard::shard::{Options, Shard};
+use shard::wal::LogIdentity;
 
 use crate::status::start_progress::StartProgress;
 use crate::storage::files::no_space;
@@ -87,6 +90,21 @@ pub(crate) fn read_only(
     let files =
         DiskFiles { dir: ShardDir::new(data_dir, shard), progress: StartProgress::default() };
     recovery::read(options, &files, |_| true, |_| {})
+}
+
+/// Visits the sessions in the tables of a checkpoint, or `only` one. Changes no file.
+///
+/// # Errors
+/// Tables that cannot be read or are damaged.
+pub fn visit_stored(
+    dir: &ShardDir,
+    shard: (LogIdentity, Placement),
+    stored: &StoredIn,
+    only: Option<&str>,
+    visit: impl FnMut(SessionId, Session),
+) -> Result<(), OpenError> {
+    let files = DiskFiles { dir: dir.clone(), progress: StartProgress::default() };
+    recovery::visit_stored(&files, shard, stored, only, visit)
 }
 
 /// Makes recovery read the log from the disk. The last process may have ended at a failed sync.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use model::api::Event;
 use model::archived::Point;
 use model::ending::NumberedLife;
-use model::ids::Seq;
+use model::ids::{Seq, SessionId};
 use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
 use model::packed::{Block, Decompressor};
 
@@ -106,6 +106,12 @@ impl Reads {
             }));
             self.archive_in_flight.insert(read, pending);
         }
+    }
+
+    /// The sessions whose blocks are being read, or will be.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
+        let in_flight = self.in_flight.values().chain(self.archive_in_flight.values());
+        in_flight.chain(&self.waiting).chain(&self.archive_waiting).map(|read| read.life.session())
     }
 
     fn name(&mut self) -> ReadId {

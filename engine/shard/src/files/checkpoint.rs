@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use model::doubling::HashRange;
-use model::ids::{GroupId, SessionId};
+use model::ids::{ArchiveId, GroupId, SessionId};
 use raft::{Index, Membership, NodeId, Term};
 
 use crate::base::codec::{Put, Take, put_frame};
@@ -25,6 +25,7 @@ use crate::state::encoding::{
 };
 use crate::state::ending::deletions::{self, Record};
 use crate::state::ending::leftovers::Leftover;
+use crate::tables::table::TableMark;
 use crate::wal::{LogFloor, LogIdentity};
 
 const HEAD_MAGIC: &[u8; 8] = b"STARCKPT";
@@ -40,6 +41,8 @@ const FORMAT_ENDING: u16 = 4;
 /// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided
 /// or was dropped.
 const FORMAT_DIVIDED: u16 = 5;
+/// The same with tables in place of the frames of sessions and deletions.
+const FORMAT_TABLES: u16 = 6;
 
 /// The state of the shard as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +59,20 @@ pub struct Head {
     pub chunks: Vec<u64>,
     /// Ranges whose sessions have left this node, and whose events may still be in its files.
     pub leftovers: Vec<Leftover>,
+    /// Where the sessions are, unless the checkpoint holds them.
+    pub stored: Option<StoredIn>,
+}
+
+/// The tables of a checkpoint, and what a start must know of their sessions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredIn {
+    /// The oldest first.
+    pub tables: Vec<TableMark>,
+    pub sessions: u64,
+    /// The archives that alone have held events of such sessions.
+    pub archives: Vec<ArchiveId>,
+    /// The archive for which the tables name all sessions that it may lack.
+    pub awaited: Option<ArchiveId>,
 }
 
 /// One group at the moment of a checkpoint.
@@ -100,6 +117,7 @@ impl GroupMark {
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
         let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
+        let least = if head.stored.is_some() { FORMAT_TABLES } else { least };
         let format = head.groups.iter().map(GroupMark::format).fold(least, u16::max);
         out.put(HEAD_MAGIC);
         out.put_u16(format);
@@ -141,7 +159,37 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
                 out.put_u64(*chunk);
             }
         }
+        head.stored.iter().for_each(|stored| put_stored(out, stored));
     });
+}
+
+fn put_stored(out: &mut Vec<u8>, stored: &StoredIn) {
+    out.put_u32(u32::try_from(stored.tables.len()).expect("tables are merged"));
+    for TableMark { number, pages, index, filtered, sections } in &stored.tables {
+        out.put_u64(*number);
+        out.put_u32(*pages);
+        out.put_u64(index.start);
+        out.put_u64(index.end);
+        out.put_u64(*filtered);
+        out.put_u16(*sections);
+    }
+    out.put_u64(stored.sessions);
+    out.put_u32(u32::try_from(stored.archives.len()).expect("archives are few"));
+    stored.archives.iter().for_each(|archive| out.put_u64(archive.0));
+    put_optional(out, stored.awaited.map(|archive| archive.0));
+}
+
+fn take_stored(take: &mut Take<'_>) -> Option<StoredIn> {
+    let take_table = |take: &mut Take<'_>| {
+        let (number, pages, index) = (take.u64()?, take.u32()?, take.u64()?..take.u64()?);
+        Some(TableMark { number, pages, index, filtered: take.u64()?, sections: take.u16()? })
+    };
+    Some(StoredIn {
+        tables: (0..take.u32()?).map(|_| take_table(take)).collect::<Option<_>>()?,
+        sessions: take.u64()?,
+        archives: (0..take.u32()?).map(|_| take.u64().map(ArchiveId)).collect::<Option<_>>()?,
+        awaited: take_optional(take)?.map(ArchiveId),
+    })
 }
 
 /// Appends the last frame: the number of those after the head.
@@ -175,7 +223,7 @@ impl<'a> Reader<'a> {
             return Err("not a checkpoint".to_owned());
         }
         let format = take.u16().ok_or("checkpoint head is cut short")?;
-        if !(FORMAT..=FORMAT_DIVIDED).contains(&format) {
+        if !(FORMAT..=FORMAT_TABLES).contains(&format) {
             return Err(format!("checkpoint format {format} is unknown to this program"));
         }
         let whose = (take.u64(), take.u32());
@@ -255,5 +303,6 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
         let doublings = take.u16()?.try_into().ok()?;
         leftovers.push((HashRange { group, doublings }, take.u64()?));
     }
-    Some(Head { number, floor, groups, newest_chunk, chunks, leftovers })
+    let stored = if FORMAT_TABLES <= format { Some(take_stored(take)?) } else { None };
+    Some(Head { number, floor, groups, newest_chunk, chunks, leftovers, stored })
 }

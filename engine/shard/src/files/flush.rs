@@ -11,13 +11,21 @@
 //!    refers to.
 //! 4. The sessions get the new extents and their events leave memory, some each turn. Log segments
 //!    that the checkpoint covers are released, and the previous checkpoint is removed.
+//!
+//! A shard that keeps idle sessions on disk writes only the dirty [records], to tables. Those are
+//! published before the checkpoint, which names them.
+
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use model::ids::{GroupId, Seq, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
+use self::records::Records;
+pub(crate) use self::records::TablePlan;
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
 use crate::files::chunk::{BlockEncoder, ENTRIES_PER_FRAME, Format, put_entries, put_trailer};
@@ -29,6 +37,7 @@ use crate::state::ending::leftovers::Leftover;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
+use crate::tables::table::Table;
 use crate::wal::{LogFloor, LogIdentity};
 
 /// Sessions visited or installed in one turn, whatever their size.
@@ -70,11 +79,15 @@ struct Job {
     chunk: Option<BlockEncoder>,
     /// The session of each of the chunk's entries.
     slots: Vec<Slot>,
+    /// Set if the flush writes tables.
+    records: Option<Records>,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// The dirty records are being written to tables.
+    Records,
     Capture,
     /// All sessions are captured, and the deletions are being written.
     Deletions,
@@ -184,19 +197,19 @@ impl Flush {
         floor: LogFloor,
         marks: Vec<GroupMark>,
         leftovers: Vec<Leftover>,
-        format: Format,
+        (format, tables): (Format, Option<TablePlan>),
     ) {
         assert!(self.job.is_none(), "one flush at a time");
         assert_eq!(machine.capture.number, 0, "no flush captures");
         assert!(marks.is_sorted_by_key(|mark| mark.group), "groups are looked up by search");
         let number = self.take_number();
-        machine.capture = Capture { number, ..Capture::default() };
         let chunk =
             (0 < machine.hot_bytes.held).then(|| BlockEncoder::new(self.identity, number, format));
         let mut chunks: Vec<u64> = self.chunks().collect();
         chunks.extend(chunk.as_ref().map(|_| number));
         let newest_chunk = chunk.as_ref().map(|_| number);
-        let head = Head { number, floor, groups: marks.clone(), newest_chunk, chunks, leftovers };
+        let groups = marks.clone();
+        let head = Head { number, floor, groups, newest_chunk, chunks, leftovers, stored: None };
         let mut job = Job {
             number,
             floor,
@@ -208,10 +221,17 @@ impl Flush {
             checkpoint: FileWriter::new(FileName::Checkpoint(number)),
             chunk,
             slots: Vec::new(),
+            records: None,
             scratch: Vec::new(),
         };
-        put_head(&mut job.scratch, self.identity, &head);
-        job.checkpoint.put(&job.scratch);
+        if let Some(plan) = tables {
+            job.records = Some(Records::new(self.identity, head, plan, machine));
+            job.stage = Stage::Records;
+        } else {
+            machine.capture = Capture { number, ..Capture::default() };
+            put_head(&mut job.scratch, self.identity, &head);
+            job.checkpoint.put(&job.scratch);
+        }
         self.job = Some(job);
         self.has_changes = false;
     }
@@ -219,7 +239,9 @@ impl Flush {
     /// Does a slice of work. Returns whether more can be done at once.
     pub(crate) fn work(&mut self, machine: &mut Machine, ops: &mut Vec<DiskOp>) -> bool {
         let Some(job) = &mut self.job else { return false };
+        let mut goes_on = true;
         match job.stage {
+            Stage::Records => goes_on = job.write_records(machine, &mut self.next_number, ops),
             Stage::Capture => {
                 job.visit(machine);
                 job.drain(machine);
@@ -236,7 +258,8 @@ impl Flush {
             Stage::Directory { begin, next } => job.write_directory(begin, next),
             Stage::Finish | Stage::PublishChunk | Stage::PublishCheckpoint => {}
             Stage::Install(next) => {
-                let is_over = job.install(machine, next);
+                let is_over = job.install(machine, next)
+                    && machine.residency.changes.end_flush(SESSIONS_PER_TURN);
                 if is_over {
                     self.job = None;
                 }
@@ -245,11 +268,12 @@ impl Flush {
         }
         job.write(ops);
         match job.stage {
-            Stage::Capture
+            Stage::Records
+            | Stage::Capture
             | Stage::Deletions
             | Stage::Unerased
             | Stage::Drain
-            | Stage::Directory { .. } => !job.is_full(),
+            | Stage::Directory { .. } => goes_on && !job.is_full(),
             Stage::Finish | Stage::PublishChunk | Stage::PublishCheckpoint => false,
             Stage::Install(_) => true,
         }
@@ -272,6 +296,14 @@ impl Flush {
     /// Notes that one of the files is durable under its name. After the checkpoint, returns the
     /// place before which log segments can be recycled.
     pub(crate) fn published(&mut self, file: FileName, ops: &mut Vec<DiskOp>) -> Option<LogFloor> {
+        if let FileName::Table(_) = file {
+            let writer = self.job.as_mut().and_then(|job| job.records.as_mut()?.writer.as_mut());
+            if !writer.is_some_and(|writer| writer.published(file)) {
+                // Its flush was given up meanwhile.
+                ops.push(DiskOp::FileRemove { file });
+            }
+            return None;
+        }
         let job = self.job.as_mut()?;
         match file {
             FileName::Chunk(number) => {
@@ -292,10 +324,15 @@ impl Flush {
                 self.retry_at = None;
                 Some(floor)
             }
-            FileName::Snapshot(_) | FileName::Segment(_) => {
+            FileName::Snapshot(_) | FileName::Segment(_) | FileName::Table(_) => {
                 unreachable!("a flush writes a chunk and a checkpoint")
             }
         }
+    }
+
+    /// The tables of the checkpoint that has just become durable, if it has tables.
+    pub(crate) fn published_tables(&mut self) -> Option<Vec<Arc<Table>>> {
+        Some(self.job.as_mut()?.records.take()?.tables)
     }
 
     /// The state of each group in the newest checkpoint of this process.
@@ -316,7 +353,11 @@ impl Flush {
         assert!(!matches!(job.stage, Stage::Install(_)), "published files are written to no more");
         machine.capture = Capture::default();
         let other = [Some(job.checkpoint.file()), job.chunk.as_ref().map(|it| it.stream.file())];
-        for name in other.into_iter().flatten().filter(|name| *name != file) {
+        let tables = job.records.iter().flat_map(Records::files_to_remove);
+        if job.records.is_some() {
+            machine.residency.changes.give_up_flush();
+        }
+        for name in other.into_iter().flatten().chain(tables).filter(|name| *name != file) {
             ops.push(DiskOp::FileRemove { file: name });
         }
         self.retry_at = Some(retry_at);
@@ -326,7 +367,9 @@ impl Flush {
 
 impl Job {
     fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
-        let streams = [Some(&mut self.checkpoint), self.chunk.as_mut().map(|it| &mut it.stream)];
+        let table = self.records.as_mut().and_then(|it| Some(&mut it.writer.as_mut()?.stream));
+        let chunk = self.chunk.as_mut().map(|it| &mut it.stream);
+        let streams = [Some(&mut self.checkpoint), chunk, table];
         streams.into_iter().flatten().find(|stream| stream.file() == file)
     }
 

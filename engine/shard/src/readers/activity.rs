@@ -26,6 +26,12 @@ pub(crate) struct RecentReports {
     order: VecDeque<(u64, Slot)>,
 }
 
+impl RecentReports {
+    pub(crate) fn has(&self, slot: Slot) -> bool {
+        self.reported.contains_key(&slot)
+    }
+}
+
 impl Tails {
     /// Reports a session with new events, unless that was done within the last second.
     pub(crate) fn report_activity(&mut self, slot: Slot, monotonic: u64, machine: &Machine) {

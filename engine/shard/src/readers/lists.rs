@@ -1,11 +1,12 @@
 //! Lists of sessions. A list takes more than one turn if it must check many sessions.
 
+mod stored;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
 use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
-use model::doubling::HashRange;
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, SessionId};
 use model::intent::{FEED_STATE, INTENT_SESSION};
@@ -15,15 +16,20 @@ use model::limits::{
     LIST_SCAN_PER_TURN, LIST_TIMES_PER_TURN, LISTS_PER_SHARD, PAGE_BYTES_MAX,
 };
 
+use self::stored::Stored;
 use crate::effect::Ticket;
 use crate::state::index::list_keys::ListFilter;
+use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::{Candidate, Sessions, Slot};
+use crate::tables::{PageSource, Unread};
 
 /// Lists in progress. Each checks some sessions a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Lists {
     scans: VecDeque<Scan>,
+    /// Those that wait for pages of tables.
+    waiting: Vec<Scan>,
 }
 
 #[derive(Debug)]
@@ -40,6 +46,12 @@ struct Scan {
     /// If the list searches the times of activity, the number of slots that it has yet to pass. If
     /// not, the list follows the ids, and its cursor is the last id that it has passed.
     slots_left: Option<usize>,
+    /// Whether sessions may be on disk. All that match are then ranked before the rows are made.
+    has_tables: bool,
+    /// The cursor with which the list began.
+    first_cursor: Option<Box<str>>,
+    /// Set once memory is searched.
+    stored: Option<Stored>,
 }
 
 /// What a list may still do in this turn.
@@ -69,11 +81,18 @@ enum Progress {
     /// A further session belongs to the next page.
     PageFull,
     AllPassed,
+    /// More sessions match, but all of the page have gone since they were ranked.
+    Vanished,
 }
 
 impl Lists {
     pub(crate) fn is_empty(&self) -> bool {
         self.scans.is_empty()
+    }
+
+    /// Lets the lists continue that have waited for pages.
+    pub(crate) fn resume(&mut self) {
+        self.scans.extend(self.waiting.drain(..));
     }
 
     /// Begins a list of the sessions of some groups, unless too many lists are in progress.
@@ -82,17 +101,21 @@ impl Lists {
         ticket: Ticket,
         list: List,
         groups: Vec<GroupId>,
-        sessions: &Sessions,
+        machine: &Machine,
     ) -> Option<Reply> {
         assert!(groups.is_sorted(), "groups are looked up by search");
-        if LISTS_PER_SHARD <= self.scans.len() {
+        if LISTS_PER_SHARD <= self.scans.len() + self.waiting.len() {
             let refusal = Refusal::from(Code::EventStoreBackpressure);
             return Some(refusal.into());
         }
+        let sessions = &machine.sessions;
         let is_by_time = matches!(list.order, ListOrder::Recent(_))
             && sessions.has_many_candidates(&ListFilter::by(&list));
         self.scans.push_back(Scan {
             ticket,
+            has_tables: machine.residency.is_on,
+            first_cursor: list.cursor.clone(),
+            stored: None,
             list,
             groups,
             rows: Vec::new(),
@@ -105,7 +128,7 @@ impl Lists {
 
     /// Has the lists of a group's sessions go on with both of its halves.
     pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
-        for Scan { groups, .. } in &mut self.scans {
+        for Scan { groups, .. } in self.scans.iter_mut().chain(&mut self.waiting) {
             if groups.binary_search(&parent).is_ok() {
                 groups.insert(groups.partition_point(|group| *group < child), child);
             }
@@ -113,15 +136,59 @@ impl Lists {
     }
 
     /// Continues the list that has waited longest. It checks fewer sessions while writes are in
-    /// flight. When a list ends, `led` gives the ranges of the groups that this node still leads.
+    /// flight.
     pub(crate) fn work(
         &mut self,
-        sessions: &Sessions,
+        machine: &mut Machine,
+        source: &mut dyn PageSource,
         has_writes: bool,
-        led: impl Fn(GroupId) -> Option<HashRange>,
-    ) -> Option<(Ticket, Reply)> {
+    ) -> Option<(Ticket, Result<Listed, Refusal>)> {
         let mut scan = self.scans.pop_front()?;
-        let query = ListFilter::by(&scan.list);
+        let progress = match scan.stored.take() {
+            Some(mut stored) => {
+                let progress = scan.pass_stored(&mut stored, machine, source);
+                scan.stored = Some(stored);
+                progress
+            }
+            None => Ok(scan.pass_memory(machine, has_writes)),
+        };
+        let more = match progress {
+            Ok(Progress::Unfinished) => {
+                self.scans.push_back(scan);
+                return None;
+            }
+            Ok(Progress::Vanished) => {
+                let list = List { cursor: scan.first_cursor, ..scan.list };
+                self.open(scan.ticket, list, scan.groups, machine);
+                return None;
+            }
+            Err(Unread::Pending) => {
+                self.waiting.push(scan);
+                return None;
+            }
+            Err(Unread::Damaged(damage)) => {
+                let refusal = Refusal::because(Code::ArchiveReadUnavailable, damage.to_string());
+                return Some((scan.ticket, Err(refusal)));
+            }
+            Ok(Progress::PageFull) => true,
+            Ok(Progress::AllPassed) => scan.take_recent(&machine.sessions),
+        };
+        Some((scan.ticket, Ok(Listed { rows: scan.rows, more, groups: scan.groups })))
+    }
+}
+
+/// A page of a list, and the groups that this node led when it began.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) rows: Vec<SessionRow>,
+    pub(crate) more: bool,
+    pub(crate) groups: Vec<GroupId>,
+}
+
+impl Scan {
+    fn pass_memory(&mut self, machine: &Machine, has_writes: bool) -> Progress {
+        let sessions = &machine.sessions;
+        let query = ListFilter::by(&self.list);
         let is_keyed = !query.wanted().is_empty();
         let passes = if is_keyed { LIST_KEYED_PER_TURN } else { LIST_NAMES_PER_TURN };
         let parts = if has_writes { LIST_PARTS_BESIDE_WRITES } else { 1 };
@@ -130,26 +197,20 @@ impl Lists {
             checks: LIST_SCAN_PER_TURN / parts,
             bytes: LIST_SCAN_BYTES_PER_TURN / parts,
         };
-        let progress = match scan.slots_left {
+        let progress = match self.slots_left {
             Some(left) => {
                 let slots = left.saturating_sub(LIST_TIMES_PER_TURN / parts)..left;
-                scan.pass_times(sessions, &query, slots, allowance)
+                self.pass_times(sessions, &query, slots, allowance)
             }
-            None => scan.pass_ids(sessions, &query, allowance),
+            None => self.pass_ids(sessions, &query, allowance),
         };
-        let more = match progress {
-            Progress::Unfinished => {
-                self.scans.push_back(scan);
-                return None;
-            }
-            Progress::PageFull => true,
-            Progress::AllPassed => scan.take_recent(sessions),
-        };
-        Some(scan.end(more, led))
+        if !self.has_tables || !matches!(progress, Progress::AllPassed) {
+            return progress;
+        }
+        self.stored = Some(self.begin_stored(machine, &query));
+        Progress::Unfinished
     }
-}
 
-impl Scan {
     fn pass_ids(
         &mut self,
         sessions: &Sessions,
@@ -162,6 +223,11 @@ impl Scan {
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
                 if matches!(self.list.order, ListOrder::Recent(_)) {
                     self.rank(id, slot, session);
+                } else if self.has_tables {
+                    self.rank(id, slot, session);
+                    if (self.list.limit as usize) < self.recent.len() {
+                        return Progress::AllPassed;
+                    }
                 } else if !self.add_row(id, session) {
                     return Progress::PageFull;
                 }
@@ -218,7 +284,9 @@ impl Scan {
         {
             return;
         }
-        self.recent.insert((Reverse(session.last_at), id.clone(), slot));
+        let at =
+            if matches!(self.list.order, ListOrder::ById) { Micros(0) } else { session.last_at };
+        self.recent.insert((Reverse(at), id.clone(), slot));
         if self.list.limit as usize + 1 < self.recent.len() {
             self.recent.pop_last();
         }
@@ -277,11 +345,6 @@ impl Scan {
             self.rows.push(session.row(id.as_str()));
         }
         !is_full
-    }
-
-    fn end(self, more: bool, led: impl Fn(GroupId) -> Option<HashRange>) -> (Ticket, Reply) {
-        let groups = self.groups.into_iter().filter_map(led).collect();
-        (self.ticket, Reply::Sessions { rows: self.rows, more, groups })
     }
 }
 

@@ -7,5 +7,6 @@ pub(crate) mod held;
 pub(crate) mod id_reuse;
 mod imports;
 pub(crate) mod keeper_copies;
+pub(crate) mod parked;
 pub(crate) mod proposals;
 pub(crate) mod requests;

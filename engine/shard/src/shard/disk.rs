@@ -8,4 +8,6 @@ pub(crate) mod log_reads;
 pub(crate) mod log_writes;
 pub(crate) mod recycling;
 pub(crate) mod scrub;
+pub(crate) mod table_merges;
 pub(crate) mod text_erasure;
+pub(crate) mod unloading;

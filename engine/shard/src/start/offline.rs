@@ -37,7 +37,8 @@ pub struct StoredSession<'a> {
 impl Opening {
     /// The sessions of these founding groups and their descendants, with the effect of all entries
     /// in the log. That includes entries that this replica cannot know to be committed: no
-    /// acknowledged event may be missing. The records of the groups must have been read.
+    /// acknowledged event may be missing. The log records of the groups must have been read,
+    /// and their sessions [loaded](crate::recovery::load_groups).
     ///
     /// # Errors
     /// A command that cannot be decoded.

@@ -32,7 +32,7 @@ use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
 #[derive(Debug)]
 pub struct Opening {
     options: Options,
-    machine: Machine,
+    pub(super) machine: Machine,
     head: Option<Head>,
     groups: BTreeMap<GroupId, GroupLog>,
     /// Chunks whose files must exist.
@@ -73,6 +73,7 @@ impl Opening {
         let groups = groups.map(fresh).collect();
         let mut machine = Machine::new(options.placement, !options.cluster.is_alone());
         machine.sessions.index_later();
+        machine.residency.is_on = options.unloads_sessions;
         Opening {
             machine,
             head: None,
@@ -132,6 +133,7 @@ impl Opening {
         }
         for ((_, id, life), record) in reader.deletions {
             let group = self.machine.divisions.home(id.as_str());
+            self.machine.touch(id.as_str());
             self.machine.deletions.add((group, id, life), record);
         }
         reader.unerased.into_iter().for_each(|id| self.machine.unerased.add(id));
@@ -252,6 +254,14 @@ impl Opening {
         self.groups.values().filter_map(|log| log.snapshot).collect()
     }
 
+    /// The sessions that a snapshot file may replace.
+    pub(super) fn range_of_snapshot(&self, file: u64) -> HashRange {
+        let found = self.groups.iter().find(|(_, log)| log.snapshot == Some(file));
+        let group = *found.expect("the log names the file").0;
+        let made_by = self.options.placement.made_by(group);
+        HashRange { group, doublings: self.machine.divisions.range(group).doublings.max(made_by) }
+    }
+
     /// Loads a snapshot file. Returns the chunks that it names, which must exist.
     ///
     /// # Errors
@@ -306,7 +316,7 @@ impl Opening {
     pub fn removable(&self, files: &[FileName]) -> Vec<FileName> {
         let removable = |name: &FileName| match name {
             FileName::Chunk(file) => !files.contains(&FileName::Snapshot(*file)),
-            FileName::Checkpoint(_) => true,
+            FileName::Checkpoint(_) | FileName::Table(_) => true,
             FileName::Snapshot(_) | FileName::Segment(_) => false,
         };
         let unnamed = files.iter().filter(|name| !self.names(**name));
@@ -321,6 +331,9 @@ impl Opening {
                 self.head.as_ref().is_some_and(|head| head.number == file)
             }
             FileName::Snapshot(file) => self.groups.values().any(|log| log.snapshot == Some(file)),
+            FileName::Table(_) => {
+                self.machine.residency.tables.0.iter().any(|it| it.file() == name)
+            }
             // The log manages its own segments.
             FileName::Segment(_) => true,
         }

@@ -2,6 +2,7 @@
 //! server, simulated nodes and the crash tests all use this code; only the files differ.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use model::ids::GroupId;
@@ -12,6 +13,9 @@ use crate::files::checkpoint::Head;
 use crate::files::chunk::{self, Trailer};
 use crate::shard::{Options, Shard};
 use crate::start::opening::Opening;
+pub use crate::start::records::visit_stored;
+use crate::start::records::{BlockingPages, open_tables};
+use crate::tables::keys::KeyRange;
 use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 
 /// The files of one shard.
@@ -155,12 +159,31 @@ pub fn read<F: Files>(
     check_end(files, identity, recovered.next.segment, &numbers)?;
     for number in opening.snapshots() {
         let name = FileName::Snapshot(number);
+        let replaced = KeyRange::records(placement, opening.range_of_snapshot(number));
+        BlockingPages::new(files).load_range(&mut opening.machine, replaced)?;
         let chunks = opening.snapshot(number, &whole(files, name)?);
         for chunk in chunks.map_err(|what| files.damaged(name, &what))? {
             open_chunk(files, identity, chunk, &mut opening)?;
         }
     }
     Ok(Read { opening, recovered, others, counts: (numbers.len(), records) })
+}
+
+/// Loads the sessions and receipts of some founding groups that are only in tables.
+///
+/// # Errors
+/// Tables that cannot be read or are damaged.
+pub fn load_groups<F: Files>(
+    opening: &mut Opening,
+    files: &F,
+    groups: &BTreeSet<GroupId>,
+) -> Result<(), F::Error> {
+    let (machine, mut pages) = (&mut opening.machine, BlockingPages::new(files));
+    for group in groups {
+        let range = KeyRange::records(machine.divisions.placement, (*group).into());
+        pages.load_range(machine, range)?;
+    }
+    Ok(())
 }
 
 /// Opens a shard from its files, and removes those that it does not need.
@@ -236,6 +259,9 @@ fn load_checkpoint<F: Files>(
     }
     see(Seen::Checkpoint(head));
     let newest_chunk = head.newest_chunk;
+    if let Some(stored) = head.stored.clone() {
+        open_tables(files, identity, &stored, &mut opening.machine)?;
+    }
     for number in opening.chunks().clone() {
         let trailer = open_chunk(files, identity, number, opening)?;
         if newest_chunk != Some(number) {

@@ -174,6 +174,7 @@ impl Machine {
                 archiving.move_session(*slot, ancestor, group);
             }
         }
+        self.archiving.iter_mut().for_each(|archiving| archiving.divide(ancestor, group));
         self.by_group.extend([(ancestor, kept), (group, moved)]);
         self.deletions.move_some(ancestor, group, moves);
     }

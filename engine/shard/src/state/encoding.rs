@@ -59,13 +59,7 @@ pub(crate) fn put_session(out: &mut Vec<u8>, id: &str, session: &Session, extent
         out.put_u64(session.archived_seq.0);
         put_dedupe_table(out, &session.producers);
         put_dedupe_table(out, &session.keys);
-        out.put_u32(u32::try_from(extents.len()).expect("a session's blocks fit a vector"));
-        for extent in extents {
-            out.put_u64(extent.first.0);
-            out.put_u64(extent.chunk);
-            out.put_u64(extent.offset);
-            out.put_u32(extent.bytes);
-        }
+        put_extents(out, extents);
         put_sections(out, session);
     });
 }
@@ -208,14 +202,7 @@ fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
     session.archived_seq = Seq(take.u64()?);
     take_dedupe_table(take, &mut session.producers)?;
     take_dedupe_table(take, &mut session.keys)?;
-    for _ in 0..take.u32()? {
-        session.push_extent(Extent {
-            first: Seq(take.u64()?),
-            chunk: take.u64()?,
-            offset: take.u64()?,
-            bytes: take.u32()?,
-        });
-    }
+    take_extents(take, &mut session)?;
     take_sections(take, &mut session)?;
     Some((id, session))
 }
@@ -268,6 +255,29 @@ pub(crate) fn take_dedupe_table(take: &mut Take<'_>, remembered: &mut DedupeTabl
         let counter = take.u64()?;
         let seq = Seq(take.u64()?);
         remembered.set(name, DedupeEntry { counter, seq, fingerprint: take.digest()? });
+    }
+    Some(())
+}
+
+pub(crate) fn put_extents(out: &mut Vec<u8>, extents: &[Extent]) {
+    out.put_u32(u32::try_from(extents.len()).expect("a session's blocks fit a vector"));
+    for extent in extents {
+        out.put_u64(extent.first.0);
+        out.put_u64(extent.chunk);
+        out.put_u64(extent.offset);
+        out.put_u32(extent.bytes);
+    }
+}
+
+/// Appends the decoded extents to those of a session.
+pub(crate) fn take_extents(take: &mut Take<'_>, session: &mut Session) -> Option<()> {
+    for _ in 0..take.u32()? {
+        session.push_extent(Extent {
+            first: Seq(take.u64()?),
+            chunk: take.u64()?,
+            offset: take.u64()?,
+            bytes: take.u32()?,
+        });
     }
     Some(())
 }

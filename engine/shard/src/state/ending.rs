@@ -20,6 +20,7 @@ use crate::state::context::Context;
 use crate::state::ending::deletions::{InArchive, Key, Record};
 use crate::state::forks::Role;
 use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::Session;
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::Slot;
 
@@ -130,11 +131,16 @@ impl Machine {
         if let Some(archiving) = &mut self.archiving {
             archiving.forget(slot, self.sessions.get(slot));
         }
+        self.unindex(slot);
+        self.sessions.unlink(id)
+    }
+
+    /// Removes a session from the indexes beside that by id.
+    pub(crate) fn unindex(&mut self, slot: Slot) {
         self.times.remove(slot);
         self.expiries.remove(slot);
         self.pending_texts.remove(slot, self.sessions.get(slot));
         self.unindex_sharing(slot);
-        self.sessions.unlink(id)
     }
 
     /// Frees the memory of some deleted sessions, unless a snapshot needs their slots. No flush may
@@ -145,20 +151,22 @@ impl Machine {
             !self.frames.values().any(|frames| frames.group() == group)
         };
         let free: Vec<Slot> = self.sessions.gone().filter(is_free).take(FREED_PER_TURN).collect();
-        for slot in &free {
-            let group = self.sessions.get(*slot).group;
-            if let Some(slots) = self.by_group.get_mut(&group) {
-                let born = self.sessions.get(*slot).born;
-                let place = slots.binary_search_by_key(&born, |slot| self.sessions.get(*slot).born);
-                slots.remove(place.expect("a group has the slots of its sessions"));
-            }
-            let (id, session) = self.sessions.free(*slot);
-            self.hot_bytes.release(&session);
-            self.context_bytes -= session.context().map_or(0, Context::bytes);
-            self.session_bytes -= fixed_bytes(id.as_str());
-            self.session_bytes -= session.counted_bytes;
-        }
+        free.iter().for_each(|slot| self.free(*slot));
         free
+    }
+
+    /// Frees the memory of a session that is out of the index.
+    pub(crate) fn free(&mut self, slot: Slot) {
+        let Session { group, born, .. } = *self.sessions.get(slot);
+        if let Some(slots) = self.by_group.get_mut(&group) {
+            let place = slots.binary_search_by_key(&born, |slot| self.sessions.get(*slot).born);
+            slots.remove(place.expect("a group has the slots of its sessions"));
+        }
+        let (id, session) = self.sessions.free(slot);
+        self.hot_bytes.release(&session);
+        self.context_bytes -= session.context().map_or(0, Context::bytes);
+        self.session_bytes -= fixed_bytes(id.as_str());
+        self.session_bytes -= session.counted_bytes;
     }
 
     /// The sessions of a group, with the lives of their ids.
@@ -186,6 +194,7 @@ impl Machine {
             if let Some(record) = self.deletions.get(&key).filter(|it| it.erased_at.is_none()) {
                 self.unerased.add_deleted(group, record.index, &key.1);
             }
+            self.touch(key.1.as_str());
             self.deletions.erased(&key, Micros(command.at.to_native()));
         }
         Applied::Noted
@@ -194,6 +203,7 @@ impl Machine {
     /// Has deletions no longer wait for one of their archives.
     pub(crate) fn mark_emptied(&mut self, group: GroupId, command: LivesInArchive) -> Applied {
         for (session, life) in command.lives {
+            self.touch(session.as_str());
             if let Some(record) = self.deletions.get_mut(&(group, session, life)) {
                 record.archives.retain(|archive| *archive != command.archive);
             }
@@ -230,9 +240,36 @@ impl Machine {
         for (index, key) in self.deletions.pending_of(group, Index(0)) {
             self.unerased.add_deleted(group, index, &key.1);
         }
-        self.deletions.forget_group(group);
+        self.forget_deletions(group);
         for (key, record) in deletions {
+            self.touch(key.1.as_str());
             self.deletions.add(key, record);
+        }
+    }
+
+    /// Forgets the deletions of a group. They must all be in memory.
+    pub(crate) fn forget_deletions(&mut self, group: GroupId) {
+        let keys = self.deletions.of_group(group, None).map(|(key, _)| key.clone()).collect();
+        self.forget_these(keys);
+    }
+
+    /// Forgets some deletions that are remembered for long enough, after the last one that was
+    /// looked at. Returns where to go on.
+    pub(crate) fn forget_old(
+        &mut self,
+        after: Option<&Key>,
+        now: Micros,
+        most: usize,
+    ) -> Option<Key> {
+        let (old, next) = self.deletions.old(after, now, most);
+        self.forget_these(old);
+        next
+    }
+
+    fn forget_these(&mut self, keys: Vec<Key>) {
+        for key in keys {
+            self.touch(key.1.as_str());
+            self.deletions.remove(&key);
         }
     }
 }

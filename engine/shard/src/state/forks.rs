@@ -110,7 +110,7 @@ impl Sessions {
 
     pub(crate) fn base_of(&self, slot: Slot) -> Option<Slot> {
         let (id, life) = self.get(slot).sharing()?.base.as_ref()?;
-        self.find(id.as_str()).filter(|base| self.get(*base).life == *life)
+        self.resident(id.as_str()).filter(|base| self.get(*base).life == *life)
     }
 }
 

@@ -33,6 +33,7 @@ use crate::state::forks::Forks;
 use crate::state::forks::keepers::id_is_not_free;
 use crate::state::hot::HotBytes;
 use crate::state::redaction::pending::PendingTexts;
+use crate::state::residency::Residency;
 use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
@@ -60,6 +61,7 @@ pub(crate) struct Machine {
     pub(crate) archiving: Option<Archiving>,
     /// Snapshots that must encode sessions before they change, by their numbers.
     pub(crate) frames: BTreeMap<u64, Frames>,
+    pub(crate) residency: Residency,
     pub(crate) deletions: Deletions,
     pub(crate) leftovers: Leftovers,
     pub(crate) unerased: Unerased,
@@ -276,7 +278,12 @@ impl Machine {
 
     /// Returns a session to change it. A running flush captures its state first.
     pub(crate) fn change(&mut self, id: &str, slot: Slot) -> &mut Session {
+        let flushes = self.residency.changes.flushes;
+        if self.sessions.get(slot).dirty_until <= flushes {
+            self.touch(id);
+        }
         let session = self.sessions.change(slot);
+        session.dirty_until = flushes + 1;
         self.capture.take(id, slot, session);
         for frames in self.frames.values_mut() {
             frames.take(id, slot, session);
@@ -314,7 +321,19 @@ impl Machine {
         self.insert(id, Session { life: self.life, ..session })
     }
 
+    /// Adds a session that no table has.
     pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
+        self.touch(id.as_str());
+        self.admit(id, session)
+    }
+
+    /// The number of sessions, in memory or not.
+    pub(crate) fn session_count(&self) -> u64 {
+        self.sessions.len() as u64 + self.residency.unloaded
+    }
+
+    /// Adds a session to memory.
+    pub(crate) fn admit(&mut self, id: SessionId, session: Session) -> Slot {
         let group = session.group;
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());
@@ -350,6 +369,7 @@ impl Machine {
             self.note_events(id.as_str(), slot);
             return slot;
         };
+        self.touch(id.as_str());
         self.unindex_sharing(slot);
         let known = self.sessions.get_mut(slot);
         assert!(known.last_seq <= session.last_seq, "a snapshot is ahead of what it replaces");

@@ -155,7 +155,8 @@ impl Machine {
 
     /// A block of one life of an id, as a new file may have it.
     pub(crate) fn without_text(&self, (id, life): (&SessionId, u64), block: Block) -> Block {
-        let found = self.sessions.find(id.as_str()).map(|slot| self.sessions.get(slot));
+        // A session that is only on disk has no text left in its blocks.
+        let found = self.sessions.resident(id.as_str()).map(|slot| self.sessions.get(slot));
         match found.filter(|session| session.life == life) {
             Some(session) => session.without_text(block),
             None => block,

@@ -66,6 +66,12 @@ pub struct Session {
     pub(crate) tails: Vec<TailId>,
     /// The last checkpoint that has captured its state; see `flush`.
     pub(crate) captured: u64,
+    /// It is dirty at least until so many flushes of records have begun. Spares a change a search.
+    pub(crate) dirty_until: u64,
+    /// Whether a request has used it since the search for idle sessions last came by.
+    pub(crate) is_used: bool,
+    /// Whether the tables name it as one that the archive may lack.
+    pub(crate) is_filed_unarchived: bool,
     /// Tells it apart from all other sessions that this process has had in memory. It rises with
     /// their order.
     pub(crate) born: u64,
@@ -184,6 +190,9 @@ impl Session {
             extents: Vec::new(),
             tails: Vec::new(),
             captured: 0,
+            dirty_until: 0,
+            is_used: false,
+            is_filed_unarchived: false,
             born: 0,
             counted_bytes: 0,
             extras: None,

@@ -20,6 +20,9 @@ struct Entry {
     shown: Shown,
 }
 
+/// Whether a lookup of an unloaded session fails. Only tests can afford to remember all such ids.
+const CHECKS_LOADS: bool = cfg!(any(test, debug_assertions));
+
 pub(crate) const INDEX_ENTRY_BYTES: usize = size_of::<Entry>();
 
 #[derive(Debug, Default)]
@@ -38,6 +41,8 @@ pub(crate) struct Sessions {
     gone: BTreeSet<Slot>,
     /// Sessions that were ever inserted.
     born: u64,
+    /// The sessions that this process has unloaded, if [`CHECKS_LOADS`].
+    unloaded: BTreeSet<SessionId>,
 }
 
 /// The slots of sessions that were found lately, by a hash of their ids. A search of the index
@@ -94,7 +99,21 @@ impl Sessions {
         self.index.len()
     }
 
+    /// The session with an id. The caller must have loaded the id.
     pub(crate) fn find(&self, id: &str) -> Option<Slot> {
+        assert!(!self.unloaded.contains(id), "session {id:?} is looked up without a load");
+        self.resident(id)
+    }
+
+    /// Notes that a session is only on disk now.
+    pub(crate) fn note_unloaded(&mut self, id: SessionId) {
+        if CHECKS_LOADS {
+            self.unloaded.insert(id);
+        }
+    }
+
+    /// The session with an id, if it is in memory.
+    pub(crate) fn resident(&self, id: &str) -> Option<Slot> {
         let place = self.recent.place(id);
         if place.get().is_none_or(|slot| self.id(slot).as_str() != id) {
             place.set(Some(self.index.get(id)?.slot));
@@ -131,6 +150,7 @@ impl Sessions {
 
     /// Adds a session with a new id.
     pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) -> Slot {
+        self.unloaded.remove(&id);
         self.born += 1;
         session.born = self.born;
         let (shown, keys) = (Shown::of(&session), Keys::of(&session));
@@ -180,7 +200,7 @@ impl Sessions {
 
     /// Whether this session still has its slot, and was not deleted.
     pub(crate) fn is_there(&self, id: &SessionId, slot: Slot, born: u64) -> bool {
-        self.find(id.as_str()) == Some(slot) && self.get(slot).born == born
+        self.resident(id.as_str()) == Some(slot) && self.get(slot).born == born
     }
 
     /// Updates the index for a session. Must be called when a field that lists filter by has

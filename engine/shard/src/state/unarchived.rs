@@ -1,8 +1,8 @@
 //! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked,
 //! so a server without one has no cost.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Bound, ControlFlow};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 
 use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::whole_objects;
@@ -14,8 +14,11 @@ use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 use crate::state::context::Context;
 use crate::state::forks::Role;
 use crate::state::machine::Machine;
+use crate::state::residency::loading::Walk;
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
+use crate::tables::keys::{KeyRange, Section};
+use crate::tables::{PageSource, Unread};
 
 /// The state for one archive. While the archive is unavailable, a million sessions may wait for it,
 /// so no request visits all of them.
@@ -33,6 +36,11 @@ pub(crate) struct Archiving {
     last: [Option<(GroupId, Slot)>; 2],
     /// `None` once all sessions were visited.
     first_look: Option<FirstLook>,
+    /// The groups that this node led at the archiver's last request, ascending.
+    led: Vec<GroupId>,
+    /// Other groups whose waiting sessions have left memory. The tables name those, and are
+    /// searched again once this node leads such a group. `None` until the first session has left.
+    unloaded: Option<BTreeSet<GroupId>>,
 }
 
 /// The first scan visits all sessions twice, some each turn: first to find since when the archive
@@ -45,6 +53,8 @@ struct FirstLook {
     oldest_waiting: Option<Micros>,
     are_times_known: bool,
     cursor: Option<SessionId>,
+    /// The search of the tables, once the sessions in memory are visited.
+    walk: Option<Walk>,
 }
 
 /// What an archive lacks of a group's sessions.
@@ -150,38 +160,127 @@ impl Machine {
         }
     }
 
-    /// Continues the first scan for this archive. Returns whether the scan is complete.
-    pub(crate) fn knows_unarchived(&mut self, archive: ArchiveId) -> bool {
-        if self.archiving.as_ref().is_none_or(|known| known.archive != archive) {
-            self.archiving = Some(Archiving::new(archive));
-        }
-        let Machine { archiving: Some(archiving), sessions, .. } = self else {
-            unreachable!("it was just made")
+    /// Continues the first scan for this archive. Returns whether the archiver can get a page: the
+    /// scan is complete, or `is_crowded` and the archiver must first shorten the backlog.
+    pub(crate) fn knows_unarchived(
+        &mut self,
+        (archive, led): (ArchiveId, &[GroupId]),
+        source: &mut dyn PageSource,
+        is_crowded: bool,
+    ) -> Result<bool, Unread> {
+        let mut archiving = self.archiving.take().filter(|known| known.archive == archive);
+        let known = archiving.get_or_insert_with(|| Archiving::new(archive));
+        known.note_led(led);
+        let waits = is_crowded && known.has_led_backlog();
+        let mut unfiled = Vec::new();
+        let outcome = match known.first_look.take() {
+            None => Ok(true),
+            Some(look) if waits && look.are_times_known && look.walk.is_some() => {
+                known.first_look = Some(look);
+                Ok(true)
+            }
+            Some(mut look) => {
+                let is_through = self.look_at_some(&mut look, known, source, &mut unfiled);
+                let is_complete = is_through == Ok(true) && look.are_times_known;
+                look.are_times_known |= is_through == Ok(true);
+                known.first_look = (!is_complete).then_some(look);
+                is_through.map(|_| is_complete)
+            }
         };
-        let Some(mut look) = archiving.first_look.take() else { return true };
-        let (cursor, mut left) = (look.cursor.take(), SESSIONS_PER_TURN);
-        sessions.visit(cursor.as_ref().map(SessionId::as_str), |id, slot, session| {
+        self.archiving = archiving;
+        unfiled.iter().for_each(|id| self.touch(id.as_str()));
+        outcome
+    }
+
+    /// Visits some sessions for the first scan. Returns whether those were the last. Adds the ids
+    /// whose records must be written again, since the tables do not name them as unarchived.
+    fn look_at_some(
+        &mut self,
+        look: &mut FirstLook,
+        archiving: &mut Archiving,
+        source: &mut dyn PageSource,
+        unfiled: &mut Vec<SessionId>,
+    ) -> Result<bool, Unread> {
+        let slots: Vec<Slot> = if let Some(walk) = &mut look.walk {
+            self.walk(source, walk)?
+        } else {
+            let after = look.cursor.take();
+            let next = self.sessions.after(after.as_ref().map(SessionId::as_str));
+            let slots: Vec<Slot> = next.take(SESSIONS_PER_TURN).map(|(_, slot)| slot).collect();
+            look.cursor = slots.get(SESSIONS_PER_TURN - 1).map(|it| self.sessions.id(*it).clone());
+            if look.cursor.is_none() && self.residency.is_converted {
+                let is_filed = self.residency.awaited == Some(archiving.archive);
+                let section = if is_filed { Section::Unarchived } else { Section::Records };
+                look.walk = Some(Walk::over(KeyRange::section(section)));
+            }
+            slots
+        };
+        for slot in slots {
+            let (id, session) = (self.sessions.id(slot), self.sessions.get(slot));
             if id.as_str() != INTENT_SESSION {
                 look.visit(archiving, slot, session);
             }
-            left -= 1;
-            if left == 0 {
-                look.cursor = Some(id.clone());
-                return ControlFlow::Break(());
+            if self.residency.is_on && !session.is_filed_unarchived && archiving.has(slot, session)
+            {
+                unfiled.push(id.clone());
             }
-            ControlFlow::Continue(())
-        });
-        let is_through = look.cursor.is_none();
-        if is_through && look.are_times_known {
-            return true;
         }
-        look.are_times_known |= is_through;
-        archiving.first_look = Some(look);
-        false
+        look.walk.take_if(|walk| walk.is_over());
+        Ok(look.cursor.is_none() && look.walk.is_none())
+    }
+
+    /// Whether a session must stay in memory for the archiver. One of a group that another node
+    /// leads may leave, if the tables name it.
+    pub(crate) fn waits_for_archiver(&self, slot: Slot) -> bool {
+        let session = self.sessions.get(slot);
+        self.archiving.as_ref().filter(|known| known.has(slot, session)).is_some_and(|known| {
+            !session.is_filed_unarchived
+                || self.residency.awaited != Some(known.archive)
+                || known.led.binary_search(&session.group).is_ok()
+        })
+    }
+
+    /// Takes a session that leaves memory out of the backlog.
+    pub(crate) fn unload_from_backlog(&mut self, slot: Slot) {
+        let session = self.sessions.get(slot);
+        if let Some(known) = self.archiving.as_mut().filter(|known| known.has(slot, session)) {
+            known.forget(slot, session);
+            known.unloaded.get_or_insert_default().insert(session.group);
+        }
+    }
+
+    /// Returns a loaded session to the backlog, if it may have left that.
+    pub(crate) fn reload_to_backlog(&mut self, slot: Slot) {
+        let has_unloaded = self.archiving.as_ref().is_some_and(|known| known.unloaded.is_some());
+        if has_unloaded && self.sessions.get(slot).is_filed_unarchived {
+            self.note_installed_row(slot);
+            let id = self.sessions.id(slot).clone();
+            self.note_events(id.as_str(), slot);
+        }
+    }
+
+    fn is_in_backlog(&self, slot: Slot) -> bool {
+        self.archiving.as_ref().is_some_and(|known| known.has(slot, self.sessions.get(slot)))
+    }
+
+    /// Whether the tables must name a session for the first scan after a start.
+    pub(crate) fn may_be_unarchived(&self, slot: Slot) -> bool {
+        let scanned = self.archiving.as_ref().filter(|known| known.first_look.is_none());
+        let awaited = self.residency.awaited;
+        self.is_in_backlog(slot)
+            || self.sessions.get(slot).is_only_in_packs()
+            || (awaited.is_some() && awaited != scanned.map(Archiving::archive))
+    }
+
+    /// The archive for which a flush that begins now names all sessions that it may lack.
+    pub(crate) fn awaited_archive(&self) -> Option<ArchiveId> {
+        let Some(known) = &self.archiving else { return self.residency.awaited };
+        let is_filed = known.first_look.is_none() || self.residency.awaited == Some(known.archive);
+        is_filed.then_some(known.archive)
     }
 
     /// The next sessions that are not completely archived, of the groups that `led` selects. The
-    /// first scan must be complete.
+    /// first scan must be complete, or wait for memory.
     pub(crate) fn unarchived(
         &mut self,
         ask: Unarchived,
@@ -191,7 +290,8 @@ impl Machine {
         let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
             unreachable!("it is known of all")
         };
-        assert!(archiving.archive == ask.archive && archiving.first_look.is_none());
+        assert!(archiving.archive == ask.archive, "the first scan has begun");
+        let is_partial = archiving.first_look.is_some();
         // A request with a limit of 0 only asks for the counts.
         if 0 < ask.limit {
             archiving.looks += 1;
@@ -200,6 +300,8 @@ impl Machine {
         let Archiving { archive, backlogs, last, .. } = archiving;
         let groups: Vec<GroupId> = backlogs.keys().copied().filter(|group| led(*group)).collect();
         let (mut page, mut rows_count) = (UnarchivedPage::default(), 0);
+        // The backlog must not look empty while the tables have more.
+        page.sessions = u64::from(is_partial);
         for backlog in groups.iter().map(|group| &backlogs[group]) {
             page.sessions += backlog.sessions_count;
             page.events += backlog.events_count;
@@ -374,11 +476,43 @@ impl Archiving {
             looks: 0,
             last: [None; 2],
             first_look: Some(FirstLook::default()),
+            led: Vec::new(),
+            unloaded: None,
         }
     }
 
     pub(crate) fn archive(&self) -> ArchiveId {
         self.archive
+    }
+
+    /// Searches the tables again if this node has come to lead a group with sessions only there.
+    fn note_led(&mut self, led: &[GroupId]) {
+        led.clone_into(&mut self.led);
+        let Some(unloaded) = self.unloaded.as_mut().filter(|_| self.first_look.is_none()) else {
+            return;
+        };
+        if led.iter().any(|group| unloaded.contains(group)) {
+            unloaded.retain(|group| led.binary_search(group).is_err());
+            let walk = Some(Walk::over(KeyRange::section(Section::Unarchived)));
+            self.first_look = Some(FirstLook { are_times_known: true, walk, ..Default::default() });
+        }
+    }
+
+    fn has_led_backlog(&self) -> bool {
+        self.led.iter().filter_map(|it| self.backlogs.get(it)).any(|it| 0 < it.sessions_count)
+    }
+
+    /// Notes that a group has taken half of another one's sessions, also of those on disk.
+    pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
+        if let Some(unloaded) = self.unloaded.as_mut().filter(|it| it.contains(&parent)) {
+            unloaded.insert(child);
+        }
+    }
+
+    /// Whether the archive lacks something of a session.
+    fn has(&self, slot: Slot, session: &Session) -> bool {
+        let backlog = self.backlogs.get(&session.group);
+        backlog.is_some_and(|it| it.events.contains_key(&slot) || it.rows.contains_key(&slot))
     }
 
     /// Counts a session for another group.

@@ -12,3 +12,4 @@ mod opening;
 mod packing;
 mod restart;
 mod start;
+mod tables;

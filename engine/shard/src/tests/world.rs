@@ -50,6 +50,7 @@ pub(super) struct FakeDisk {
     pub(super) hold_log: bool,
     held: Vec<Completion>,
     pub(super) log_writes: u64,
+    pub(super) reads: u64,
     /// The archive that is configured, if it can be reached.
     pub(super) archive: Option<FakeArchive>,
     pub(super) archive_is_away: bool,
@@ -191,6 +192,7 @@ impl Disk for FakeDisk {
                 Completion::FilePublished { file }
             }
             DiskOp::FileRead { read, file, offset, bytes } => {
+                self.reads += 1;
                 let begin = usize::try_from(offset).unwrap();
                 let mut buffer = AlignedBuffer::with_capacity(bytes);
                 let content = match file {

@@ -92,6 +92,8 @@ names! {
         Checkpoint "checkpoint published",
         BlockScrubbed "block scrubbed",
         ChunkMerged "small chunk merged",
+        TableRead "page of a table read",
+        TablesMerged "tables merged",
         SegmentRecycled "segment recycled",
         SnapshotOffered "snapshot offered",
         SnapshotPart "part of a snapshot sent",

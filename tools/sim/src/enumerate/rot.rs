@@ -3,10 +3,9 @@
 //!
 //! ```text
 //! harmless   everything that was written is found: the damaged bytes have no meaning
-//! doubtful   the newest batch, which nothing proves, is truncated; the node asks others before it votes
-//! unseen     the same, but nothing is left to distinguish the batch from one that was never written
-//! refused    the start fails and names file and place, or the reader gets an error
-//! ```
+//! doubtful   the newest batch, which nothing proves, is truncated; the node asks others before it
+//! votes unseen     the same, but nothing is left to distinguish the batch from one that was never
+//! written refused    the start fails and names file and place, or the reader gets an error ```
 //!
 //! A batch is proven by the next one, or by a mark once the log is idle.
 
@@ -398,7 +397,7 @@ impl DamagedFiles {
     fn chunk(&self) -> (u64, &Arc<Vec<u8>>) {
         let mut chunks = self.files.named.iter().filter_map(|(name, bytes)| match name {
             FileName::Chunk(number) => Some((*number, bytes)),
-            FileName::Checkpoint(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
+            _ => None,
         });
         chunks.next_back().expect("a checkpoint comes with a chunk")
     }

@@ -141,6 +141,8 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         life: 1,
         hot_bytes_max: size.hot_bytes_max,
         session_bytes_max: u64::MAX,
+        unloads_sessions: false,
+        session_cache_bytes: None,
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
         kept_events: 0,

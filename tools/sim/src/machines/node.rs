@@ -33,6 +33,8 @@ pub(crate) struct Running {
     pub(crate) groups_dropped: u64,
     pub(crate) blocks_scrubbed: u64,
     pub(crate) chunks_merged: u64,
+    pub(crate) table_reads: u64,
+    pub(crate) table_merges: u64,
 }
 
 /// A client's call or tail at a node.
@@ -63,6 +65,8 @@ impl Process {
             groups_dropped: 0,
             blocks_scrubbed: 0,
             chunks_merged: 0,
+            table_reads: 0,
+            table_merges: 0,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -159,6 +163,7 @@ pub(crate) struct Frame {
     pub(crate) log_id: u64,
     pub(crate) has_archive: bool,
     pub(crate) has_upkeep: bool,
+    pub(crate) cache: Option<u64>,
     /// The deliberate bug, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -173,6 +178,8 @@ impl Frame {
             life: u64::from(self.life) << 32,
             hot_bytes_max: self.hot_bytes_max,
             session_bytes_max: u64::MAX,
+            unloads_sessions: self.cache.is_some(),
+            session_cache_bytes: self.cache,
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
             kept_events: 0,

@@ -16,7 +16,7 @@ cargo sabotage NAME|all --seeds FROM..TO
            faults=all|none|NAME,NAME... without=NAME,NAME... scenario=NAME theme=NAME extras=none|old
            archive=none|on deletions=none|on runs=none|on zones=none|on forks=none|on
            doublings=none|on contexts=none|on imports=none|on reuse=none|on packed=none|on
-           redactions=none|on drill=none|on expiries=none|on upkeep=on features=all";
+           redactions=none|on drill=none|on expiries=none|on upkeep=on cache=BYTES features=all";
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq, Eq)]

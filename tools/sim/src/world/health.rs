@@ -41,13 +41,15 @@ impl World {
         over("inputs", inbox as u64, 1 << 20);
     }
 
-    /// Counts what a shard has scrubbed and merged in its last turn.
+    /// Counts what a shard has scrubbed, loaded and merged in its last turn.
     pub(crate) fn count_upkeep(&mut self, node: usize, shard: u32) {
         let running = self.nodes[node].running(shard).expect("it has just run");
         let facts = running.shard.facts();
         for (place, counted, count) in [
             (Reached::BlockScrubbed, &mut running.blocks_scrubbed, facts.blocks_scrubbed),
             (Reached::ChunkMerged, &mut running.chunks_merged, facts.chunks_merged),
+            (Reached::TableRead, &mut running.table_reads, facts.table_reads),
+            (Reached::TablesMerged, &mut running.table_merges, facts.table_merges),
         ] {
             self.counters.reach_times(place, count - std::mem::replace(counted, count));
         }

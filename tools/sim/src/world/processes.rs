@@ -46,6 +46,7 @@ impl World {
             log_id: self.nodes[node].log_id,
             has_archive: self.options.archive.is_some(),
             has_upkeep: options.upkeep,
+            cache: options.cache,
             #[cfg(feature = "sabotage")]
             sabotage: options.sabotage,
         }

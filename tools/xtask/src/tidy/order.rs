@@ -35,6 +35,7 @@ const ORDERS: &[(&str, Layers)] = &[
             &["cluster"],
             &["effect"],
             &["wal"],
+            &["tables"],
             &["state"],
             &["files"],
             &["readers"],

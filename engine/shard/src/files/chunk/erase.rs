@@ -9,7 +9,7 @@ use model::ids::SessionId;
 use model::limits::{BLOCK_BYTES, RECORD_BYTES_MAX};
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
-use crate::effect::EraseBlocks;
+use crate::effect::{EraseBlocks, FileName};
 use crate::files::chunk::{Damage, TRAILER_BYTES, Trailer, read_directory, read_trailer};
 
 /// No block is longer, so a damaged length causes no larger read.
@@ -37,6 +37,9 @@ pub fn blocks_of<E>(
     blocks: &EraseBlocks,
     read: impl Fn(Range<u64>) -> Result<Vec<u8>, E>,
 ) -> Result<Erasable, E> {
+    if let FileName::Table(_) = blocks.file {
+        return Ok(Erasable { parts: blocks.values.clone(), ..Erasable::default() });
+    }
     let is_wanted = |session: &str, offset: u64| {
         SessionId::new(session).is_some_and(|id| blocks.covers(&id))
             && !blocks.kept.contains(&offset)

@@ -19,7 +19,7 @@ const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
 #[derive(Debug, Default)]
 pub(crate) struct Held(VecDeque<(u64, Read)>);
 
-fn reserved(request: &Read) -> Reserved {
+pub(super) fn reserved(request: &Read) -> Reserved {
     let bytes = match request {
         Read::Ask(_, ask) => ask.bytes(),
         Read::Tail(..) | Read::Watch(..) => 0,

@@ -44,7 +44,8 @@ impl Shard {
     pub(crate) fn holder_of_id(&self, ask: &Ask) -> Option<Slot> {
         let What::Do(command) = &ask.what else { return None };
         let id = command.makes_session().then(|| command.session())?;
-        let slot = self.machine.sessions.find(id.as_str())?;
+        // A session that is only on disk has not ended, and its end is not proposed.
+        let slot = self.machine.sessions.resident(id.as_str())?;
         let is_leaving =
             self.machine.sessions.get(slot).has_ended() && self.machine.leaves_in_steps(slot);
         (is_leaving || self.id_reuse.ending.contains_key(id)).then_some(slot)

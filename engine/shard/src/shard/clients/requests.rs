@@ -21,9 +21,10 @@ use raft::NodeId;
 use crate::base::sabotage::Sabotage;
 use crate::effect::{TailId, Ticket};
 use crate::readers::block_pages::BlockPages;
-use crate::readers::lists::Lists;
+use crate::readers::lists::{Listed, Lists};
 use crate::readers::pages::Pages;
 use crate::shard::Shard;
+use crate::shard::clients::parked::Resume;
 use crate::shard::groups::group::{Group, Read};
 use crate::state::context::not_found;
 use crate::state::ending::deletion;
@@ -32,6 +33,7 @@ use crate::state::forks::Role;
 use crate::state::machine::UNKNOWN;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
+use crate::tables::Unread;
 
 /// Reads of clients that are under way.
 #[derive(Debug)]
@@ -45,6 +47,8 @@ pub(crate) struct Queries {
     pub(crate) lists: Lists,
     /// Requests of archivers for events that are not archived.
     archivers: VecDeque<(Ticket, Unarchived)>,
+    /// Whether they wait for pages of tables.
+    archivers_wait: bool,
 }
 
 impl Queries {
@@ -57,12 +61,21 @@ impl Queries {
             block_pages: BlockPages::default(),
             lists: Lists::default(),
             archivers: VecDeque::new(),
+            archivers_wait: false,
         }
+    }
+
+    /// Lets those continue that have waited for pages of tables.
+    pub(crate) fn resume(&mut self) {
+        self.lists.resume();
+        self.archivers_wait = false;
     }
 
     /// Whether some can go on without another input.
     pub(crate) fn have_work(&self) -> bool {
-        !self.lists.is_empty() || !self.archivers.is_empty() || !self.gathering.is_empty()
+        !self.lists.is_empty()
+            || !(self.archivers.is_empty() || self.archivers_wait)
+            || !self.gathering.is_empty()
     }
 }
 
@@ -72,11 +85,14 @@ impl Shard {
         if self.queries.lists.is_empty() {
             return;
         }
-        let mut lists = std::mem::take(&mut self.queries.lists);
+        let has_writes = !self.proposals.is_empty();
+        let ended = self.queries.lists.work(&mut self.machine, &mut self.pages, has_writes);
+        let Some((ticket, listed)) = ended else { return };
         let led = |group| self.is_listed(group).then(|| self.machine.divisions.range(group));
-        let ended = lists.work(&self.machine.sessions, !self.proposals.is_empty(), led);
-        self.queries.lists = lists;
-        self.turn.replies.extend(ended);
+        let reply = listed.map_or_else(Reply::from, |Listed { rows, more, groups }| {
+            Reply::Sessions { rows, more, groups: groups.into_iter().filter_map(led).collect() }
+        });
+        self.turn.replies.push((ticket, reply));
     }
 
     /// Whether lists take a group's sessions from this node.
@@ -89,10 +105,19 @@ impl Shard {
     /// Answers archivers once there are events to archive.
     pub(crate) fn answer_archivers(&mut self, now: Now) {
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
-            if !self.machine.knows_unarchived(ask.archive) {
+            let is_crowded = self.is_crowded();
+            let groups = self.groups_that(Group::is_serving);
+            let knows =
+                self.machine.knows_unarchived((ask.archive, &groups), &mut self.pages, is_crowded);
+            self.queries.archivers_wait = knows == Err(Unread::Pending);
+            if let Err(Unread::Damaged(damage)) = knows {
+                let refusal = Refusal::because(Code::ArchiveReadUnavailable, damage.to_string());
+                self.turn.replies.push((ticket, refusal.into()));
+                continue;
+            }
+            if knows != Ok(true) {
                 return self.queries.archivers.push_front((ticket, ask));
             }
-            let groups = self.groups_that(Group::is_serving);
             let led = |group: GroupId| groups.binary_search(&group).is_ok();
             let page = self.machine.unarchived(ask, self.is_upgraded(), led);
             if self.is_upgraded() {
@@ -123,7 +148,7 @@ impl Shard {
         match ask.what {
             What::See(Query::List(list)) => {
                 let groups = self.groups_that(|group| self.is_listed(group.id));
-                let reply = self.queries.lists.open(ticket, list, groups, &self.machine.sessions);
+                let reply = self.queries.lists.open(ticket, list, groups, &self.machine);
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
             What::See(Query::Unarchived(unarchived)) => {
@@ -243,6 +268,9 @@ impl Shard {
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(Sabotage::RefuseWithoutRound) && !self.is_possible(&ask) {
             return self.refuse(ticket, Code::SessionNotFound);
+        }
+        if let Err(unread) = self.load_requested(ask.session()) {
+            return self.park(Read::Ask(ticket, Box::new(ask)), Resume::Command, unread);
         }
         if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {
             return self.refuse(ticket, UNKNOWN);
@@ -405,6 +433,7 @@ impl Shard {
             // half.
             return self.ask_again(self.home_of(&read), read, now);
         }
+        let Some(read) = self.loaded(slot, read) else { return };
         let (ticket, ask) = match read {
             Read::Tail(tail, open) => return self.tails.open(tail, open, &mut self.machine),
             Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),

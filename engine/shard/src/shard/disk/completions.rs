@@ -3,9 +3,11 @@
 use model::ids::Now;
 use model::packed::Block;
 
+use crate::base::aligned::AlignedBuffer;
 use crate::effect::{Completion, DamagedBlock, FileName, NoSpace};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
+use crate::files::merge::Merge;
 use crate::shard::Shard;
 
 /// Monotonic microseconds between retries when the disk has no room.
@@ -21,6 +23,7 @@ impl Shard {
             }
             Completion::FileWritten { file, buffer } => {
                 let import = self.imports.stream(file);
+                let import = import.or(self.table_merges.stream(file));
                 match import.or(self.repairs.stream(file)).or(self.eviction.stream(file)) {
                     Some(stream) => stream.written(buffer),
                     None => self.flush.written(file, buffer, &mut self.turn.ops),
@@ -28,6 +31,7 @@ impl Shard {
             }
             Completion::FilePublished { file } => {
                 if !self.imports.published(file)
+                    && !self.table_merges.published(file)
                     && !self.repairs.published(file)
                     && !self.eviction.published(file)
                     && let Some(floor) = self.flush.published(file, &mut self.turn.ops)
@@ -38,6 +42,13 @@ impl Shard {
             Completion::NoSpace { what } => self.no_space_for(what, now),
             Completion::FileRead { read, result } if self.log_reads.is_own(read) => {
                 self.log_piece_read(result, now);
+            }
+            Completion::FileRead { read, result } if self.pages.is_own(read) => {
+                let bytes = result.as_ref().ok().map(AlignedBuffer::as_slice);
+                self.pages.done(&self.machine.residency.tables, read, bytes);
+            }
+            Completion::FileRead { read, result } if Merge::is_read(read) => {
+                self.merge_read_done(read, result.as_ref().ok().map(AlignedBuffer::as_slice), now);
             }
             Completion::FileRead { read, result } => {
                 let shard = self.options.shard.0;
@@ -94,7 +105,7 @@ impl Shard {
     /// Reports a failed read to the operator, unless the block was erased or replaced meanwhile.
     fn note_damage(&mut self, read: &PendingRead, cause: Damage) {
         let (sessions, id) = (&self.machine.sessions, read.life.session());
-        let session = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
+        let session = sessions.resident(id.as_str()).map(|slot| sessions.get(slot));
         let block = session.and_then(|session| session.block_of(read.extent.first));
         if block.is_some_and(|(extent, _)| extent == read.extent) {
             self.facts.chunk_read_failures += 1;
@@ -113,7 +124,10 @@ impl Shard {
             NoSpace::File(file) => {
                 if self.imports.stream(file).is_some() {
                     self.end_import(false);
-                } else if !self.repairs.give_up(file) && !self.eviction.give_up(file) {
+                } else if !self.repairs.give_up(file)
+                    && !self.table_merges.give_up(file, now)
+                    && !self.eviction.give_up(file)
+                {
                     self.flush.give_up(&mut self.machine, file, retry_at, &mut self.turn.ops);
                 }
             }

@@ -24,6 +24,7 @@
 //! Otherwise the node reports to the leader of each group, which
 //! [empties the archives](super::archive_erasure).
 
+mod records;
 mod rewriting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ use model::limits::ERASED_PER_PASS;
 use model::redaction::{Ranges, TextStep};
 use raft::{Index, NodeId, Role};
 
+use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{
@@ -101,6 +103,7 @@ struct Pass {
     waits_until: u64,
     /// Whether a chunk may still hold events of the sessions.
     is_incomplete: bool,
+    records: RecordErasure,
     step: Step,
 }
 
@@ -129,12 +132,23 @@ enum Step {
     Chunk(u64),
     /// The log moves on. Segments up to this one may hold the events.
     Log(SegmentNumber),
+    /// Earlier versions of the [records] in tables are overwritten.
+    Records,
     Memory,
     /// The archiver forgets the sessions.
     Archiver,
 }
 
 impl Erasure {
+    /// Whether the running pass covers an id.
+    pub(crate) fn covers(&self, id: &SessionId) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.sessions.contains(id))
+    }
+
+    pub(crate) fn erases_records(&self) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.step == Step::Records)
+    }
+
     /// Whether the log must begin another segment.
     pub(crate) fn wants_segment(&self, current: Option<SegmentNumber>) -> bool {
         self.log_waits_for().is_some_and(|last| current <= Some(last))
@@ -174,19 +188,21 @@ impl Shard {
         match pass.step {
             Step::Flush(next) => self.flush_text(&mut pass, next),
             Step::Rewrite { next, tried } => self.rewrite_text(&mut pass, next, tried),
-            Step::Chunks(next) => self.erase_next_chunk(&mut pass, next),
+            Step::Chunks(next) => self.erase_next_chunk(&mut pass, next, now),
             Step::Chunk(_) => {}
             Step::Log(last) => {
                 let is_new = |oldest| last < oldest;
                 let has_file = self.files.snapshots.keys().any(|file| *file < pass.files);
                 if self.wal.oldest_segment().is_some_and(is_new) && !has_file {
-                    pass.step = Step::Memory;
+                    pass.step = self.step_after_log(&mut pass);
                 }
             }
+            Step::Records => self.erase_records(&mut pass),
             Step::Memory => {
                 let mut groups = pass.up_to.iter().chain(&pass.applied);
                 if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
                     self.reads.kept.clear();
+                    self.pages.clear();
                     pass.step = Step::Archiver;
                 }
             }
@@ -199,7 +215,12 @@ impl Shard {
         let waits = match pass.step {
             Step::Rewrite { .. } => true,
             Step::Chunks(_) => self.eviction.unplaced().is_some_and(|file| file < pass.files),
-            Step::Flush(_) | Step::Chunk(_) | Step::Log(_) | Step::Memory | Step::Archiver => false,
+            Step::Flush(_)
+            | Step::Chunk(_)
+            | Step::Log(_)
+            | Step::Records
+            | Step::Memory
+            | Step::Archiver => false,
         };
         if waits && pass.waits_until <= now.monotonic {
             self.eviction.cut_short();
@@ -250,7 +271,6 @@ impl Shard {
         for slot in self.machine.free_deleted() {
             self.reads.kept.clear();
             self.tails.forget(slot);
-            self.eviction.forget(slot);
             self.turn.more_work = true;
         }
     }
@@ -306,6 +326,7 @@ impl Shard {
             files: self.flush.next_number(),
             waits_until: now.monotonic.saturating_add(wait),
             is_incomplete: false,
+            records: RecordErasure::default(),
         });
         self.turn.more_work = true;
     }
@@ -350,14 +371,14 @@ impl Shard {
 
     /// Overwrites blocks in the next chunk, if everything that was begun before the pass is
     /// complete.
-    fn erase_next_chunk(&mut self, pass: &mut Pass, next: u64) {
+    fn erase_next_chunk(&mut self, pass: &mut Pass, next: u64, now: Now) {
         if self.wal.durable_batch() < pass.batch || self.has_unplaced_before(pass.files) {
             return;
         }
         let earlier = |chunk: &u64| *chunk < pass.files;
         let Some(chunk) = self.flush.chunks().filter(earlier).find(|chunk| next <= *chunk) else {
             let chunks = self.flush.chunks().filter(earlier).collect();
-            self.eviction.look_for_unused(chunks);
+            self.look_for_unused(chunks, now);
             // All batches that may have the events are durable by now. Before, a slow disk could
             // still bring them to a segment that did not exist yet.
             let (last, ops) = self.wal.renew();
@@ -390,14 +411,20 @@ impl Shard {
             kept: kept.collect(),
             ranges: self.machine.leftovers.in_chunk(chunk),
             placement: self.options.placement,
+            values: Vec::new(),
         }));
         pass.step = Step::Chunk(chunk);
     }
 
-    /// Notes that a chunk holds nothing more of the sessions, or cannot be written.
+    /// Notes that a file holds nothing more of the sessions, or cannot be written.
     pub(crate) fn blocks_erased(&mut self, file: FileName, erased: Result<u64, String>) {
         let Some(pass) = &mut self.erasure.pass else { return };
-        assert_eq!(pass.step, Step::Chunk(file.number()), "one chunk at a time");
+        if pass.step == Step::Records {
+            pass.records.is_writing = false;
+        } else {
+            assert_eq!(pass.step, Step::Chunk(file.number()), "one chunk at a time");
+            pass.step = Step::Chunks(file.number() + 1);
+        }
         match erased {
             Ok(bytes) => self.facts.erased_bytes += bytes,
             // The next pass tries again. Until then the receipts of these deletions name this node.
@@ -407,7 +434,6 @@ impl Shard {
                 pass.is_incomplete = true;
             }
         }
-        pass.step = Step::Chunks(file.number() + 1);
         self.turn.more_work = true;
     }
 
@@ -495,7 +521,7 @@ impl Shard {
         self.mark_leaving();
         let checked = self.erasure.checked.take();
         self.erasure.checked =
-            self.machine.deletions.forget_old(checked, now.wall, LOOKED_AT_PER_TURN);
+            self.machine.forget_old(checked.as_ref(), now.wall, LOOKED_AT_PER_TURN);
         for group in self.machine.erasing_groups() {
             let slot = self.slot_of(group);
             if self.groups[slot].is_serving() {

@@ -19,6 +19,7 @@
 
 mod merging;
 mod survey;
+mod visit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -34,6 +35,7 @@ use model::packed::Block;
 
 use self::merging::Merging;
 use self::survey::{Evictable, Rule, Survey};
+use self::visit::Visit;
 use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::{Damage, Format};
@@ -42,9 +44,12 @@ use crate::files::file_writer::FileWriter;
 use crate::files::flush::Flush;
 use crate::shard::Shard;
 use crate::state::session::{Extent, Session};
-use crate::state::sessions::{Sessions, Slot};
+use crate::state::sessions::Slot;
+use crate::tables::Unread;
 
-const SESSIONS_PER_TURN: usize = 512;
+/// Monotonic microseconds for each session on disk between two searches for unused chunks after an
+/// erasure. Such a search may read all records.
+const SEARCH_PAUSE_MICROS: u64 = 1_000;
 /// Blocks whose sessions get the new extents in one turn.
 const MOVES_PER_TURN: usize = 4096;
 /// Bytes a microsecond, on average, that are rewritten to free few bytes: of chunks of which little
@@ -90,7 +95,9 @@ pub(crate) struct Eviction {
     /// Until when the node counts as above its bound.
     wanted_until: u64,
     /// Sessions of which the archive has other events. None of their events leave.
-    mismatched: BTreeSet<Slot>,
+    mismatched: BTreeSet<(SessionId, u64)>,
+    /// When the next search for unused chunks may begin.
+    search_at: u64,
     /// Chunks with a block that cannot be read.
     unreadable: BTreeSet<u64>,
     /// The first checkpoint that has the new places of all blocks that were moved.
@@ -119,7 +126,7 @@ struct Sweep {
     /// When the next blocks may be read.
     read_at: u64,
     chunks: BTreeSet<u64>,
-    cursor: Option<SessionId>,
+    visit: Visit,
     /// Whether all sessions were visited to find blocks.
     is_visited: bool,
     waiting: VecDeque<OldBlock>,
@@ -151,7 +158,8 @@ struct OldBlock {
     owner: NumberedLife,
     /// See [`ArchiveCompare::stored`].
     stored: Option<Point>,
-    slot: Slot,
+    /// See [`Session::born`].
+    born: u64,
     extent: Extent,
     last: Seq,
     /// The last event that may leave.
@@ -175,14 +183,15 @@ impl OldBlock {
 /// Adjacent blocks of a session, and the extents that replace them.
 #[derive(Debug)]
 struct Move {
-    slot: Slot,
+    session: SessionId,
+    born: u64,
     before: Vec<Extent>,
     after: Vec<Extent>,
 }
 
 #[derive(Debug)]
 struct Check {
-    cursor: Option<SessionId>,
+    visit: Visit,
     chunks: BTreeSet<u64>,
     /// Whether a merge has moved their blocks.
     are_merged: bool,
@@ -239,25 +248,12 @@ impl Eviction {
         self.saved_by.is_none_or(|number| flush.has_published(number))
     }
 
-    /// Looks for chunks to which no session refers, unless an eviction is in progress, which does
-    /// so itself.
-    pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>) {
-        if matches!(self.stage, Stage::Idle) && self.emptied.is_empty() {
-            self.stage = Stage::Check(Check { cursor: None, chunks, are_merged: false });
-        }
-    }
-
     /// The number of the chunk that is being written, until sessions refer to it.
     pub(crate) fn unplaced(&self) -> Option<u64> {
         match &self.stage {
             Stage::Sweep(sweep) => Some(sweep.writer.number()),
             Stage::Idle | Stage::Survey(_) | Stage::Check(_) => None,
         }
-    }
-
-    /// Forgets a session whose slot is freed.
-    pub(crate) fn forget(&mut self, slot: Slot) {
-        self.mismatched.remove(&slot);
     }
 
     /// Lets sweeps try a chunk again, since one of its blocks was replaced.
@@ -299,13 +295,13 @@ impl Sweep {
         self.rule.map(|rule| rule.order.archive)
     }
 
-    fn add(&mut self, (id, slot): (&SessionId, Slot), session: &Session, evictable: Evictable) {
+    fn add(&mut self, id: &SessionId, session: &Session, evictable: Evictable) {
         for (place, extent) in session.extents.iter().enumerate() {
             if self.chunks.contains(&extent.chunk) {
                 self.waiting.push_back(OldBlock {
                     owner: session.numbered_life(id.clone()),
                     stored: self.archive().and_then(|archive| session.stored_in(archive)),
-                    slot,
+                    born: session.born,
                     extent: *extent,
                     last: Seq(session.end_of(place).0 - 1),
                     evictable: evictable.of(extent),
@@ -333,27 +329,14 @@ impl Sweep {
             let written = self.writer.put(old.owner.session().as_str(), &staying);
             let before = adjacent.iter().map(|old| old.extent).collect();
             let after = left.into_iter().chain(written).collect();
-            self.moves.push(Move { slot: old.slot, before, after });
+            self.moves.push(Move {
+                session: old.owner.session().clone(),
+                born: old.born,
+                before,
+                after,
+            });
         }
     }
-}
-
-/// Visits some sessions after `cursor` and advances it. Returns whether those were the last.
-fn visit(
-    sessions: &Sessions,
-    cursor: &mut Option<SessionId>,
-    mut visitor: impl FnMut(&SessionId, Slot, &Session),
-) -> bool {
-    let after = cursor.take();
-    for (count, (id, slot)) in
-        (1..=SESSIONS_PER_TURN).zip(sessions.after(after.as_ref().map(SessionId::as_str)))
-    {
-        visitor(id, slot, sessions.get(slot));
-        if count == SESSIONS_PER_TURN {
-            *cursor = Some(id.clone());
-        }
-    }
-    cursor.is_none()
 }
 
 /// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found
@@ -372,11 +355,32 @@ fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
 }
 
 impl Shard {
-    /// The archives that alone hold events of this shard. Visits every session.
+    /// The archives that alone hold events of this shard. Visits every session in memory.
     pub fn archives(&self) -> BTreeSet<ArchiveId> {
         let sessions = self.machine.sessions.after(None);
         let extents = sessions.flat_map(|(_, slot)| &self.machine.sessions.get(slot).extents);
-        extents.filter_map(Extent::archive).collect()
+        let on_disk = self.machine.residency.archives.iter().copied();
+        extents.filter_map(Extent::archive).chain(on_disk).collect()
+    }
+
+    /// Looks for chunks to which no session refers, unless an eviction is in progress, which does
+    /// so itself.
+    pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>, now: Now) {
+        let eviction = &mut self.eviction;
+        if eviction.is_idle() && eviction.emptied.is_empty() && eviction.search_at <= now.monotonic
+        {
+            eviction.search_at =
+                now.monotonic + self.machine.residency.unloaded * SEARCH_PAUSE_MICROS;
+            let visit = Visit::default();
+            eviction.stage = Stage::Check(Check { visit, chunks, are_merged: false });
+        }
+    }
+
+    /// Which events of a session may leave.
+    fn evictable(&self, slot: Slot, rule: Option<Rule>) -> Evictable {
+        let mismatched = &self.eviction.mismatched;
+        let is_trusted = mismatched.is_empty() || !mismatched.contains(&self.machine.life_of(slot));
+        Evictable::new(&self.machine, slot, rule, is_trusted)
     }
 
     /// Why events stay in chunks, as of the last order to evict.
@@ -447,15 +451,14 @@ impl Shard {
     }
 
     fn survey(&mut self, mut survey: Survey, now: Now) -> Stage {
-        self.turn.more_work = true;
-        let (machine, mut cursor) = (&self.machine, survey.cursor.take());
-        let is_last = visit(&machine.sessions, &mut cursor, |id, slot, session| {
-            let is_trusted = !self.eviction.mismatched.contains(&slot);
-            survey.add(id, session, Evictable::new(machine, slot, survey.rule, is_trusted));
-        });
-        if !is_last {
-            return Stage::Survey(Survey { cursor, ..survey });
+        for slot in self.visit_some(&mut survey.visit) {
+            let (sessions, evictable) = (&self.machine.sessions, self.evictable(slot, survey.rule));
+            survey.add(sessions.id(slot), sessions.get(slot), evictable);
         }
+        if !survey.visit.is_over {
+            return Stage::Survey(survey);
+        }
+        self.turn.more_work = true;
         // Each sweep ends with a checkpoint of all sessions, which should be the smaller part.
         let rewritten = if survey.rule.is_none() { 2 * self.machine.session_bytes } else { 0 };
         let bytes_max = EVICTION_BYTES_MAX.max(rewritten);
@@ -492,7 +495,7 @@ impl Shard {
         sweep.waiting.extend(blocks.iter().map(|&(slot, extent, last)| OldBlock {
             owner: sessions.get(slot).numbered_life(sessions.id(slot).clone()),
             stored: None,
-            slot,
+            born: sessions.get(slot).born,
             extent,
             last,
             evictable: Seq(0),
@@ -510,7 +513,7 @@ impl Shard {
             merges: false,
             read_at: 0,
             chunks,
-            cursor: None,
+            visit: Visit::default(),
             is_visited: false,
             waiting: VecDeque::new(),
             reading: BTreeMap::new(),
@@ -554,14 +557,13 @@ impl Shard {
             sweep.step = Step::Placing;
         }
         if sweep.step == Step::Placing && !waits {
-            self.turn.more_work = true;
             self.place_blocks(&mut sweep);
             self.eviction.saved_by = Some(self.flush.next_number());
             if sweep.moves.is_empty() {
                 self.facts.evicted_bytes += sweep.evicted_bytes;
                 (self.eviction.repack_at, self.eviction.repack_attempts) = (0, 0);
                 let (chunks, are_merged) = (sweep.chunks, sweep.merges);
-                return Stage::Check(Check { cursor: None, chunks, are_merged });
+                return Stage::Check(Check { visit: Visit::default(), chunks, are_merged });
             }
         }
         Stage::Sweep(sweep)
@@ -570,16 +572,15 @@ impl Shard {
     /// Reads the next blocks. Ends the new chunk after the last.
     fn move_blocks(&mut self, sweep: &mut Sweep, now: Now) {
         if sweep.waiting.is_empty() && !sweep.is_visited {
-            self.turn.more_work = true;
-            let (machine, mut cursor) = (&self.machine, sweep.cursor.take());
-            sweep.is_visited = visit(&machine.sessions, &mut cursor, |id, slot, session| {
+            for slot in self.visit_some(&mut sweep.visit) {
+                let (id, session) =
+                    (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
                 if session.extents.iter().any(|extent| sweep.chunks.contains(&extent.chunk)) {
-                    let is_trusted = !self.eviction.mismatched.contains(&slot);
-                    let evictable = Evictable::new(machine, slot, sweep.rule, is_trusted);
-                    sweep.add((id, slot), session, evictable);
+                    sweep.add(id, session, self.evictable(slot, sweep.rule));
                 }
-            });
-            sweep.cursor = cursor;
+            }
+            sweep.is_visited = sweep.visit.is_over;
+            self.turn.more_work |= sweep.is_visited;
         }
         let is_between = sweep.reading.is_empty() && sweep.comparing.is_empty();
         let (is_due, mut events, mut bytes) = (sweep.read_at <= now.monotonic, 0, 0);
@@ -610,7 +611,7 @@ impl Shard {
             }
         }
         if is_between && sweep.is_visited && sweep.waiting.is_empty() && sweep.reading.is_empty() {
-            sweep.moves.sort_unstable_by_key(|known| (known.slot, known.before[0].first));
+            sweep.moves.sort_unstable_by_key(|known| (known.born, known.before[0].first));
             sweep.step = Step::Placing;
             if 0 < sweep.writer.blocks() {
                 sweep.writer.end();
@@ -643,9 +644,9 @@ impl Shard {
     /// Has the archive compare the events that may leave of the blocks that were read.
     fn compare_blocks(&mut self) {
         let Stage::Sweep(sweep) = &mut self.eviction.stage else { return };
-        let mut sessions: BTreeMap<Slot, Vec<OldBlock>> = BTreeMap::new();
+        let mut sessions: BTreeMap<u64, Vec<OldBlock>> = BTreeMap::new();
         for block in std::mem::take(&mut sweep.read) {
-            sessions.entry(block.slot).or_default().push(block);
+            sessions.entry(block.born).or_default().push(block);
         }
         for mut blocks in sessions.into_values() {
             blocks.sort_unstable_by_key(|block| block.extent.first);
@@ -675,7 +676,8 @@ impl Shard {
             }
             Compared::Different => {
                 self.facts.evictions_refused += blocks.len() as u64;
-                self.eviction.mismatched.extend(blocks.first().map(|block| block.slot));
+                let life = |block: &OldBlock| (block.owner.session().clone(), block.owner.number);
+                self.eviction.mismatched.extend(blocks.first().map(life));
                 sweep.place(&blocks, None);
             }
             Compared::Unavailable => {
@@ -689,34 +691,51 @@ impl Shard {
     /// Gives some sessions the new extents of their blocks.
     fn place_blocks(&mut self, sweep: &mut Sweep) {
         let mut left = MOVES_PER_TURN;
-        while let Some(slot) = sweep.moves.last().map(|known| known.slot)
+        while let Some(Move { session: id, born, .. }) = sweep.moves.last()
             && 0 < left
         {
-            let begin = sweep.moves.partition_point(|known| known.slot < slot);
-            let moves = sweep.moves.split_off(begin);
+            let (id, born) = (id.clone(), *born);
+            let loaded = self.load_moved(&sweep.moves);
+            if loaded == Err(Unread::Pending) {
+                return;
+            }
+            let moves = sweep.moves.split_off(sweep.moves.partition_point(|it| it.born < born));
             left = left.saturating_sub(moves.len());
-            // A session that was deleted since may have lost its slot. Its blocks are erased with
-            // the others.
-            if let Some(session) = self.machine.sessions.get_mut_if(slot) {
-                replace(&mut session.extents, &moves);
+            // A session that was deleted since has its blocks erased with the others. A damaged
+            // record keeps its extents, and no chunk goes while it cannot be read.
+            if let Some(slot) = self.machine.sessions.resident(id.as_str()) {
+                self.machine.touch(id.as_str());
+                replace(&mut self.machine.sessions.get_mut(slot).extents, &moves);
                 self.machine.recount(slot);
             }
         }
+        self.turn.more_work = true;
+    }
+
+    /// Loads the session of the last move. If that needs the disk, the next reads begin too.
+    fn load_moved(&mut self, moves: &[Move]) -> Result<(), Unread> {
+        let mut loads = moves
+            .iter()
+            .rev()
+            .take(READS_IN_FLIGHT_MAX)
+            .map(|known| self.machine.load_in_passing(&mut self.pages, known.session.as_str()));
+        let outcome = loads.next().unwrap_or(Ok(()));
+        if outcome == Err(Unread::Pending) {
+            loads.for_each(|_| {});
+        }
+        outcome
     }
 
     /// Removes chunks from the list that a session still refers to. The rest go with the next
     /// checkpoint.
     fn check_chunks(&mut self, mut check: Check) -> Stage {
-        let mut cursor = check.cursor.take();
-        let chunks = &mut check.chunks;
-        let is_last = visit(&self.machine.sessions, &mut cursor, |_, _, session| {
-            for extent in &session.extents {
-                chunks.remove(&extent.chunk);
+        for slot in self.visit_some(&mut check.visit) {
+            for extent in &self.machine.sessions.get(slot).extents {
+                check.chunks.remove(&extent.chunk);
             }
-        });
-        self.turn.more_work |= !is_last;
-        if !is_last {
-            return Stage::Check(Check { cursor, ..check });
+        }
+        if !check.visit.is_over && !check.chunks.is_empty() {
+            return Stage::Check(check);
         }
         // A running flush has already named them in its checkpoint.
         if self.flush.is_running() {

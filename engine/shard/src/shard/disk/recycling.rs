@@ -72,8 +72,9 @@ impl Shard {
                 self.turn.ops.extend(self.wal.release(floor));
             }
             let leftovers = self.leftovers_for_checkpoint();
-            let format = self.chunk_format();
+            let format = (self.chunk_format(), self.plan_tables());
             self.flush.begin(&mut self.machine, floor, marks, leftovers, format);
+            self.pause_record_flushes(now);
             self.erasure.needs_flush = false;
             self.eviction.needs_flush = false;
             self.recycling.flush_due = false;
@@ -99,6 +100,8 @@ impl Shard {
         BatchNumber(0) < self.wal.durable_batch()
             && (self.recycling.flush_due
                 || failed
+                || self.table_merges.wants_checkpoint()
+                || self.wants_records_flushed(now)
                 || self.dividing.wants_checkpoint
                 || self.machine.leftovers.wants_checkpoint()
                 || self.eviction.has_emptied_chunks()
@@ -184,6 +187,7 @@ impl Shard {
     /// Recycles the segments before `floor`, and removes files, once a checkpoint is durable.
     pub(crate) fn flushed(&mut self, floor: LogFloor) {
         self.facts.checkpoints += 1;
+        self.adopt_tables();
         self.machine.leftovers.checkpoint_is_durable();
         self.turn.more_work = true;
         #[cfg(feature = "sabotage")]

@@ -4,13 +4,19 @@
 //!
 //! The scrub visits the slots of the sessions in a circle, evenly spread over the interval, with
 //! one read at a time. Its position is not stored. Each start draws one, so that a node that
-//! restarts often does not check the same sessions again and again.
+//! restarts often does not check the same sessions again and again. If sessions are on
+//! disk, it walks over their records instead, and so reads those too.
 
-use model::ids::{Now, Seq};
+use std::collections::VecDeque;
+
+use model::doubling::HashRange;
+use model::ids::{GroupId, Now, Seq, SessionId};
 
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::shard::Shard;
+use crate::state::residency::loading::Walk;
 use crate::state::sessions::{Sessions, Slot};
+use crate::tables::keys::{KeyRange, Section};
 
 /// Slots without a further block that the scrub passes in one turn.
 const SLOTS_PER_TURN: usize = 256;
@@ -26,6 +32,9 @@ pub(crate) struct Scrub {
     next_slot: u64,
     /// The slot that is being checked, and the seq after the first event of its last checked block.
     current: Option<(Slot, Seq)>,
+    /// The walk over the records, and its next sessions with the same seq.
+    walk: Option<Walk>,
+    walked: VecDeque<(SessionId, Seq)>,
     is_reading: bool,
     /// Whether the start is over. Until then, the log may still delete sessions that are erased.
     has_begun: bool,
@@ -40,6 +49,8 @@ impl Scrub {
             credited_at: None,
             next_slot: random,
             current: None,
+            walk: None,
+            walked: VecDeque::new(),
             is_reading: false,
             has_begun: false,
         }
@@ -80,6 +91,9 @@ impl Shard {
         if self.scrub.is_reading || self.repairs.unplaced().is_some() {
             return;
         }
+        if self.machine.residency.is_converted {
+            return self.scrub_records();
+        }
         let sessions = &self.machine.sessions;
         for _ in 0..SLOTS_PER_TURN {
             let Some((slot, from)) = self.scrub.due(sessions.slots()) else { return };
@@ -90,6 +104,42 @@ impl Shard {
             }
         }
         self.turn.more_work = true;
+    }
+
+    /// The same over records. A damaged one keeps the scrub where it is.
+    fn scrub_records(&mut self) {
+        let (scrub, machine) = (&mut self.scrub, &mut self.machine);
+        let Some(cost) = scrub.interval.map(u128::from).filter(|it| *it <= scrub.credit) else {
+            return;
+        };
+        let Some((id, from)) = scrub.walked.front_mut() else {
+            let placement = self.options.placement;
+            let walk = scrub.walk.get_or_insert_with(|| {
+                let group = u32::try_from(scrub.next_slot % u64::from(placement.groups()));
+                let first = HashRange::from(GroupId(group.expect("a remainder of a u32")));
+                let start = KeyRange::records(placement, first).start;
+                Walk::over(KeyRange { start, ..KeyRange::section(Section::Records) })
+            });
+            let Ok(slots) = machine.walk(&mut self.pages, walk) else { return };
+            let ids = slots.into_iter().map(|slot| (machine.sessions.id(slot).clone(), Seq(0)));
+            scrub.walked.extend(ids);
+            if walk.is_over() {
+                *walk = Walk::all();
+                scrub.credit -= cost;
+            }
+            return;
+        };
+        if machine.load_in_passing(&mut self.pages, id.as_str()).is_err() {
+            return;
+        }
+        let slot = machine.sessions.find(id.as_str());
+        if let Some(read) = slot.and_then(|slot| next_block(&machine.sessions, slot, *from)) {
+            (*from, scrub.is_reading) = (read.extent.first.next(), true);
+            return self.reads.request(read);
+        }
+        scrub.walked.pop_front();
+        scrub.credit -= cost;
+        self.turn.more_work |= cost <= scrub.credit;
     }
 }
 

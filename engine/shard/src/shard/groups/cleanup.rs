@@ -32,9 +32,16 @@ pub(crate) struct Cleanup {
     check_at: u64,
     /// Groups whose sessions are being dropped.
     dropping: Vec<usize>,
+    /// A group whose sessions are being loaded for that.
+    loading: Option<usize>,
 }
 
 impl Cleanup {
+    /// The groups whose sessions must all be in memory.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = usize> {
+        self.dropping.iter().copied().chain(self.loading)
+    }
+
     /// Whether some sessions of a group are gone and others are not. No flush and no import may
     /// begin then.
     pub(crate) fn is_running(&self) -> bool {
@@ -58,15 +65,20 @@ impl Shard {
         let pause = self.options.erase_pause_micros.min(CLEANUP_SECONDS * 1_000_000);
         self.cleanup.check_at = now.monotonic + pause;
         let before = std::mem::take(&mut self.cleanup.left);
+        self.cleanup.loading = None;
         for slot in self.active_groups.former.to_vec() {
             if !self.has_left(slot) {
                 continue;
             }
             let applied = self.groups[slot].applied().1;
-            if before.get(&slot) == Some(&applied) && self.leaders_know_requests(slot) {
+            let is_due = before.get(&slot) == Some(&applied) && self.leaders_know_requests(slot);
+            if is_due && self.is_held(self.machine.divisions.range(self.groups[slot].id)) {
                 self.begin_drop(slot, now);
-            } else {
-                self.cleanup.left.insert(slot, applied);
+                continue;
+            }
+            self.cleanup.left.insert(slot, applied);
+            if is_due && self.cleanup.loading.is_none() {
+                (self.cleanup.loading, self.cleanup.check_at) = (Some(slot), now.monotonic);
             }
         }
     }
@@ -80,6 +92,7 @@ impl Shard {
             applied < status.last
                 || !self.machine.of_group(group.id).is_empty()
                 || self.machine.deletions.has_group(group.id)
+                || (self.machine.residency.is_converted && !group.is_dropped && Index(0) < applied)
         };
         let is_idle = || {
             !(group.awake || group.has_waiting() || group.has_reads())
@@ -120,7 +133,7 @@ impl Shard {
         group.node = open_node(&self.options, group.id, restored);
         group.note_dropped();
         self.machine.leftovers.add(self.machine.divisions.range(group.id));
-        self.machine.deletions.forget_group(group.id);
+        self.machine.forget_deletions(group.id);
         self.machine.recent.forget(group.id);
         self.archive_erasure.forget_requests(group.id);
         self.cleanup.dropping.push(slot);

@@ -25,12 +25,31 @@ use crate::state::machine::{Applied, Place};
 use crate::state::sessions::Slot;
 use crate::wal::RecordKind;
 
+/// Entries whose sessions are read while an earlier entry of their group waits for the disk.
+const ENTRIES_LOADED_AHEAD: usize = 16;
+
 /// What a Raft node wants written to the log.
 struct Write<'a> {
     hard_state: Option<raft::HardState>,
     snapshot: Option<&'a Snapshot>,
     entries: &'a [Entry],
     receipt: Option<&'a raft::Receipt>,
+}
+
+/// An entry's command, and the bytes by which it has grown when it was unpacked.
+type Decoded<'a> = Option<(&'a ArchivedCommand, usize)>;
+
+fn command_of<'a>(decoder: &'a mut Decoder, entry: &'a Entry) -> Decoded<'a> {
+    match &entry.content {
+        Content::Command(payload) => {
+            let (command, unpacked_bytes) = decoder
+                .decode(payload)
+                .expect("encoded by this program, or decoded when it came from elsewhere");
+            Some((command, unpacked_bytes.saturating_sub(payload.len())))
+        }
+        Content::NoOp | Content::Membership(_) => None,
+        Content::Stored { .. } => unreachable!("what is handed out is in memory"),
+    }
 }
 
 impl Shard {
@@ -227,12 +246,19 @@ impl Shard {
     /// Applies a group's committed entries within the turn's share.
     fn apply_some(&mut self, slot: usize, room: &mut usize, now: Now) {
         let mut last = None;
+        let mut decoder = std::mem::take(&mut self.decoder);
         while 0 < *room
             && let Some(entry) = self.groups[slot].next_committed()
         {
-            *room = room.saturating_sub(self.apply(slot, &entry, now));
+            let command = command_of(&mut decoder, &entry);
+            if command.is_some_and(|(it, _)| self.machine.load_for(&mut self.pages, it).is_err()) {
+                self.wait_for_load(slot, entry, &mut decoder);
+                break;
+            }
+            *room = room.saturating_sub(self.apply(slot, &entry, command, now));
             last = Some(entry.index);
         }
+        self.decoder = decoder;
         if let Some(last) = last {
             self.flush.has_changes = true;
             self.groups[slot].node.applied(last);
@@ -240,8 +266,21 @@ impl Shard {
         }
     }
 
+    /// Has a group wait until the sessions of its next entry are read. The reads for the following
+    /// entries begin too.
+    fn wait_for_load(&mut self, slot: usize, entry: Entry, decoder: &mut Decoder) {
+        for later in self.groups[slot].committed().take(ENTRIES_LOADED_AHEAD) {
+            if let Some((command, _)) = command_of(decoder, later) {
+                // The entry's own turn handles the outcome.
+                _ = self.machine.load_for(&mut self.pages, command);
+            }
+        }
+        self.groups[slot].wait_for_load(entry);
+        self.loading_groups.push(slot);
+    }
+
     /// Applies an entry. Returns the work that took, in bytes of unpacked entries.
-    fn apply(&mut self, slot: usize, entry: &Entry, now: Now) -> usize {
+    fn apply(&mut self, slot: usize, entry: &Entry, command: Decoded<'_>, now: Now) -> usize {
         let was_serving = self.groups[slot].is_serving();
         let group = &mut self.groups[slot];
         group.note_applied(entry);
@@ -249,21 +288,9 @@ impl Shard {
         group.kept_bytes += bytes;
         group.kept.push_back(u32::try_from(bytes).expect("requests are bounded"));
         self.warm_up.left = self.warm_up.left.saturating_sub(1);
-        let mut work = bytes;
-        let mut outcome = match &entry.content {
-            Content::Command(payload) => {
-                let mut decoder = std::mem::take(&mut self.decoder);
-                let (command, unpacked_bytes) = decoder
-                    .decode(payload)
-                    .expect("encoded by this program, or decoded when it came from elsewhere");
-                work += unpacked_bytes.saturating_sub(payload.len());
-                let outcome = self.apply_command(slot, entry, command, was_serving, now);
-                self.decoder = decoder;
-                Some(outcome)
-            }
-            Content::NoOp | Content::Membership(_) => None,
-            Content::Stored { .. } => unreachable!("what is handed out is in memory"),
-        };
+        let work = bytes + command.map_or(0, |(_, grown)| grown);
+        let mut outcome =
+            command.map(|(command, _)| self.apply_command(slot, entry, command, was_serving, now));
         let texts = match &outcome {
             Some(Applied::Session(place)) => self.machine.searched_bytes(*place),
             // It has hashed the id of each session.

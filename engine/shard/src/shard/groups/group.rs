@@ -33,6 +33,8 @@ pub(crate) struct Group {
     committed: VecDeque<Entry>,
     /// Whether the group waits for its turn to apply them.
     pub(crate) is_behind: bool,
+    /// Whether its next entry waits for sessions that are being read from the disk.
+    pub(crate) is_loading: bool,
     /// Whether a snapshot is replacing the group's sessions. Committed entries behind it wait.
     pub(crate) is_replaced: bool,
     /// Reads that came in this turn.
@@ -169,6 +171,7 @@ impl Group {
             waiting: VecDeque::new(),
             committed: VecDeque::new(),
             is_behind: false,
+            is_loading: false,
             is_replaced: false,
             gathering: Vec::new(),
             rounds: VecDeque::new(),
@@ -375,7 +378,8 @@ impl Group {
 
     /// The next entry to apply, if its turn has come.
     pub(crate) fn next_committed(&mut self) -> Option<Entry> {
-        let next = if self.is_replaced { None } else { self.committed.pop_front() };
+        let next =
+            if self.is_replaced || self.is_loading { None } else { self.committed.pop_front() };
         if self.committed.is_empty() {
             // Frees the memory that the start needed.
             self.committed = VecDeque::new();
@@ -385,7 +389,18 @@ impl Group {
 
     /// Whether committed entries can be applied.
     pub(crate) fn has_committed(&self) -> bool {
-        !self.is_replaced && !self.committed.is_empty()
+        !self.is_replaced && !self.is_loading && !self.committed.is_empty()
+    }
+
+    /// Takes the next entry back, since its sessions are not in memory yet.
+    pub(crate) fn wait_for_load(&mut self, entry: Entry) {
+        self.committed.push_front(entry);
+        self.is_loading = true;
+    }
+
+    /// The committed entries that are not applied yet.
+    pub(crate) fn committed(&self) -> impl Iterator<Item = &Entry> {
+        self.committed.iter()
     }
 
     pub(crate) fn note_applied(&mut self, entry: &Entry) {

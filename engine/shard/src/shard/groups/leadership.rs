@@ -47,11 +47,12 @@ impl Shard {
     }
 
     /// Whether this node should lead no group that another node can lead: operators drain it, it is
-    /// about to stop, it has no room to write, or it gets too little CPU while other nodes have
-    /// enough.
+    /// about to stop, it has no room to write, a table is damaged, or it gets too little CPU while
+    /// other nodes have enough.
     pub(crate) fn is_draining(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
+            || self.pages.damage.is_some()
             || self.is_slow()
     }
 

@@ -19,6 +19,7 @@ use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::shard::Shard;
 use crate::state::session::Session;
+use crate::tables::Unread;
 
 /// An answer ends after this many events. As tokens they come near [`SNAPSHOT_JSON_BYTES`].
 const EVENTS_MAX: u64 = 4_096;
@@ -28,6 +29,8 @@ const EVENTS_MAX: u64 = 4_096;
 pub(crate) struct EventServer {
     running: BTreeMap<u64, EventRequest>,
     newest: u64,
+    /// Requests whose sessions are being loaded, by their senders and numbers.
+    loading: BTreeMap<(NodeId, u64), (GroupId, Vec<Want>)>,
 }
 
 #[derive(Debug)]
@@ -119,6 +122,19 @@ impl Shard {
         if EVENT_REQUESTS_PER_SHARD <= running.len() || running.values().any(is_known) {
             return;
         }
+        // An answer has no more sessions than blocks.
+        let is_on_disk = !self.machine.residency.tables.0.is_empty();
+        let wants = if is_on_disk { &wants[..wants.len().min(SNAPSHOT_BLOCKS_MAX)] } else { wants };
+        let ids = wants.iter().map(|want| want.session.as_str());
+        match self.machine.load_all(&mut self.pages, ids) {
+            Ok(()) => {}
+            Err(Unread::Pending) if self.event_server.loading.len() < EVENT_REQUESTS_PER_SHARD => {
+                self.event_server.loading.insert((to, number), (group, wants.to_vec()));
+                return;
+            }
+            // The sender asks another member.
+            Err(_) => return,
+        }
         let id = self.event_server.newest + 1;
         let (bytes, blocks) = (SNAPSHOT_PART_BYTES, SNAPSHOT_BLOCKS_MAX);
         let mut plan = Plan { id, pieces: Vec::new(), reads: Vec::new(), bytes, blocks, events: 0 };
@@ -144,6 +160,12 @@ impl Shard {
         self.event_server.running.insert(id, request);
         for read in reads {
             self.reads.request(read);
+        }
+    }
+
+    pub(crate) fn resume_event_requests(&mut self) {
+        for ((to, number), (group, wants)) in std::mem::take(&mut self.event_server.loading) {
+            self.serve_events(to, group, number, &wants);
         }
     }
 

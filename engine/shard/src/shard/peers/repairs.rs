@@ -94,6 +94,12 @@ impl Repairs {
         self.patch.as_ref().map(|patch| patch.chunk.number())
     }
 
+    /// The sessions whose blocks are being repaired.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
+        let patched = self.patch.iter().flat_map(|patch| &patch.replaced).map(|(id, ..)| id);
+        self.lost.iter().map(|lost| &lost.session).chain(patched)
+    }
+
     /// Drops the pending reads of a reader that is gone.
     pub(crate) fn forget(&mut self, purpose: Purpose) {
         for lost in &mut self.lost {
@@ -311,6 +317,7 @@ impl Shard {
         let mut used = 0;
         for (id, before, extents) in replaced {
             let Some(slot) = self.machine.sessions.find(id.as_str()) else { continue };
+            self.machine.touch(id.as_str());
             let known = &mut self.machine.sessions.get_mut(slot).extents;
             if let Some(place) = known.iter().position(|extent| *extent == before) {
                 known.splice(place..=place, extents);

@@ -66,6 +66,8 @@ struct Export {
     part: (u64, Bytes),
     /// Encoded frames after that part.
     rest: Bytes,
+    /// Whether the first request for frames waits until the sessions are in memory.
+    waits_for_load: bool,
 }
 
 /// A follower that replicates from an installed snapshot.
@@ -140,6 +142,11 @@ impl Exports {
         let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.1));
         let catching_up = self.catching_up.range((slot, NodeId(0))..=(slot, NodeId(u64::MAX)));
         heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
+    }
+
+    /// The groups whose sessions must all be in memory.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = usize> {
+        self.running.values().map(|export| export.slot)
     }
 
     /// Whether a follower has just installed a snapshot of a group.
@@ -230,6 +237,7 @@ impl Shard {
                 begun_at: now.monotonic,
                 part: (0, Bytes::new()),
                 rest: Bytes::new(),
+                waits_for_load: false,
             };
             self.offer(self.exports.newest, &export);
             self.exports.running.insert(self.exports.newest, export);
@@ -350,6 +358,18 @@ impl Shard {
         }
     }
 
+    /// Handles the requests for frames whose sessions have been loaded since.
+    pub(crate) fn resume_exports(&mut self, now: Now) {
+        let is_due = |(_, export): &(&u64, &Export)| {
+            export.waits_for_load && self.is_held(self.machine.divisions.range(export.group))
+        };
+        let due = self.exports.running.iter().find(is_due);
+        if let Some((number, to, slot)) = due.map(|(number, it)| (*number, it.to, it.slot)) {
+            self.exports.running.entry(number).and_modify(|it| it.waits_for_load = false);
+            self.pull_frames(to, slot, (number, 0), now);
+        }
+    }
+
     /// Handles a receiver's request for frames.
     pub(crate) fn pull_frames(
         &mut self,
@@ -388,6 +408,7 @@ impl Shard {
         offset: u64,
         now: Now,
     ) -> Part {
+        let is_held = self.is_held(self.machine.divisions.range(self.groups[slot].id));
         let known = self.exports.running.get_mut(&number);
         let is_whole = self.machine.divisions.is_whole(self.groups[slot].id);
         let known = known.filter(|export| export.to == from && export.slot == slot);
@@ -398,6 +419,10 @@ impl Shard {
             return Part::Nothing;
         }
         export.heard_at = now.monotonic;
+        export.waits_for_load = export.head.is_none() && !is_held;
+        if export.waits_for_load {
+            return Part::Nothing;
+        }
         if export.head.is_none() {
             let group = &self.groups[slot];
             let membership = group.node.membership_applied();
@@ -450,7 +475,7 @@ impl Shard {
 enum Part {
     Bytes(Bytes),
     End(Snapshot),
-    /// Nothing is sent: the receiver has this part already.
+    /// Nothing is sent: the receiver has this part already, or the sessions are being loaded.
     Nothing,
     /// The snapshot no longer exists.
     Gone,

@@ -62,6 +62,8 @@ pub(crate) struct Imports {
 pub(crate) struct Import {
     slot: usize,
     group: GroupId,
+    /// The sessions here that the snapshot may replace. They stay in memory meanwhile.
+    held: HashRange,
     from: NodeId,
     /// The sender's number for the snapshot.
     number: u64,
@@ -108,6 +110,8 @@ pub(crate) struct Import {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// This node's own sessions of the group are being loaded.
+    Loading,
     Frames,
     /// Fetches events of the session at this place. All sessions before it are complete.
     Events {
@@ -131,6 +135,10 @@ enum Stage {
 }
 
 impl Imports {
+    pub(crate) fn held_range(&self) -> Option<HashRange> {
+        self.running.as_ref().map(|import| import.held)
+    }
+
     /// The number of the files that are being written, until sessions refer to them.
     pub(crate) fn unplaced(&self) -> Option<u64> {
         self.running.as_ref().map(|import| import.file)
@@ -162,16 +170,22 @@ impl Imports {
 
 impl Stage {
     fn pulls(self) -> bool {
-        matches!(self, Stage::Frames | Stage::Events { .. })
+        matches!(self, Stage::Loading | Stage::Frames | Stage::Events { .. })
     }
 }
 
 impl Import {
-    fn new((slot, group): (usize, GroupId), offer: Offer, chunk: BlockEncoder, now: Now) -> Import {
+    fn new(
+        (slot, held): (usize, HashRange),
+        offer: Offer,
+        chunk: BlockEncoder,
+        now: Now,
+    ) -> Import {
         let file = chunk.stream.file().number();
         Import {
             slot,
-            group,
+            group: held.group,
+            held,
             from: offer.from,
             number: offer.number,
             source: offer.from,
@@ -187,7 +201,7 @@ impl Import {
             looked_at: 0,
             left: VecDeque::new(),
             archived: Vec::new(),
-            stage: Stage::Frames,
+            stage: Stage::Loading,
             chunk,
             snapshot: FileWriter::new(FileName::Snapshot(file)),
             heard_at: now.monotonic,
@@ -412,15 +426,30 @@ impl Shard {
             }
             let file = self.flush.take_number();
             let chunk = BlockEncoder::new(self.options.identity(), file, self.chunk_format());
-            let import = Import::new((slot, group), offer, chunk, now);
+            let made_by = self.options.placement.made_by(group);
+            let doublings = self.machine.divisions.range(group).doublings.max(made_by);
+            let import = Import::new((slot, HashRange { group, doublings }), offer, chunk, now);
             #[cfg(feature = "sabotage")]
             let import = {
                 let broken = Some(crate::base::sabotage::Sabotage::NameOwnChunkOnly);
                 Import { names_own_chunk_only: self.options.sabotage == broken, ..import }
             };
             self.imports.running = Some(import);
-            return self.ask_for_frames(now);
+            return;
         }
+    }
+
+    /// Asks for the first frames once this node's own sessions are in memory.
+    fn begin_frames(&mut self, now: Now) {
+        let is_loading = |import: &&Import| import.stage == Stage::Loading;
+        let Some(import) = self.imports.running.as_ref().filter(is_loading) else { return };
+        if !self.is_held(import.held) {
+            return;
+        }
+        if let Some(import) = &mut self.imports.running {
+            (import.stage, import.heard_at) = (Stage::Frames, now.monotonic);
+        }
+        self.ask_for_frames(now);
     }
 
     fn ask_for_frames(&mut self, now: Now) {
@@ -493,7 +522,8 @@ impl Shard {
         let Some(mut import) = self.imports.running.take() else { return };
         let since = |at: u64| now.monotonic.saturating_sub(at);
         let is_late = SNAPSHOT_RETRY_MS * 1_000 <= since(import.asked_at);
-        let is_asking = import.stage == Stage::Frames || import.waits;
+        let is_stuck = import.stage == Stage::Loading && self.pages.damage.is_some();
+        let is_asking = import.stage == Stage::Frames || import.waits || is_stuck;
         let is_over = is_asking && SNAPSHOT_SILENCE_MS * 1_000 <= since(import.heard_at);
         if is_late && import.waits {
             import.source = self.next_source(&import);
@@ -501,7 +531,8 @@ impl Shard {
         }
         // Also after the last frame: the sender's log keeps entries only for a receiver that shows
         // progress.
-        let tells = SNAPSHOT_RETRY_MS * 1_000 <= since(import.told_at);
+        let tells =
+            import.stage != Stage::Loading && SNAPSHOT_RETRY_MS * 1_000 <= since(import.told_at);
         self.imports.running = Some(import);
         if is_over {
             self.end_import(false);
@@ -545,6 +576,7 @@ impl Shard {
         if self.imports.running.is_none() && !self.cleanup.is_running() {
             self.next_import(now);
         }
+        self.begin_frames(now);
         let Some(mut import) = self.imports.running.take() else { return };
         let before = import.stage;
         self.import_slice(&mut import, now);
@@ -555,6 +587,7 @@ impl Shard {
         if import.stage == Stage::Install
             && !self.flush.is_running()
             && !self.groups[import.slot].is_behind
+            && !self.groups[import.slot].is_loading
             && !self.divides_first(import.slot, &import.lineage)
         {
             return self.install(import, now);
@@ -584,7 +617,8 @@ impl Shard {
                     self.turn.ops.push(DiskOp::FilePublish { file: import.snapshot.file() });
                 }
             }
-            Stage::Frames
+            Stage::Loading
+            | Stage::Frames
             | Stage::PublishChunk
             | Stage::PublishSessions
             | Stage::Install

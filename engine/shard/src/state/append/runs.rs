@@ -14,6 +14,7 @@ use crate::base::allocation::allocated;
 use crate::state::machine::{Applied, Machine, later};
 use crate::state::session::{Attempt, AttemptDedupe, DedupeTable, ProducerScope, Session};
 use crate::state::sessions::Slot;
+use crate::tables::keys::Section;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
@@ -406,7 +407,9 @@ impl Machine {
     }
 
     pub(crate) fn has_expiring(&self) -> bool {
-        !self.expiries.is_empty() || !self.times.is_empty()
+        !self.expiries.is_empty()
+            || !self.times.is_empty()
+            || self.residency.tables.have_section(Section::Due)
     }
 }
 

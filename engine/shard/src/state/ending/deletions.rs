@@ -95,9 +95,14 @@ impl Deletions {
         self.records.insert(key, record);
     }
 
-    fn remove(&mut self, key: &Key) -> Record {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) -> Record {
         let record = self.records.remove(key).expect("it was just found");
         self.bytes -= held_bytes(key, &record);
+        self.end_pending(key.0, record.index);
         record
     }
 
@@ -220,42 +225,22 @@ impl Deletions {
         let keys = self.of_group(from, None).map(|(key, _)| key);
         for key in keys.filter(|key| moves(key.1.as_str())).cloned().collect::<Vec<Key>>() {
             let record = self.remove(&key);
-            self.end_pending(from, record.index);
             self.add((to, key.1, key.2), record);
         }
     }
 
-    /// Forgets the deletions of a group.
-    pub(crate) fn forget_group(&mut self, group: GroupId) {
-        let keys: Vec<Key> = self.of_group(group, None).map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            let record = self.remove(&key);
-            self.end_pending(group, record.index);
-        }
-    }
-
-    /// Forgets some deletions that are remembered for long enough, after the last one that was
-    /// looked at. Returns where to go on.
-    pub(crate) fn forget_old(
-        &mut self,
-        after: Option<Key>,
+    /// Looks at some deletions after one. Returns those that are remembered for long enough, and
+    /// where to go on.
+    pub(crate) fn old(
+        &self,
+        after: Option<&Key>,
         now: Micros,
         most: usize,
-    ) -> Option<Key> {
-        let is_old = |record: &Record| {
+    ) -> (Vec<Key>, Option<Key>) {
+        let is_old = |(_, record): &(&Key, &Record)| {
             record.erased_at.is_some_and(|at| at.0.saturating_add(KEPT_MICROS) <= now.0)
         };
-        let (mut last, mut old, mut looked) = (None, Vec::new(), 0);
-        for (key, record) in self.after(after.as_ref()).take(most) {
-            looked += 1;
-            last = Some(key.clone());
-            if is_old(record) {
-                old.push(key.clone());
-            }
-        }
-        for key in old {
-            self.remove(&key);
-        }
-        last.filter(|_| looked == most)
+        let old = self.after(after).take(most).filter(is_old).map(|(key, _)| key.clone());
+        (old.collect(), self.after(after).nth(most - 1).map(|(key, _)| key.clone()))
     }
 }

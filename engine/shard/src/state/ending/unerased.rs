@@ -59,6 +59,10 @@ impl Unerased {
         self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0
     }
 
+    pub(crate) fn has(&self, session: &SessionId) -> bool {
+        self.sessions.contains_key(session)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }

@@ -91,6 +91,16 @@ impl Keys {
         Keys { indexed, others }
     }
 
+    /// The keys under which tables have a session, ascending. They have no other order by id or by
+    /// activity, so each listed session also gets the key of all.
+    pub(crate) fn in_tables(session: &Session) -> Box<[Key]> {
+        let (shown, mut keys) = (Shown::of(session), Keys::of(session).indexed.into_vec());
+        keys.extend((shown != Shown::Never).then(|| key(shown, Property::Any)));
+        keys.sort_unstable();
+        keys.dedup();
+        keys.into()
+    }
+
     /// Bytes of memory that they use here and in the index.
     pub(crate) fn held_bytes(&self) -> usize {
         self.indexed.len() * KEY_BYTES + size_of_val(&*self.others)
@@ -166,6 +176,7 @@ pub(crate) struct Wanted {
     keys: Vec<Key>,
     /// The index has such a session under one of these keys.
     found_by: Vec<Key>,
+    is_tenant: bool,
 }
 
 impl Wanted {
@@ -184,9 +195,13 @@ impl ListFilter {
         let text = |(name, value): &(Box<str>, Box<str>)| {
             let keys_of_text = keys(Property::Text(name, value));
             let found_by = [&keys_of_text[..], &keys(Property::ManyTexts)].concat();
-            Wanted { keys: keys_of_text, found_by }
+            Wanted { keys: keys_of_text, found_by, is_tenant: false }
         };
-        let other = |property| Wanted { keys: keys(property), found_by: keys(property) };
+        let other = |property| Wanted {
+            keys: keys(property),
+            found_by: keys(property),
+            is_tenant: matches!(property, Property::Tenant(_)),
+        };
         let mut all: Vec<Wanted> = list.metadata.iter().map(text).collect();
         let tenant = list.tenant.as_deref().filter(|tenant| !is_default(tenant));
         all.extend(tenant.map(|tenant| other(Property::Tenant(tenant))));
@@ -199,7 +214,11 @@ impl ListFilter {
             // What a server without tokens makes has no key for that.
             let has_default = ids().any(|id| **id == *Principal::service().id);
             let made_by = || ids().flat_map(|id| keys(Property::Creator(id))).collect();
-            (!has_default).then(|| Wanted { keys: made_by(), found_by: made_by() })
+            (!has_default).then(|| Wanted {
+                keys: made_by(),
+                found_by: made_by(),
+                is_tenant: false,
+            })
         }));
         if all.is_empty() && list.visibility == Visibility::Hidden {
             all.push(other(Property::Any));
@@ -210,6 +229,15 @@ impl ListFilter {
     /// The conditions that have keys. Empty if the list has none.
     pub(crate) fn wanted(&self) -> &[Wanted] {
         &self.all
+    }
+
+    /// Sets of keys, of which each finds all sessions of the list in tables. Of equally large
+    /// ones the first is taken, so the tenant's follows the other conditions.
+    pub(crate) fn choices(&self) -> Vec<Vec<Key>> {
+        let any = shown_by(self.visibility).iter().map(|shown| key(*shown, Property::Any));
+        let mut all: Vec<&Wanted> = self.all.iter().collect();
+        all.sort_by_key(|wanted| wanted.is_tenant);
+        all.into_iter().map(|wanted| wanted.found_by.clone()).chain([any.collect()]).collect()
     }
 
     /// Whether a session with these keys may match the list.

@@ -57,6 +57,7 @@ fn opened(
         floor: LogFloor::first(),
         groups: vec![mark],
         leftovers: Vec::new(),
+        stored: None,
         newest_chunk: None,
         chunks: Vec::new(),
     };

@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 
 use model::api::Event;
 use model::error::Fatal;
-use model::ids::ShardId;
+use model::ids::{Placement, SessionId, ShardId};
 use model::limits::SEGMENT_BYTES;
 use model::packed::Decompressor;
 use node::Manifest;
 use node::storage::data_dir;
 use node::storage::layout::{ShardDir, parse_file, parse_segment};
+use node::storage::open::visit_stored;
 use shard::checkpoint;
 use shard::chunk::{self, Entry};
 use shard::effect::{FileName, SegmentNumber};
-use shard::session::Extent;
+use shard::session::{Extent, Session};
 use shard::wal::recover::recover;
 use shard::wal::{LogIdentity, Record, Recovered, Recovery};
 
@@ -89,17 +90,39 @@ impl ShardFiles {
     pub(super) fn checkpoints(&self) -> Result<BTreeMap<u64, Vec<u8>>, Failure> {
         let numbers = list(self.dir.path(), |name| match parse_file(name)? {
             FileName::Checkpoint(number) => Some(number),
-            FileName::Chunk(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
+            _ => None,
         })?;
         let read = |number| Ok((number, read(&self.dir.file(FileName::Checkpoint(number)))?));
         numbers.into_iter().map(read).collect()
+    }
+
+    /// Visits the sessions of a checkpoint, or `only` one, wherever it has them. Returns its head.
+    pub(super) fn visit_sessions(
+        &self,
+        (number, bytes): (u64, &[u8]),
+        placement: Placement,
+        only: Option<&str>,
+        mut visit: impl FnMut(SessionId, Session),
+    ) -> Result<checkpoint::Head, Failure> {
+        let damaged = |what: String| self.damaged(number, &what);
+        let (head, mut reader) = checkpoint::Reader::open(bytes, self.identity).map_err(damaged)?;
+        while let Some((id, session)) = reader.next_session().map_err(damaged)? {
+            if only.is_none_or(|only| only == id.as_str()) {
+                visit(id, session);
+            }
+        }
+        if let Some(stored) = &head.stored {
+            let visited = visit_stored(&self.dir, (self.identity, placement), stored, only, visit);
+            visited.map_err(|error| Failure::new(error.fatal, error.text))?;
+        }
+        Ok(head)
     }
 
     /// The numbers of the existing chunks, ascending.
     pub(super) fn chunks(&self) -> Result<Vec<u64>, Failure> {
         let mut numbers = list(self.dir.path(), |name| match parse_file(name)? {
             FileName::Chunk(number) => Some(number),
-            FileName::Checkpoint(_) | FileName::Snapshot(_) | FileName::Segment(_) => None,
+            _ => None,
         })?;
         numbers.sort_unstable();
         Ok(numbers)

@@ -2,9 +2,8 @@
 
 use clap::Args;
 use model::command::Decoder;
-use model::ids::{GroupId, Micros};
+use model::ids::{Micros, Placement};
 use serde_json::{Value, json};
-use shard::checkpoint::Reader;
 use shard::session::Extent;
 use shard::wal::{Record, RecordKind};
 
@@ -34,40 +33,34 @@ impl Session {
             "session {} group {group_number} shard {shard_number}",
             self.id
         ))?;
-        let seen = self.checkpoint(&shard, group)? | self.log(&shard)?;
+        let seen = self.checkpoint(&shard, placement)? | self.log(&shard)?;
         if seen { Ok(()) } else { Err(Failure::failed(format!("there is no session {}", self.id))) }
     }
 
     /// Shows the session in the newest checkpoint; returns whether it is there.
-    fn checkpoint(&self, shard: &ShardFiles, group: GroupId) -> Result<bool, Failure> {
+    fn checkpoint(&self, shard: &ShardFiles, placement: Placement) -> Result<bool, Failure> {
         let Some((number, bytes)) = shard.checkpoints()?.pop_last() else { return Ok(false) };
-        let damaged = |what: String| shard.damaged(number, &what);
-        let (head, mut reader) = Reader::open(&bytes, shard.identity).map_err(damaged)?;
-        while let Some((id, session)) = reader.next_session().map_err(damaged)? {
-            if id.as_str() != self.id {
-                continue;
-            }
-            output::escaped_line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
-            if session.group != group {
-                output::escaped_line(&format!(
-                    "  in group {} since groups were doubled",
-                    session.group.0
-                ))?;
-            }
-            if let Some(base) = session.base() {
-                let (last, base) = (session.shared_seq(), base.as_str());
-                output::escaped_line(&format!(
-                    "  events up to {last} shared with session {base:?}"
-                ))?;
-            }
-            // A checkpoint lacks the blocks of the chunk that was written with it.
-            let newest = head.newest_chunk.map(|chunk| shard.directory(chunk)).transpose()?;
-            let own = newest.iter().flatten().filter(|entry| *entry.session == *self.id);
-            let extents = session.extents.iter().copied().chain(own.map(|entry| entry.extent));
-            self.blocks(shard, extents)?;
-            return Ok(true);
+        let (only, mut found) = (Some(self.id.as_str()), None);
+        let head =
+            shard.visit_sessions((number, &bytes), placement, only, |_, it| found = Some(it))?;
+        let Some(session) = found else { return Ok(false) };
+        output::escaped_line(&format!("checkpoint {number}: {}", row(&session.row(&self.id))))?;
+        if session.group != placement.founding_group(&self.id) {
+            output::escaped_line(&format!(
+                "  in group {} since groups were doubled",
+                session.group.0
+            ))?;
         }
-        Ok(false)
+        if let Some(base) = session.base() {
+            let (last, base) = (session.shared_seq(), base.as_str());
+            output::escaped_line(&format!("  events up to {last} shared with session {base:?}"))?;
+        }
+        // A checkpoint lacks the blocks of the chunk that was written with it.
+        let newest = head.newest_chunk.map(|chunk| shard.directory(chunk)).transpose()?;
+        let own = newest.iter().flatten().filter(|entry| *entry.session == *self.id);
+        let extents = session.extents.iter().copied().chain(own.map(|entry| entry.extent));
+        self.blocks(shard, extents)?;
+        Ok(true)
     }
 
     /// Shows where the events are, and what they take in chunks. Reads each block.

@@ -20,9 +20,11 @@ pub(super) struct Merging {
 }
 
 impl Shard {
-    /// Whether the shard may soon rewrite chunks, and must know the free space for that.
+    /// Whether the shard may soon rewrite chunks or tables, and must know the free space for that.
     pub fn needs_free_space(&self) -> bool {
-        self.has_plain_chunks() || MERGED_CHUNKS_MIN <= self.flush.chunks().len()
+        self.has_plain_chunks()
+            || self.machine.residency.is_converted
+            || MERGED_CHUNKS_MIN <= self.flush.chunks().len()
     }
 
     /// Begins a survey for small chunks, if one is due.

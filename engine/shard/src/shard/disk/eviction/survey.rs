@@ -13,6 +13,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_reserved;
 use model::limits::IN_USE_KEPT_EVENTS;
 
+use super::visit::Visit;
 use crate::effect::{ChunkBytes, EvictionOrder};
 use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
@@ -57,7 +58,7 @@ pub(super) struct Survey {
     pub(super) rule: Option<Rule>,
     /// Whether it looks for small chunks to merge.
     pub(super) merges: bool,
-    pub(super) cursor: Option<SessionId>,
+    pub(super) visit: Visit,
     pub(super) shares: BTreeMap<u64, Share>,
     /// Bytes that stay. Those that can leave are in the shares.
     pub(super) staying: ChunkBytes,
@@ -147,7 +148,7 @@ impl Survey {
         Survey {
             rule,
             merges: false,
-            cursor: None,
+            visit: Visit::default(),
             shares,
             staying: ChunkBytes::default(),
             has_unflushed: false,

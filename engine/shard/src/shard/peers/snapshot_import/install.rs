@@ -52,6 +52,7 @@ impl Import {
             newest_chunk: None,
             chunks: chunks.into_iter().collect(),
             leftovers: Vec::new(),
+            stored: None,
         }
     }
 }

@@ -1,0 +1,189 @@
+//! The part of a flush that writes the dirty records to tables. A record follows its events, so
+//! that it has their extents.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::limits::CHECKPOINT_BYTES_PER_TURN;
+
+use super::{Job, Stage};
+use crate::effect::{DiskOp, FileName};
+use crate::files::checkpoint::{Head, StoredIn, put_head};
+use crate::files::table_writer::TableWriter;
+use crate::state::machine::Machine;
+use crate::state::residency::changes::Captured;
+use crate::state::residency::filing::Filing;
+use crate::state::residency::stored_record::put_record;
+use crate::tables::builder::Builder;
+use crate::tables::keys::{self, Key};
+use crate::tables::table::Table;
+use crate::wal::LogIdentity;
+
+/// A table ends after this many records, or other keys. Those are sorted in memory.
+const RECORDS_PER_TABLE: usize = 32 * 1024;
+const KEYS_PER_TABLE: usize = 256 * 1024;
+/// The work of a key, in bytes.
+const KEY_WORK: usize = 64;
+
+/// How a flush writes tables.
+#[derive(Debug)]
+pub(crate) struct TablePlan {
+    /// The tables that the checkpoint names before the new ones.
+    pub(crate) earlier: Vec<Arc<Table>>,
+    pub(crate) page_bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Records {
+    identity: LogIdentity,
+    /// The checkpoint's head. It is written once the tables are known.
+    head: Head,
+    stored: StoredIn,
+    page_bytes: usize,
+    /// The tables that the checkpoint names. Those from `first_new` on are this flush's.
+    pub(super) tables: Vec<Arc<Table>>,
+    first_new: usize,
+    pub(super) writer: Option<TableWriter>,
+    /// The records that are left for the flush, and for the present table.
+    left: usize,
+    left_for_table: usize,
+    /// The record whose events are being written, and the place of its first block in the chunk.
+    current: Option<(Key, Filing, Captured, usize)>,
+    /// The other keys of the table's records, and whether each is set or removed.
+    others: BTreeMap<Key, bool>,
+}
+
+impl Records {
+    pub(super) fn new(
+        identity: LogIdentity,
+        head: Head,
+        plan: TablePlan,
+        machine: &mut Machine,
+    ) -> Records {
+        let left = machine.residency.changes.dirty();
+        machine.residency.changes.begin_flush();
+        let (sessions, awaited) = (machine.session_count(), machine.awaited_archive());
+        machine.residency.awaited = awaited;
+        Records {
+            identity,
+            head,
+            stored: StoredIn { tables: Vec::new(), sessions, archives: Vec::new(), awaited },
+            page_bytes: plan.page_bytes,
+            first_new: plan.earlier.len(),
+            tables: plan.earlier,
+            writer: None,
+            left,
+            left_for_table: 0,
+            current: None,
+            others: BTreeMap::new(),
+        }
+    }
+
+    /// The flush's tables, except one that is being published: that goes once it is.
+    pub(super) fn files_to_remove(&self) -> impl Iterator<Item = FileName> {
+        let open = self.writer.iter().filter(|writer| !writer.is_publishing());
+        let complete = self.tables[self.first_new..].iter().map(|table| table.file());
+        complete.chain(open.map(|writer| writer.stream.file()))
+    }
+
+    /// Adds a record whose events are in the chunk.
+    fn put(&mut self, key: &[u8], before: &Filing, after: &Filing, value: &[u8]) {
+        let writer = self.writer.as_mut().expect("a table is being written");
+        if before.exists || after.exists {
+            writer.put(key, after.exists.then_some(value));
+        }
+        if before != after {
+            let id = keys::id_of(key);
+            let (old, new) = (before.keys(key, id.as_str()), after.keys(key, id.as_str()));
+            let removed = old.iter().filter(|key| new.binary_search(key).is_err());
+            self.others.extend(removed.map(|key| (key.clone(), false)));
+            let added = new.into_iter().filter(|key| old.binary_search(key).is_err());
+            self.others.extend(added.map(|key| (key, true)));
+        }
+        self.left -= 1;
+        let is_full = KEYS_PER_TABLE <= self.others.len();
+        self.left_for_table = if is_full { 0 } else { self.left_for_table - 1 };
+    }
+
+    /// Writes the next key after the table's records, or ends the table.
+    fn put_other(&mut self) {
+        let writer = self.writer.as_mut().expect("a table is being written");
+        match self.others.pop_first() {
+            Some((key, is_set)) => writer.put(&key, is_set.then_some(&[])),
+            None => writer.end(),
+        }
+    }
+}
+
+impl Job {
+    /// Does a slice of work on the tables. Returns whether more can be done at once.
+    pub(super) fn write_records(
+        &mut self,
+        machine: &mut Machine,
+        next_number: &mut u64,
+        ops: &mut Vec<DiskOp>,
+    ) -> bool {
+        let mut records = self.records.take().expect("the flush writes tables");
+        if let Some(writer) = records.writer.take_if(|writer| writer.is_complete()) {
+            records.tables.extend(writer.into_table().map(Arc::new));
+        }
+        if records.writer.is_none() && 0 < records.left {
+            records.left_for_table = records.left.min(RECORDS_PER_TABLE);
+            let (number, filtered) = (*next_number, records.left_for_table as u64);
+            *next_number += 1;
+            let builder = Builder::new(records.identity, number, filtered, records.page_bytes);
+            records.writer = Some(TableWriter::new(number, builder));
+        }
+        let mut room = CHECKPOINT_BYTES_PER_TURN;
+        while 0 < room && !self.is_full() && records.writer.iter().any(TableWriter::has_room) {
+            let work = if records.left_for_table == 0 {
+                records.put_other();
+                0
+            } else {
+                self.put_record(&mut records, machine)
+            };
+            room = room.saturating_sub(work + KEY_WORK);
+        }
+        let goes_on = match &mut records.writer {
+            Some(writer) => writer.work(ops) || writer.is_complete(),
+            None => {
+                self.put_head(&records, machine);
+                true
+            }
+        };
+        self.records = Some(records);
+        goes_on
+    }
+
+    /// Writes a record's next block, or the record after its last. Returns the work in bytes.
+    fn put_record(&mut self, records: &mut Records, machine: &mut Machine) -> usize {
+        let (key, before, mut captured, first) = records.current.take().unwrap_or_else(|| {
+            let (key, before, captured) = machine.next_flushed().expect("records are left");
+            (key, before, captured, self.slots.len())
+        });
+        if let Some(run) = captured.run.as_mut().filter(|run| run.first <= run.last) {
+            let work = self.put_block(run, machine.sessions.get(run.slot));
+            records.current = Some((key, before, captured, first));
+            return work;
+        }
+        let entries = self.chunk.iter().flat_map(|chunk| &chunk.entries[first..]);
+        let extents: Vec<_> = entries.map(|entry| entry.extent).collect();
+        self.scratch.clear();
+        put_record(&mut self.scratch, captured.is_unarchived, &extents, &captured.frames);
+        records.put(&key, &before, &captured.filing, &self.scratch);
+        self.scratch.len()
+    }
+
+    fn put_head(&mut self, records: &Records, machine: &Machine) {
+        let stored = StoredIn {
+            tables: records.tables.iter().map(|table| table.mark.clone()).collect(),
+            archives: machine.residency.archives.iter().copied().collect(),
+            ..records.stored
+        };
+        let head = Head { newest_chunk: None, stored: Some(stored), ..records.head.clone() };
+        self.scratch.clear();
+        put_head(&mut self.scratch, records.identity, &head);
+        self.checkpoint.put(&self.scratch);
+        self.stage = Stage::Unerased;
+    }
+}

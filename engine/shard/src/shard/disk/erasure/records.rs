@@ -1,0 +1,82 @@
+//! The step of a pass that overwrites the earlier versions of records in tables.
+//!
+//! It follows the checkpoint that lets the log go. The newest version of each record is then free
+//! of what the pass erases, and no start needs an earlier one. No merge runs meanwhile, since its
+//! output could keep a copy.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::{Pass, Step};
+use crate::effect::{DiskOp, EraseBlocks, FileName};
+use crate::shard::Shard;
+use crate::tables::Unread;
+use crate::tables::keys::{self, KeyRange};
+
+/// Ranges that one turn looks at.
+const RANGES_PER_TURN: usize = 32;
+/// Values that are collected before they are overwritten.
+const VALUES_AT_ONCE: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct RecordErasure {
+    /// The keys that are left, the next ones last.
+    ranges: Vec<KeyRange>,
+    values: BTreeMap<FileName, Vec<Range<u64>>>,
+    pub(super) is_writing: bool,
+}
+
+impl Shard {
+    /// The step after the log has moved on.
+    pub(super) fn step_after_log(&self, pass: &mut Pass) -> Step {
+        if !self.machine.residency.is_converted {
+            return Step::Memory;
+        }
+        let placement = self.options.placement;
+        let key = |id: &str| KeyRange::only(keys::record(placement, id));
+        let left = self.machine.leftovers.in_chunk(0).into_iter();
+        let ranges = &mut pass.records.ranges;
+        ranges.extend(pass.sessions.iter().map(|id| key(id.as_str())));
+        ranges.extend(left.map(|range| KeyRange::records(placement, range)));
+        ranges.sort_unstable_by(|one, other| other.start.cmp(&one.start));
+        Step::Records
+    }
+
+    pub(super) fn erase_records(&mut self, pass: &mut Pass) {
+        let RecordErasure { ranges, values, is_writing } = &mut pass.records;
+        if *is_writing || self.table_merges.is_busy() {
+            return;
+        }
+        if ranges.is_empty() || VALUES_AT_ONCE <= values.values().map(Vec::len).sum() {
+            match values.pop_first() {
+                Some((file, parts)) => {
+                    let blocks = EraseBlocks::of_table(file, parts, self.options.placement);
+                    self.turn.ops.push(DiskOp::EraseBlocks(blocks));
+                    *is_writing = true;
+                }
+                None => pass.step = Step::Memory,
+            }
+            return;
+        }
+        for range in ranges.split_off(ranges.len().saturating_sub(RANGES_PER_TURN)) {
+            match self.machine.residency.tables.overridden(&mut self.pages, &range) {
+                Ok(part) => {
+                    for (file, value) in part.items {
+                        values.entry(file).or_default().push(value);
+                    }
+                    ranges.extend(part.next.map(|start| KeyRange { start, ..range }));
+                }
+                Err(Unread::Pending) => {
+                    ranges.push(range);
+                    continue;
+                }
+                Err(Unread::Damaged(damage)) => {
+                    self.facts.erasures_failed += 1;
+                    self.erasure.chunk_error = Some(damage.to_string());
+                    pass.is_incomplete = true;
+                }
+            }
+            self.turn.more_work = true;
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Decides which records are in memory: loads those that groups and expiries need, and unloads idle
+//! ones once the cache is full. See [`crate::state::residency`].
+
+use std::collections::BTreeSet;
+
+use model::doubling::HashRange;
+use model::ids::{Micros, Now, SessionId};
+
+use crate::shard::Shard;
+use crate::state::residency::loading::Walk;
+use crate::state::sessions::Slot;
+use crate::tables::TableDamage;
+use crate::tables::keys::{self, Key, KeyRange, Section};
+
+/// Slots and receipts that one turn looks at.
+const SLOTS_PER_TURN: usize = 128;
+const RECEIPTS_PER_TURN: usize = 64;
+/// Sessions that walks may leave in memory while pages are read.
+const PASSING_MAX: usize = 512;
+/// Microseconds before its expiry from which on a record stays in memory.
+const DUE_AHEAD_MICROS: u64 = 10_000_000;
+/// Monotonic microseconds between two searches for such records.
+const DUE_PAUSE_MICROS: u64 = 1_000_000;
+/// The least pause after a search that could unload nothing, and between flushes for dirty records.
+const PAUSE_MICROS: u64 = 100_000;
+/// About the memory of a dirty record without a session.
+const RECORD_BYTES_MIN: u64 = 512;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unloading {
+    /// Ranges whose records all stay in memory, each with the walk that loads them.
+    holds: Vec<(KeyRange, Walk)>,
+    /// The key before which due records are loaded, and the walk that has yet to reach it.
+    due_end: Option<Key>,
+    due: Option<Walk>,
+    due_at: u64,
+    /// Slots that the hand has passed since it last unloaded a session.
+    passed: usize,
+    unload_at: u64,
+    /// Whether a flush ran in the last turn. Its end lets the next search begin at once.
+    saw_flush: bool,
+    /// Whether the last search has unloaded nothing.
+    is_stuck: bool,
+    flush_at: u64,
+}
+
+impl Shard {
+    /// Bytes up to which idle sessions stay in memory. The rest of the budget is for pages, and for
+    /// sessions that become dirty during a flush.
+    fn cache_bytes(&self) -> u64 {
+        self.options.session_cache_bytes.unwrap_or(self.options.session_bytes_max / 2)
+    }
+
+    /// The size of a table's pages. A small cache must still hold several.
+    pub(crate) fn page_bytes(&self) -> usize {
+        usize::try_from((self.cache_bytes() / 16).clamp(256, 16 * 1024)).expect("it is small")
+    }
+
+    /// Whether background work must wait before it keeps further sessions in memory.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.options.session_bytes_max / 4 * 3 < self.machine.budgeted_bytes()
+    }
+
+    /// The last damage that was found in a table.
+    pub fn damaged_table(&self) -> Option<TableDamage> {
+        self.pages.damage
+    }
+
+    /// Whether memory has all records of a range, and keeps them.
+    pub(crate) fn is_held(&self, range: HashRange) -> bool {
+        self.machine.residency.tables.0.is_empty() || {
+            let range = KeyRange::records(self.options.placement, range);
+            self.unloading.holds.iter().any(|(held, walk)| *held == range && walk.is_over())
+        }
+    }
+
+    /// Whether dirty records keep so much memory that a flush should write them.
+    pub(crate) fn wants_records_flushed(&self, now: Now) -> bool {
+        let (machine, dirty) = (&self.machine, self.machine.residency.changes.dirty() as u64);
+        if dirty == 0 || now.monotonic < self.unloading.flush_at || !self.writes_tables() {
+            return false;
+        }
+        let average = machine.session_bytes / machine.sessions.len().max(1) as u64;
+        self.cache_bytes() / 3 <= dirty * average.max(RECORD_BYTES_MIN)
+            || (self.unloading.is_stuck && self.is_crowded())
+    }
+
+    /// Whether the next flush writes tables. After one that had no room for the conversion, a flush
+    /// in the smaller, earlier format comes first.
+    pub(crate) fn writes_tables(&self) -> bool {
+        let residency = &self.machine.residency;
+        residency.is_converted
+            || (residency.is_on && self.is_upgraded() && self.flush.retry_at.is_none())
+    }
+
+    pub(crate) fn pause_record_flushes(&mut self, now: Now) {
+        self.unloading.flush_at = now.monotonic + PAUSE_MICROS;
+    }
+
+    /// Has all that has waited for pages try again, if some have arrived.
+    pub(crate) fn resume_loads(&mut self, now: Now) {
+        if !self.pages.take_news(now.monotonic) {
+            return;
+        }
+        for slot in std::mem::take(&mut self.loading_groups) {
+            self.groups[slot].is_loading = false;
+            self.wake(slot);
+        }
+        self.queries.resume();
+        self.resume_parked(now);
+        self.resume_event_requests();
+    }
+
+    /// The last work of a turn: all that holds a slot is known by then.
+    pub(crate) fn work_on_residency(&mut self, now: Now) {
+        if !self.machine.residency.is_on {
+            return;
+        }
+        self.load_held();
+        self.load_due(now);
+        self.unload(now);
+        self.pages.end_turn(self.cache_bytes() / 4, &mut self.turn.ops);
+    }
+
+    /// Snapshots and drops work on a whole group in memory.
+    fn load_held(&mut self) {
+        let slots = self.exports.slots().chain(self.cleanup.slots());
+        let ranges = slots.map(|slot| self.machine.divisions.range(self.groups[slot].id));
+        let ranges: BTreeSet<HashRange> = ranges.chain(self.imports.held_range()).collect();
+        let mut before = std::mem::take(&mut self.unloading.holds);
+        for range in ranges {
+            let range = KeyRange::records(self.options.placement, range);
+            let known = before.extract_if(.., |(held, _)| *held == range).next();
+            let (range, mut walk) = known.unwrap_or_else(|| (range.clone(), Walk::over(range)));
+            if !walk.is_over() {
+                self.turn.more_work |= self.machine.walk(&mut self.pages, &mut walk).is_ok();
+            }
+            self.unloading.holds.push((range, walk));
+        }
+    }
+
+    /// Loads the records that will soon expire.
+    fn load_due(&mut self, now: Now) {
+        let is_crowded = self.is_crowded();
+        let (unloading, residency) = (&mut self.unloading, &mut self.machine.residency);
+        let is_time = unloading.due_at <= now.monotonic;
+        if unloading.due.is_none() && is_time {
+            residency.horizon = residency.horizon.max(Micros(now.wall.0 + DUE_AHEAD_MICROS));
+            let end = keys::due(residency.horizon, "");
+            let start = unloading.due_end.replace(end.clone());
+            let start = start.unwrap_or_else(|| KeyRange::section(Section::Due).start);
+            unloading.due = Some(Walk::over(KeyRange { start, end, hash: None }));
+        }
+        // A crowded shard takes one step after each pause, so expiry never stops.
+        let Some(walk) = unloading.due.as_mut().filter(|_| is_time || !is_crowded) else { return };
+        let outcome = self.machine.walk(&mut self.pages, walk);
+        if outcome.is_ok() {
+            unloading.due_at = now.monotonic + DUE_PAUSE_MICROS;
+        }
+        if walk.is_over() {
+            unloading.due = None;
+        } else {
+            self.turn.more_work |= outcome.is_ok();
+        }
+    }
+
+    fn exceeds_cache(&self) -> bool {
+        self.cache_bytes() < self.machine.budgeted_bytes()
+            || self.options.hot_bytes_max / 8 < self.machine.context_bytes
+    }
+
+    fn unload(&mut self, now: Now) {
+        if std::mem::replace(&mut self.unloading.saw_flush, self.flush.is_running())
+            && !self.flush.is_running()
+        {
+            self.unloading.unload_at = 0;
+        }
+        let is_due = self.exceeds_cache() && self.unloading.unload_at <= now.monotonic;
+        // While pages are read, a walk may wait for the rest of its step.
+        let passing = self.machine.residency.passing.len();
+        let has_passing = (0 < passing && self.pages.is_idle()) || PASSING_MAX < passing;
+        if !(is_due || has_passing) || !self.machine.residency.is_converted {
+            return;
+        }
+        let read: BTreeSet<&SessionId> =
+            self.reads.sessions().chain(self.repairs.sessions()).collect();
+        let is_needed = |id: &SessionId, key: &[u8], slot: Option<Slot>| {
+            read.contains(id)
+                || self.erasure.covers(id)
+                || self.unloading.holds.iter().any(|(range, _)| range.contains(key))
+                || slot.is_some_and(|slot| self.tails.reports.has(slot))
+        };
+        let (machine, mut freed) = (&mut self.machine, Vec::new());
+        while has_passing && let Some(slot) = machine.residency.passing.pop_front() {
+            freed.extend(machine.unload_if_idle(slot, &is_needed));
+        }
+        if is_due {
+            (0..SLOTS_PER_TURN).for_each(|_| freed.extend(machine.unload_next(&is_needed)));
+            let has_freed = machine.unload_some_receipts(RECEIPTS_PER_TURN, &is_needed);
+            let unloading = &mut self.unloading;
+            let is_fruitless = freed.is_empty() && !has_freed;
+            unloading.passed = if is_fruitless { unloading.passed + SLOTS_PER_TURN } else { 0 };
+            // The first circle may only have taken the sessions' second chances.
+            unloading.is_stuck = 2 * machine.sessions.slots() < unloading.passed;
+            if unloading.is_stuck {
+                (unloading.passed, unloading.unload_at) =
+                    (0, now.monotonic + PAUSE_MICROS.max(4 * machine.sessions.slots() as u64));
+            }
+            self.turn.more_work |= !unloading.is_stuck;
+        }
+        freed.into_iter().for_each(|slot| self.tails.forget(slot));
+    }
+}

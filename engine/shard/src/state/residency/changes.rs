@@ -1,0 +1,134 @@
+//! The dirty records, and their capture for a flush. A record that changes before the flush has
+//! reached it is captured first, so the checkpoint shows one moment.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use model::ids::SessionId;
+
+use super::filing::Filing;
+use crate::state::capture::Run;
+use crate::state::encoding::{put_deletion, put_session};
+use crate::state::machine::Machine;
+use crate::state::session::Extent;
+use crate::tables::keys::{self, Key};
+
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    /// The flushes that have begun. See [`crate::state::session::Session::dirty_until`].
+    pub(crate) flushes: u64,
+    /// The records that have changed since the last flush began, each with its filing before that.
+    dirty: BTreeMap<Key, Filing>,
+    /// The same for the records of the running flush.
+    flushing: BTreeMap<Key, Filing>,
+    /// The last of those that the flush has taken.
+    taken: Option<Key>,
+    /// Those after it that were captured since they changed.
+    early: BTreeMap<Key, Captured>,
+}
+
+/// A record at the moment of a checkpoint.
+#[derive(Debug)]
+pub(crate) struct Captured {
+    /// The frames of its session and receipts.
+    pub(crate) frames: Vec<u8>,
+    pub(crate) is_unarchived: bool,
+    /// Its events that are in memory.
+    pub(crate) run: Option<Run>,
+    pub(crate) filing: Filing,
+}
+
+impl Changes {
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.dirty.contains_key(key) || self.flushing.contains_key(key)
+    }
+
+    /// The number of records for the next flush.
+    pub(crate) fn dirty(&self) -> usize {
+        self.dirty.len()
+    }
+
+    /// The first keys of dirty records from one on: at most `most`, ascending.
+    pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<&Key> {
+        let bounds = (Bound::Included(start), Bound::Unbounded);
+        let maps = [&self.dirty, &self.flushing].map(|map| map.range::<[u8], _>(bounds).take(most));
+        let mut keys: Vec<&Key> = maps.into_iter().flatten().map(|(key, _)| key).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys.truncate(most);
+        keys
+    }
+
+    /// Hands the dirty records to a flush.
+    pub(crate) fn begin_flush(&mut self) {
+        assert!(self.flushing.is_empty(), "one flush at a time");
+        (self.flushing, self.taken) = (std::mem::take(&mut self.dirty), None);
+        self.flushes += 1;
+    }
+
+    /// Takes the records back from a flush that has published nothing.
+    pub(crate) fn give_up_flush(&mut self) {
+        let later = std::mem::replace(&mut self.dirty, std::mem::take(&mut self.flushing));
+        for (key, filing) in later {
+            self.dirty.entry(key).or_insert(filing);
+        }
+        self.early.clear();
+    }
+
+    /// Forgets some records of a flush that is durable. Returns whether those were the last.
+    pub(crate) fn end_flush(&mut self, most: usize) -> bool {
+        (0..most).any(|_| self.flushing.pop_first().is_none())
+    }
+}
+
+impl Machine {
+    /// Makes a loaded record dirty. Must be called before it changes.
+    pub(crate) fn touch(&mut self, id: &str) {
+        if !self.residency.is_on {
+            return;
+        }
+        let key = keys::record(self.divisions.placement, id);
+        let changes = &self.residency.changes;
+        if changes.dirty.contains_key(&key) {
+            return;
+        }
+        let id = keys::id_of(&key);
+        if changes.flushing.contains_key(&key) && changes.taken.as_ref().is_none_or(|it| *it < key)
+        {
+            let captured = self.capture_record(&id);
+            self.residency.changes.early.insert(key.clone(), captured);
+        }
+        let filing = self.filing(&id);
+        self.residency.changes.dirty.insert(key, filing);
+    }
+
+    /// The next record of the running flush: its key, its former filing, and its state.
+    pub(crate) fn next_flushed(&mut self) -> Option<(Key, Filing, Captured)> {
+        let changes = &mut self.residency.changes;
+        let start = changes.taken.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let (key, before) = changes.flushing.range::<[u8], _>((start, Bound::Unbounded)).next()?;
+        let (key, before) = (key.clone(), before.clone());
+        changes.taken = Some(key.clone());
+        let early = changes.early.remove(&key);
+        let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&key)));
+        Some((key, before, captured))
+    }
+
+    fn capture_record(&mut self, id: &SessionId) -> Captured {
+        let (mut frames, mut run, mut is_unarchived) = (Vec::new(), None, false);
+        if let Some(slot) = self.sessions.resident(id.as_str()) {
+            is_unarchived = self.may_be_unarchived(slot);
+            let session = self.sessions.get_mut(slot);
+            session.is_filed_unarchived = is_unarchived;
+            put_session(&mut frames, id.as_str(), session, &session.extents);
+            self.residency.archives.extend(session.extents.iter().filter_map(Extent::archive));
+            let (first, last) = (session.hot_first(), session.last_seq);
+            if first <= last {
+                session.seal();
+                run = Some(Run { id: id.clone(), slot, first, last });
+            }
+        }
+        self.receipts(id).for_each(|(key, receipt)| put_deletion(&mut frames, key, receipt));
+        Captured { frames, is_unarchived, run, filing: self.filing(id) }
+    }
+}

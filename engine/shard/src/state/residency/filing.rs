@@ -1,0 +1,93 @@
+//! The keys under which tables find a record, beside its own. They follow from the record alone.
+
+use model::ids::{GroupId, Micros, SessionId};
+
+use crate::state::ending::deletions::{KEPT_MICROS, Key as ReceiptKey, Record};
+use crate::state::forks::Role;
+use crate::state::index::list_keys::Keys;
+use crate::state::machine::Machine;
+use crate::state::session::Session;
+use crate::tables::keys::{self, Key, Section};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Filing {
+    /// Whether the id has a session or a receipt.
+    pub(crate) exists: bool,
+    is_pinned: bool,
+    is_unarchived: bool,
+    due: Option<Micros>,
+    base: Option<SessionId>,
+    lists: Box<[u32]>,
+    last_at: Micros,
+}
+
+impl Filing {
+    /// The keys of a record, ascending.
+    pub(crate) fn keys(&self, record: &[u8], id: &str) -> Vec<Key> {
+        let mut all = Vec::with_capacity(2 * self.lists.len() + 1);
+        all.extend(self.is_pinned.then(|| keys::moved(record, Section::Pinned)));
+        all.extend(self.is_unarchived.then(|| keys::moved(record, Section::Unarchived)));
+        all.extend(self.base.as_ref().map(|base| keys::fork(base.as_str(), id)));
+        all.extend(self.due.map(|at| keys::due(at, id)));
+        all.extend(self.lists.iter().map(|list| keys::by_id(*list, id)));
+        all.extend(self.lists.iter().map(|list| keys::recent(*list, self.last_at, id)));
+        all
+    }
+}
+
+impl Session {
+    /// Whether the shard acts on it without a request.
+    fn is_pinned(&self) -> bool {
+        self.role() != Role::Shown
+            || self.is_expired()
+            || self.active_run().is_some()
+            || self.holds_text()
+            || !self.pending_texts().is_empty()
+            || self.sharing().is_some_and(|sharing| sharing.keeper.is_some())
+    }
+}
+
+impl Machine {
+    /// The group under which memory has an id's receipts.
+    pub(super) fn group_of_receipts(&self, id: &SessionId) -> GroupId {
+        self.divisions.nearest(self.divisions.placement.hash_slot(id.as_str()))
+    }
+
+    pub(super) fn receipts(&self, id: &SessionId) -> impl Iterator<Item = (&ReceiptKey, &Record)> {
+        let group = (!self.deletions.is_empty()).then(|| self.group_of_receipts(id));
+        group.map(|group| self.deletions.of(group, id)).into_iter().flatten()
+    }
+
+    /// Whether a record must be in memory, and when it must be loaded otherwise.
+    fn duties(&self, id: &SessionId, session: Option<&Session>) -> (bool, Option<Micros>) {
+        let mut is_pinned = session.is_some_and(Session::is_pinned);
+        let mut due = session.and_then(Session::expires_at);
+        for (_, receipt) in self.receipts(id) {
+            is_pinned |= receipt.erased_at.is_none();
+            let end = receipt.erased_at.map(|at| Micros(at.0.saturating_add(KEPT_MICROS)));
+            due = due.into_iter().chain(end).min();
+        }
+        (is_pinned, due)
+    }
+
+    /// Whether a resident record must stay because of its own state.
+    pub(super) fn has_duties(&self, id: &SessionId, session: Option<&Session>) -> bool {
+        let (is_pinned, due) = self.duties(id, session);
+        is_pinned || due.is_some_and(|due| due < self.residency.horizon)
+    }
+
+    /// The filing of a resident record.
+    pub(super) fn filing(&self, id: &SessionId) -> Filing {
+        let session = self.sessions.resident(id.as_str()).map(|slot| self.sessions.get(slot));
+        let (is_pinned, due) = self.duties(id, session);
+        Filing {
+            exists: session.is_some() || self.receipts(id).next().is_some(),
+            is_pinned,
+            is_unarchived: session.is_some_and(|session| session.is_filed_unarchived),
+            due,
+            base: session.and_then(Session::base).cloned(),
+            lists: session.map(Keys::in_tables).unwrap_or_default(),
+            last_at: session.map_or(Micros(0), |session| session.last_at),
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The pages of tables that a running shard has read lately, and its reads of further ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use model::limits::READS_IN_FLIGHT_MAX;
+
+use super::page::Page;
+use super::table::Table;
+use super::{PageSource, TableDamage, Tables, Unread};
+use crate::effect::{DiskOp, ReadId};
+
+/// The first number of these reads. Reads of blocks count from 1.
+const FIRST_READ: u64 = 1 << 62;
+/// Turns for which a page stays, so that the operation that has requested it can retry.
+const KEPT_TURNS: u64 = 16;
+/// Bytes by which pages of unfinished operations may exceed the cache's size.
+const EXCESS_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Monotonic microseconds after which a damaged page is read again.
+const RETRY_MICROS: u64 = 2_000_000;
+
+/// A read may fail although the disk has the right bytes.
+pub(crate) const READ_ATTEMPTS: u8 = 3;
+
+/// The number of a table, and the place of a page in it.
+type PageId = (u64, usize);
+
+#[derive(Debug, Default)]
+pub(crate) struct PageCache {
+    /// Each page with the turn of its last use, and the same in that order.
+    pages: BTreeMap<PageId, (Arc<Page>, u64)>,
+    by_use: BTreeSet<(u64, PageId)>,
+    bytes: u64,
+    turn: u64,
+    /// Each read with its page, its offset and its turn.
+    in_flight: BTreeMap<ReadId, (PageId, u64, u64)>,
+    reads: u64,
+    ops: Vec<DiskOp>,
+    /// How often the reads of pages have failed lately, or have brought a damaged value.
+    failures: BTreeMap<PageId, u8>,
+    /// The last page that could not be read at all.
+    failed: Option<PageId>,
+    retry_at: u64,
+    /// Whether operations that have waited should retry.
+    has_news: bool,
+    /// The last damage that was found in a table which still exists.
+    pub(crate) damage: Option<TableDamage>,
+}
+
+impl PageSource for PageCache {
+    /// Requests nothing while too many reads are in flight. The caller retries after the next one.
+    fn page(&mut self, table: &Table, place: usize) -> Result<Arc<Page>, Unread> {
+        let id = (table.mark.number, place);
+        if let Some((page, used)) = self.pages.get_mut(&id) {
+            if *used != self.turn {
+                self.by_use.remove(&(std::mem::replace(used, self.turn), id));
+                self.by_use.insert((self.turn, id));
+            }
+            return Ok(Arc::clone(page));
+        }
+        if self.failures.get(&id).is_some_and(|failures| READ_ATTEMPTS <= *failures) {
+            return Err(Unread::Damaged(table.damage(place)));
+        }
+        if !self.is_busy() && self.in_flight.values().all(|(page, ..)| *page != id) {
+            let read = ReadId(FIRST_READ + self.reads);
+            self.reads += 1;
+            let (op, offset) = table.read(read, place..place + 1);
+            self.ops.push(op);
+            self.in_flight.insert(read, (id, offset, self.turn));
+        }
+        Err(Unread::Pending)
+    }
+
+    /// After the last attempt the page stays, since its other values may be intact.
+    fn reject(&mut self, table: &Table, place: usize) -> Unread {
+        let id = (table.mark.number, place);
+        if self.count_failure(table, id) {
+            return Unread::Damaged(table.damage(place));
+        }
+        self.drop_pages(id..(id.0, place + 1));
+        self.page(table, place).err().unwrap_or(Unread::Pending)
+    }
+}
+
+impl PageCache {
+    pub(crate) fn is_own(&self, read: ReadId) -> bool {
+        self.in_flight.contains_key(&read)
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// Whether no further read can begin now.
+    fn is_busy(&self) -> bool {
+        READS_IN_FLIGHT_MAX <= self.in_flight.len()
+    }
+
+    pub(crate) fn reads(&self) -> u64 {
+        self.reads
+    }
+
+    /// Completes a read. `bytes` is `None` if it has failed.
+    pub(crate) fn done(&mut self, tables: &Tables, read: ReadId, bytes: Option<&[u8]>) {
+        let (id, offset, _) = self.in_flight.remove(&read).expect("the read is in flight");
+        self.has_news = true;
+        // A merge may have replaced the table meanwhile.
+        let Some(table) = tables.0.iter().find(|table| table.mark.number == id.0) else { return };
+        let Some(page) = bytes.and_then(|bytes| table.page(id.1, bytes, offset)) else {
+            if self.count_failure(table, id) {
+                self.failed = Some(id);
+            }
+            return;
+        };
+        if self.failed.take_if(|failed| *failed == id).is_some() {
+            // The earlier read has only failed for a moment.
+            self.damage.take_if(|damage| *damage == table.damage(id.1));
+        }
+        self.bytes += page.held_bytes();
+        self.pages.insert(id, (Arc::new(page), self.turn));
+        self.by_use.insert((self.turn, id));
+    }
+
+    /// Returns whether the page counts as damaged now.
+    fn count_failure(&mut self, table: &Table, id: PageId) -> bool {
+        let failures = self.failures.entry(id).or_default();
+        *failures = failures.saturating_add(1);
+        let is_damaged = READ_ATTEMPTS <= *failures;
+        if is_damaged {
+            self.damage = Some(table.damage(id.1));
+        }
+        is_damaged
+    }
+
+    fn drop_pages(&mut self, pages: Range<PageId>) {
+        for (id, (page, used)) in self.pages.extract_if(pages, |_, _| true) {
+            self.by_use.remove(&(used, id));
+            self.bytes -= page.held_bytes();
+        }
+    }
+
+    /// Whether an operation that has waited may get further now.
+    pub(crate) fn take_news(&mut self, now: u64) -> bool {
+        if self.failures.is_empty() {
+            self.retry_at = now + RETRY_MICROS;
+        } else if self.retry_at <= now {
+            self.failures.clear();
+            return true;
+        }
+        std::mem::take(&mut self.has_news)
+    }
+
+    /// Submits the turn's reads, and drops the oldest pages. A page stays while a read that began
+    /// before its last use is in flight, since one operation may need both.
+    pub(crate) fn end_turn(&mut self, bytes_max: u64, ops: &mut Vec<DiskOp>) {
+        ops.append(&mut self.ops);
+        let oldest_read = self.in_flight.values().next().map_or(self.turn, |(.., turn)| *turn);
+        while bytes_max < self.bytes
+            && let Some((used, id)) = self.by_use.first().copied()
+            && (used + KEPT_TURNS < oldest_read || bytes_max + EXCESS_BYTES_MAX < self.bytes)
+        {
+            self.by_use.pop_first();
+            self.bytes -= self.pages.remove(&id).expect("both have the page").0.held_bytes();
+        }
+        self.turn += 1;
+    }
+
+    /// Drops all pages, since they may hold erased values.
+    pub(crate) fn clear(&mut self) {
+        (self.pages, self.by_use, self.bytes) = Default::default();
+    }
+
+    /// Drops what it has of a table that was replaced.
+    pub(crate) fn forget(&mut self, table: &Table) {
+        self.drop_pages((table.mark.number, 0)..(table.mark.number + 1, 0));
+        self.damage.take_if(|damage| damage.file == table.file());
+        self.has_news = true;
+    }
+}

@@ -1,0 +1,33 @@
+//! A blocked Bloom filter: a probe reads one cache line. It errs in about 0.1 % of probes.
+
+pub(super) const FILTER_BLOCK_BYTES: usize = 64;
+const KEYS_PER_BLOCK: u64 = 32;
+const PROBES: u32 = 7;
+
+#[derive(Debug)]
+pub(super) struct Filter(pub(super) Vec<u8>);
+
+impl Filter {
+    pub(super) fn for_keys(keys: u64) -> Filter {
+        let blocks = usize::try_from(keys / KEYS_PER_BLOCK + 1).expect("the keys were in memory");
+        Filter(vec![0; blocks * FILTER_BLOCK_BYTES])
+    }
+
+    pub(super) fn insert(&mut self, hash: u64) {
+        self.bits(hash).for_each(|(byte, bit)| self.0[byte] |= bit);
+    }
+
+    pub(super) fn may_have(&self, hash: u64) -> bool {
+        self.bits(hash).all(|(byte, bit)| self.0[byte] & bit != 0)
+    }
+
+    fn bits(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {
+        let blocks = (self.0.len() / FILTER_BLOCK_BYTES) as u64;
+        let block = usize::try_from(((hash >> 32) * blocks) >> 32).expect("it is below a length");
+        let spread = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (0..PROBES).map(move |probe| {
+            let bit = (spread >> (1 + 9 * probe) & 511) as usize;
+            (block * FILTER_BLOCK_BYTES + bit / 8, 1 << (bit % 8))
+        })
+    }
+}

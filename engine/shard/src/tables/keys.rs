@@ -1,0 +1,146 @@
+//! The keys of tables. They compare as bytes, so numbers are big-endian. The first byte is the
+//! section. A key holds ids, times and hashes, and no other text.
+#![expect(clippy::big_endian_bytes, reason = "keys compare as bytes")]
+
+use model::doubling::HashRange;
+use model::ids::{Micros, Placement, SessionId};
+
+pub(crate) type Key = Box<[u8]>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Section {
+    /// Position and id. The only section with values: an id's session and receipts.
+    Records = 1,
+    /// Position and id of the records that must be in memory.
+    Pinned = 2,
+    /// Position and id of the sessions of which the archive may lack something.
+    Unarchived = 3,
+    /// The length of a base's id, that id, and the id of a fork.
+    Forks = 4,
+    /// The time at which a session or a receipt expires, and its id.
+    Due = 5,
+    /// A list's key, and an id.
+    ById = 6,
+    /// A list's key, the inverted time of activity, and an id.
+    Recent = 7,
+}
+
+/// Keys of one section, from `start` and before `end`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeyRange {
+    pub(crate) start: Key,
+    pub(crate) end: Key,
+    /// The hash under which filters have all of them, if there is one.
+    pub(crate) hash: Option<u64>,
+}
+
+impl KeyRange {
+    /// The keys that begin with a prefix.
+    pub(crate) fn under(prefix: Key) -> KeyRange {
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX).expect("a section is small");
+        let end = [&prefix[..last], &[prefix[last] + 1]].concat().into();
+        KeyRange { start: prefix, end, hash: None }
+    }
+
+    pub(crate) fn section(section: Section) -> KeyRange {
+        KeyRange::under(Box::new([section as u8]))
+    }
+
+    pub(crate) fn only(key: Key) -> KeyRange {
+        KeyRange { end: after(&key), hash: filter_hash(&key), start: key }
+    }
+
+    /// The records of a group's sessions.
+    pub(crate) fn records(placement: Placement, range: HashRange) -> KeyRange {
+        let first = position(placement, range.group.0);
+        let bound = |at: u32| [&[Section::Records as u8][..], &at.to_be_bytes()].concat().into();
+        let width = 1 << (placement.doublings_max() - range.doublings);
+        KeyRange { start: bound(first), end: bound(first + width), hash: None }
+    }
+
+    /// The forks of a base.
+    pub(crate) fn forks(base: &str) -> KeyRange {
+        let prefix = fork(base, "");
+        KeyRange { hash: filter_hash(&prefix), ..KeyRange::under(prefix) }
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && *key < *self.end
+    }
+}
+
+/// Orders hash slots so that a group is one range, and so is each half of it.
+fn position(placement: Placement, hash_slot: u32) -> u32 {
+    let bits = u32::from(placement.doublings_max());
+    let halves = (hash_slot / placement.groups()).reverse_bits().checked_shr(u32::BITS - bits);
+    (hash_slot % placement.groups()) << bits | halves.unwrap_or(0)
+}
+
+pub(crate) fn record(placement: Placement, id: &str) -> Key {
+    let position = position(placement, placement.hash_slot(id)).to_be_bytes();
+    [&[Section::Records as u8][..], &position, id.as_bytes()].concat().into()
+}
+
+/// The same key in another section whose keys are a position and an id.
+pub(crate) fn moved(key: &[u8], section: Section) -> Key {
+    [&[section as u8], &key[1..]].concat().into()
+}
+
+pub(crate) fn fork(base: &str, fork: &str) -> Key {
+    let length = u32::try_from(base.len()).expect("an id is short").to_be_bytes();
+    [&[Section::Forks as u8][..], &length, base.as_bytes(), fork.as_bytes()].concat().into()
+}
+
+pub(crate) fn due(at: Micros, id: &str) -> Key {
+    [&[Section::Due as u8][..], &at.0.to_be_bytes(), id.as_bytes()].concat().into()
+}
+
+pub(crate) fn by_id(list: u32, id: &str) -> Key {
+    [&[Section::ById as u8][..], &list.to_be_bytes(), id.as_bytes()].concat().into()
+}
+
+/// The common beginning of a list's keys by activity.
+pub(crate) fn recent_prefix(list: u32) -> Key {
+    [&[Section::Recent as u8][..], &list.to_be_bytes()].concat().into()
+}
+
+pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
+    [&recent_prefix(list)[..], &(!at.0).to_be_bytes(), id.as_bytes()].concat().into()
+}
+
+/// The least key that is greater.
+pub(crate) fn after(key: &[u8]) -> Key {
+    [key, &[0]].concat().into()
+}
+
+/// The bytes before the id with which a key ends.
+fn head_bytes(key: &[u8]) -> usize {
+    match key[0] {
+        section if section == Section::Forks as u8 => {
+            5 + u32::from_be_bytes([key[1], key[2], key[3], key[4]]) as usize
+        }
+        section if section == Section::Due as u8 => 9,
+        section if section == Section::Recent as u8 => 13,
+        _ => 5,
+    }
+}
+
+/// The id with which a key ends.
+pub(crate) fn id_of(key: &[u8]) -> SessionId {
+    let id = std::str::from_utf8(&key[head_bytes(key)..]).ok().and_then(SessionId::new);
+    id.expect("the key's page has a checksum")
+}
+
+/// The hash under which a table's filter has a key. Only records and bases are looked up one by
+/// one.
+pub(crate) fn filter_hash(key: &[u8]) -> Option<u64> {
+    let hashed = match key[0] {
+        section if section == Section::Records as u8 => key,
+        section if section == Section::Forks as u8 => &key[..head_bytes(key)],
+        _ => return None,
+    };
+    let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    let hash = hashed.iter().fold(0xcbf2_9ce4_8422_2325, mix);
+    let hash = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    Some(hash ^ hash >> 33)
+}

@@ -1,0 +1,141 @@
+//! What memory holds of a table: its index and its filter.
+//!
+//! ```text
+//!  page | page | ... | index frame | ... | filter frame | ... | zeros to a whole block
+//!
+//!  index frame:   log id u64 | shard u32 | table u64 | (page bytes u32 | separator) x many
+//!  filter frame:  log id u64 | shard u32 | table u64 | a part of the filter
+//! ```
+//!
+//! A separator is the shortest key that is greater than all keys of the earlier pages, and not
+//! greater than the page's first one. The checkpoint says where these frames are.
+
+use std::ops::Range;
+
+use model::limits::BLOCK_BYTES;
+
+use super::TableDamage;
+use super::filter::{FILTER_BLOCK_BYTES, Filter};
+use super::page::Page;
+use crate::base::codec::Take;
+use crate::effect::{DiskOp, FileName, ReadId};
+use crate::wal::LogIdentity;
+
+/// A table as a checkpoint names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TableMark {
+    pub number: u64,
+    pub pages: u32,
+    /// The place of the index and the filter in the file.
+    pub index: Range<u64>,
+    /// The keys in the filter.
+    pub filtered: u64,
+    /// One bit for each section that has keys.
+    pub sections: u16,
+}
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) mark: TableMark,
+    /// For each page, its end in the file and the end of its separator.
+    pub(super) ends: Vec<(u64, usize)>,
+    pub(super) separators: Vec<u8>,
+    pub(super) filter: Filter,
+}
+
+impl Table {
+    /// Decodes the index and the filter; `None` if they are damaged or belong elsewhere.
+    pub(crate) fn open(bytes: &[u8], identity: LogIdentity, mark: TableMark) -> Option<Table> {
+        let (mut ends, mut separators, mut filter) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut frames, mut end) = (Take(bytes), 0);
+        while !frames.0.is_empty() {
+            let mut take = Take(frames.frame()?);
+            let whose = (take.u64()?, take.u32()?, take.u64()?);
+            if whose != (identity.log_id, identity.shard.0, mark.number) {
+                return None;
+            }
+            if ends.len() == mark.pages as usize {
+                filter.extend_from_slice(take.0);
+                continue;
+            }
+            while !take.0.is_empty() {
+                end += u64::from(take.u32()?);
+                separators.extend_from_slice(take.bytes()?);
+                ends.push((end, separators.len()));
+            }
+        }
+        let has_filter = !filter.is_empty() && filter.len().is_multiple_of(FILTER_BLOCK_BYTES);
+        let is_whole = has_filter && !ends.is_empty() && end == mark.index.start;
+        is_whole.then(|| Table { mark, ends, separators, filter: Filter(filter) }.shrunk())
+    }
+
+    pub(super) fn shrunk(mut self) -> Table {
+        self.ends.shrink_to_fit();
+        self.separators.shrink_to_fit();
+        self.filter.0.shrink_to_fit();
+        self
+    }
+
+    pub(crate) fn file(&self) -> FileName {
+        FileName::Table(self.mark.number)
+    }
+
+    pub(crate) fn pages(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Bytes of its file.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.mark.index.end
+    }
+
+    pub(crate) fn held_bytes(&self) -> u64 {
+        (size_of_val(&*self.ends) + self.separators.len() + self.filter.0.len()) as u64
+    }
+
+    pub(super) fn may_have(&self, section: u8, hash: Option<u64>) -> bool {
+        self.mark.sections >> section & 1 == 1 && hash.is_none_or(|hash| self.filter.may_have(hash))
+    }
+
+    pub(super) fn separator(&self, place: usize) -> Option<&[u8]> {
+        let start = place.checked_sub(1).map_or(Some(0), |it| Some(self.ends.get(it)?.1))?;
+        Some(&self.separators[start..self.ends.get(place)?.1])
+    }
+
+    /// The only page that can have a key.
+    pub(super) fn place_of(&self, key: &[u8]) -> usize {
+        let (mut first, mut end) = (0, self.ends.len());
+        while first + 1 < end {
+            let middle = first.midpoint(end);
+            if self.separator(middle) <= Some(key) { first = middle } else { end = middle }
+        }
+        first
+    }
+
+    /// The bytes of some pages in the file.
+    pub(crate) fn part(&self, pages: Range<usize>) -> Range<u64> {
+        let start = |place: usize| place.checked_sub(1).map_or(0, |before| self.ends[before].0);
+        start(pages.start)..start(pages.end)
+    }
+
+    /// The read of the whole blocks that hold some pages, and its offset.
+    pub(crate) fn read(&self, read: ReadId, pages: Range<usize>) -> (DiskOp, u64) {
+        let (part, block) = (self.part(pages), BLOCK_BYTES as u64);
+        let offset = part.start / block * block;
+        let bytes = usize::try_from(part.end.next_multiple_of(block) - offset);
+        let bytes = bytes.expect("a page is bounded by a record");
+        (DiskOp::FileRead { read, file: self.file(), offset, bytes }, offset)
+    }
+
+    /// Decodes a page from bytes that begin at `offset` in the file.
+    pub(crate) fn page(&self, place: usize, bytes: &[u8], offset: u64) -> Option<Page> {
+        let part = self.part(place..place + 1);
+        let within = |at: u64| usize::try_from(at - offset).ok();
+        let bytes = bytes.get(within(part.start)?..within(part.end)?)?;
+        Page::decode(bytes, (self.mark.number, place), part.start)
+    }
+
+    pub(crate) fn damage(&self, place: usize) -> TableDamage {
+        TableDamage { file: self.file(), offset: self.part(place..place + 1).start }
+    }
+}

@@ -1,0 +1,180 @@
+//! Idle sessions leave memory, and are read from tables on demand.
+
+mod archiving;
+mod equality;
+mod faults;
+
+use histories::stored_text;
+use model::api::{EventsPage, List, ListOrder, Reply};
+use model::ask::Query;
+use model::cluster::PROTOCOL_4;
+use model::command::{Command, Create, Principal};
+use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
+use model::ids::Seq;
+
+use crate::effect::FileName;
+use crate::tests::state::ending::delete;
+use crate::tests::world::{World, append, id};
+
+const SECOND: u64 = 1_000_000;
+const DAY: u64 = 24 * 60 * 60 * SECOND;
+/// Room for about three sessions.
+const CACHE_BYTES: u64 = 3_000;
+
+impl World {
+    /// The same shard after a restart that lets idle sessions leave memory.
+    fn unloading(mut self) -> World {
+        (self.options.unloads_sessions, self.options.session_cache_bytes) =
+            (true, Some(CACHE_BYTES));
+        self.restart()
+    }
+
+    /// Flushes, and waits until idle sessions have left memory.
+    fn rest(&mut self) {
+        self.shard.flush_now();
+        (0..4).for_each(|_| self.pass(SECOND / 8));
+    }
+
+    fn finish_erasure(&mut self) {
+        (0..8).for_each(|_| self.pass(self.options.erase_pause_micros));
+    }
+
+    fn tables(&self) -> Vec<FileName> {
+        self.disk.files.keys().copied().filter(|name| matches!(name, FileName::Table(_))).collect()
+    }
+
+    /// Whether a file has the title or an event of a chat.
+    fn has_text_of(&self, name: &str) -> bool {
+        let mut files = self.disk.files.values().chain(self.disk.segments.values());
+        files.any(|bytes| stored_text::find(bytes, &format!("<of {name}>")).is_some())
+    }
+
+    fn add_chats(&mut self, numbers: impl Iterator<Item = usize>) {
+        for name in numbers.map(chat) {
+            assert!(matches!(
+                self.answer(Command::Create(titled(&name, "ada"))),
+                Reply::Session(_)
+            ));
+            self.append(append(&name, Some(("p", 1)), &format!("<of {name}>"))).unwrap();
+        }
+    }
+
+    fn page(&mut self, name: &str) -> Reply {
+        self.answer(Query::Events(EventsPage { session: id(name), cursor: Seq(0), limit: 1_000 }))
+    }
+
+    fn list(&mut self, order: ListOrder) -> Reply {
+        self.answer(Query::List(List { order, limit: 1_000, ..List::default() }))
+    }
+}
+
+fn chat(number: usize) -> String {
+    format!("chat-{number:04}")
+}
+
+fn titled(name: &str, user: &str) -> Create {
+    let (title, metadata) =
+        (Some(format!("<of {name}>").into()), format!(r#"{{"user":"{user}"}}"#));
+    Create {
+        session: id(name),
+        title,
+        metadata: metadata.into(),
+        creator: Principal::service(),
+        at: 0,
+    }
+}
+
+fn with_chats(count: usize) -> World {
+    let mut world = World::new(4, 1 << 20).unloading();
+    world.add_chats(0..count);
+    world.rest();
+    world
+}
+
+fn refused(code: Code) -> Reply {
+    Reply::Refused(Box::new(code.into()))
+}
+
+#[test]
+fn idle_sessions_leave_memory_and_a_start_loads_none() {
+    let world = with_chats(300);
+    let gauges = world.shard.gauges();
+    assert!(gauges.sessions == 300 && gauges.session_bytes <= CACHE_BYTES, "{gauges:?}");
+    let mut world = world.restart();
+    assert_eq!((world.shard.gauges().sessions, world.shard.gauges().sessions_resident), (300, 0));
+    let name = chat(7);
+    assert!(matches!(world.page(&name), Reply::Events { events, .. } if events.len() == 1));
+    let facts = world.shard.facts();
+    assert_eq!((facts.table_reads, facts.chunk_reads), (1, 1));
+    let name = chat(8);
+    assert!(world.append(append(&name, Some(("p", 1)), &format!("<of {name}>"))).unwrap().deduped);
+    assert_eq!(world.create(&chat(9)), refused(Code::SessionExists));
+}
+
+#[test]
+fn a_flush_writes_only_what_has_changed() {
+    let mut world = with_chats(300);
+    let before = world.shard.gauges().table_bytes;
+    world.append(append(&chat(1), None, "later")).unwrap();
+    world.rest();
+    let written = world.shard.gauges().table_bytes - before;
+    assert!(0 < written && written < before / 100, "{written} of {before}");
+}
+
+#[test]
+fn merges_keep_the_tables_few() {
+    let mut world = with_chats(10);
+    for round in 0..100 {
+        world.append(append(&chat(round % 10), None, "later")).unwrap();
+        world.rest();
+        assert!(world.tables().len() <= 10, "{:?}", world.tables());
+    }
+    assert!(10 < world.shard.facts().table_merges);
+}
+
+#[test]
+fn a_session_on_disk_expires() {
+    let mut world = with_chats(20);
+    let (create, expiry) = (titled("brief", "ada"), Expiry::After(3_600));
+    world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    let mut world = world.restart_from_checkpoint();
+    assert_eq!(world.shard.gauges().sessions_resident, 0);
+    world.finish_erasure();
+    assert!(!world.has_text_of("brief") && world.shard.gauges().sessions == 20);
+}
+
+#[test]
+fn receipts_stay_on_disk_for_their_time() {
+    let mut world = with_chats(40);
+    (0..40).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.finish_erasure();
+    assert!((0..40).all(|number| !world.has_text_of(&chat(number))));
+    let mut world = world.restart_from_checkpoint();
+    assert_eq!(world.shard.gauges().session_bytes, 0);
+    let receipt = |world: &mut World| world.answer(Query::Deletion(id(&chat(3)), None));
+    assert!(matches!(receipt(&mut world), Reply::Deletion(it) if it.erased_at.is_some()));
+    (0..40).for_each(|_| world.pass(DAY));
+    let mut world = world.restart_from_checkpoint();
+    assert_eq!(receipt(&mut world), refused(Code::SessionNotFound));
+    assert_eq!(world.shard.gauges().session_bytes, 0, "no record is left to load");
+}
+
+#[test]
+fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
+    let mut world = World::new(4, 1 << 20).unloading();
+    world.speak(PROTOCOL_4);
+    world.add_chats(0..20);
+    world.rest();
+    assert!(world.tables().is_empty() && world.shard.gauges().sessions_resident == 20);
+    let all = world.list(ListOrder::ById);
+    let mut world = world.restart_from_checkpoint();
+    world.rest();
+    world.options.unloads_sessions = false;
+    let mut world = world.restart();
+    world.speak(PROTOCOL_4);
+    world.add_chats(20..21);
+    world.answer(delete(&chat(20)));
+    assert!(!world.tables().is_empty());
+    assert_eq!(world.restart_from_checkpoint().list(ListOrder::ById), all);
+}

@@ -1,0 +1,55 @@
+//! The archiver finds the sessions on disk that the archive lacks.
+
+use model::api::{Reply, Unarchived};
+use model::ask::Query;
+use model::command::{ArchivedMark, Command, MarkArchived};
+use model::ids::ArchiveId;
+
+use super::{chat, with_chats};
+use crate::tables::cache::PageCache;
+use crate::tests::world::{World, append, id};
+
+const CHATS: usize = 40;
+const ARCHIVE: ArchiveId = ArchiveId(7);
+
+/// The ids and last seqs that an archive lacks, ascending.
+fn lacking(world: &mut World, archive: ArchiveId) -> Vec<(String, u64)> {
+    let reply = world.answer(Query::Unarchived(Unarchived { archive, limit: 1_000 }));
+    let Reply::Unarchived(page) = reply else { panic!("{reply:?}") };
+    let mut rows: Vec<_> =
+        page.rows.iter().map(|it| (it.row.id.to_string(), it.row.last_seq.0)).collect();
+    rows.sort();
+    rows
+}
+
+/// A shard whose chats are all archived, except the second event of one.
+fn with_one_lacking() -> World {
+    let mut world = with_chats(CHATS).restart_from_checkpoint();
+    for (name, seq) in lacking(&mut world, ARCHIVE) {
+        let marks = vec![ArchivedMark { session: id(&name), seq }];
+        world.answer(Command::MarkArchived(Box::new(MarkArchived { archive: ARCHIVE.0, marks })));
+    }
+    world.append(append(&chat(3), None, "later")).unwrap();
+    world.rest();
+    world
+}
+
+#[test]
+fn a_start_reads_only_the_sessions_that_the_archive_lacks() {
+    let mut world = with_one_lacking().restart_from_checkpoint();
+    assert_eq!(lacking(&mut world, ARCHIVE), [(chat(3), 2)]);
+    assert!(world.shard.facts().table_reads < 10, "{:?}", world.shard.facts());
+    assert_eq!(lacking(&mut world, ArchiveId(8)).len(), CHATS);
+}
+
+#[test]
+fn a_follower_unloads_its_backlog_and_finds_it_again_as_a_leader() {
+    let mut world = with_one_lacking();
+    let knows =
+        world.shard.machine.knows_unarchived((ARCHIVE, &[]), &mut PageCache::default(), false);
+    assert_eq!(knows, Ok(true));
+    world.shard.options.session_cache_bytes = Some(0);
+    world.rest();
+    assert_eq!(world.shard.gauges().sessions_resident, 0);
+    assert_eq!(lacking(&mut world, ARCHIVE), [(chat(3), 2)]);
+}

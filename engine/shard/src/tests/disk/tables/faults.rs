@@ -1,0 +1,183 @@
+//! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
+
+use model::api::{ListOrder, Reply};
+use model::error::Code;
+
+use super::{chat, with_chats};
+use crate::effect::FileName;
+use crate::tests::state::ending::delete;
+use crate::tests::world::{World, append, open};
+
+const CHATS: usize = 12;
+
+/// A shard whose next flush converts a checkpoint with all sessions.
+fn before_conversion() -> World {
+    let mut world = World::new(4, 1 << 20);
+    world.add_chats(0..CHATS - 2);
+    world.rest();
+    world.add_chats(CHATS - 2..CHATS);
+    (world.options.unloads_sessions, world.options.session_cache_bytes) = (true, Some(1 << 20));
+    world.restart()
+}
+
+/// A shard whose next flush starts a merge. Each table has a version of each chat.
+fn before_merge() -> World {
+    let mut world = before_conversion();
+    for _ in 0..3 {
+        world.rest();
+        (0..CHATS)
+            .for_each(|number| _ = world.append(append(&chat(number), None, "later")).unwrap());
+    }
+    assert_eq!(world.tables().len(), 3);
+    world
+}
+
+fn contents(world: &mut World, first: usize) -> Vec<Reply> {
+    (first..CHATS).map(|number| world.page(&chat(number))).collect()
+}
+
+/// Interrupts a flush, and what follows from it, after each number of steps.
+fn at_each_step(interrupt: impl Fn(World) -> World, first_kept: usize) {
+    for (begin, merges) in [(before_conversion as fn() -> World, 0), (before_merge, 1)] {
+        let expected = contents(&mut begin(), first_kept);
+        for steps in 0.. {
+            let mut world = begin();
+            world.shard.flush_now();
+            let is_over = world.run_some(steps);
+            assert!(!is_over || world.shard.facts().table_merges == merges);
+            let mut world = interrupt(world);
+            assert!(contents(&mut world, first_kept) == expected, "after {steps} steps");
+            world.rest();
+            let mut world = world.restart();
+            assert!(contents(&mut world, first_kept) == expected, "after {steps} steps");
+            for order in [ListOrder::ById, ListOrder::Recent(None)] {
+                let Reply::Sessions { rows, .. } = world.list(order) else { panic!("{steps}") };
+                assert_eq!(rows.len(), CHATS - first_kept, "after {steps} steps");
+            }
+            assert_eq!(world.shard.gauges().sessions, (CHATS - first_kept) as u64);
+            if is_over {
+                assert!(5 < steps, "{steps}");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_conversion_a_flush_or_a_merge_loses_nothing() {
+    at_each_step(World::restart, 0);
+}
+
+#[test]
+fn a_deletion_at_any_step_leaves_no_text() {
+    let delete = |mut world: World| {
+        world.answer(delete(&chat(0)));
+        world.finish_erasure();
+        assert!(!world.has_text_of(&chat(0)) && world.has_text_of(&chat(1)));
+        world
+    };
+    at_each_step(delete, 1);
+}
+
+#[test]
+fn a_full_disk_at_any_step_loses_nothing_and_leaves_no_file() {
+    let fill = |mut world: World| {
+        world.disk.full_for_files = true;
+        world.rest();
+        world.disk.full_for_files = false;
+        world.finish_erasure();
+        let named = world.shard.machine.residency.tables.0.len();
+        assert!(world.disk.temporary.is_empty() && world.tables().len() == named);
+        world
+    };
+    at_each_step(fill, 0);
+}
+
+#[test]
+fn a_crash_at_any_step_of_an_erasure_leaves_no_text() {
+    let expected = contents(&mut before_merge(), 1);
+    for steps in 0.. {
+        let mut world = before_merge();
+        world.ask(delete(&chat(0)));
+        let is_over = world.run_some(steps);
+        let mut world = world.restart();
+        world.answer(delete(&chat(0)));
+        world.finish_erasure();
+        assert!(!world.has_text_of(&chat(0)), "after {steps} steps");
+        assert!(contents(&mut world, 1) == expected, "after {steps} steps");
+        if is_over {
+            return assert!(10 < steps, "{steps}");
+        }
+    }
+}
+
+#[test]
+fn damage_names_the_file_and_never_looks_like_a_missing_session() {
+    let mut world = with_chats(CHATS).restart_from_checkpoint();
+    let (expected, list) = (contents(&mut world, 0), world.list(ListOrder::ById));
+    let (mut refusals, mut failed_starts) = (0, 0);
+    for file in world.tables() {
+        let FileName::Table(number) = file else { unreachable!() };
+        let length = world.disk.files[&file].iter().rposition(|byte| *byte != 0).unwrap();
+        for place in (0..length).step_by(37) {
+            let flip = |world: &mut World| world.disk.files.get_mut(&file).unwrap()[place] ^= 0x10;
+            flip(&mut world);
+            if let Err(error) = open(world.options.clone(), &mut world.disk) {
+                assert!(error.contains("index is damaged"), "{error}");
+                failed_starts += 1;
+                flip(&mut world);
+                continue;
+            }
+            world = world.restart();
+            let replies = contents(&mut world, 0).into_iter().chain([world.list(ListOrder::ById)]);
+            for (reply, expected) in replies.zip(expected.iter().chain([&list])) {
+                let Reply::Refused(refusal) = &reply else {
+                    assert!(reply == *expected, "{file:?} at {place}");
+                    continue;
+                };
+                assert_eq!(refusal.code, Code::ArchiveReadUnavailable);
+                assert!(format!("{refusal:?}").contains(&format!("table-{number:016x}")));
+                assert_eq!(world.shard.damaged_table().unwrap().file, file);
+                refusals += 1;
+            }
+            flip(&mut world);
+        }
+    }
+    assert!(0 < refusals && 0 < failed_starts, "{refusals} {failed_starts}");
+}
+
+#[test]
+fn a_committed_entry_waits_until_its_session_can_be_read() {
+    let mut world = with_chats(CHATS);
+    world.options.session_cache_bytes = Some(1 << 20);
+    let mut world = world.restart();
+    world.append(append(&chat(0), None, "only in the log")).unwrap();
+    world.disk.unreadable = true;
+    let mut world = world.restart();
+    assert!(!world.shard.is_ready() && world.shard.damaged_table().is_some());
+    world.disk.unreadable = false;
+    world.pass(3_000_000);
+    assert!(matches!(world.page(&chat(0)), Reply::Events { events, .. } if events.len() == 2));
+    assert!(world.shard.is_ready() && world.shard.damaged_table().is_none());
+}
+
+#[test]
+fn a_merge_does_not_copy_what_one_read_has_corrupted() {
+    let expected = contents(&mut before_merge(), 0);
+    let mut world = before_merge();
+    world.shard.flush_now();
+    while world.tables().len() < 4 {
+        world.run_some(1);
+    }
+    let (newest, title) = (world.tables()[3], b"<of chat-0003>");
+    let place = world.disk.files[&newest].windows(title.len()).position(|it| it == title).unwrap();
+    world.disk.files.get_mut(&newest).unwrap()[place] ^= 1;
+    let reads = world.disk.reads;
+    while world.disk.reads < reads + 4 {
+        world.run_some(1);
+    }
+    world.disk.files.get_mut(&newest).unwrap()[place] ^= 1;
+    world.rest();
+    assert_eq!(world.tables().len(), 1);
+    assert!(contents(&mut world.restart(), 0) == expected);
+}

@@ -1,0 +1,84 @@
+//! Nodes that keep idle sessions on disk.
+
+use serde_json::json;
+
+use crate::harness::cluster::Cluster;
+use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::operator::metric;
+use crate::harness::random::noise;
+use crate::harness::server::{Server, starcite};
+use crate::harness::session::{Api, loose};
+use crate::harness::wait::until;
+
+const SETTINGS: [(&str, &str); 4] = [
+    ("STARCITE_SHARDS", "1"),
+    ("STARCITE_UNLOAD_IDLE_SESSIONS", "true"),
+    ("STARCITE_SESSION_STORE_MAX_SIZE", "1MB"),
+    AT_ONCE,
+];
+/// Their titles alone take more than the budget.
+const CHATS: usize = 120;
+
+fn id(number: usize) -> String {
+    format!("chat-{number:03}")
+}
+
+fn fill(api: &Api) {
+    for number in 0..CHATS {
+        let metadata = json!({"user": format!("user-{}", number % 4), "notes": noise(1, 10_000)});
+        let body =
+            json!({"id": id(number), "title": format!("<title {number}>"), "metadata": metadata});
+        until("a flush has made room", || api.post("/v1/sessions", &body).status != 429);
+        api.append(&id(number), &loose("hello")).expect(201);
+    }
+    api.flush();
+}
+
+fn newest_of_a_user(api: &Api) -> Vec<String> {
+    let page = api.get("/v1/sessions?order=recent&limit=3&metadata.user=user-1").expect(200);
+    let rows = page["sessions"].as_array().unwrap().iter();
+    rows.map(|row| row["id"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_node_serves_erases_and_backs_up_more_sessions_than_its_memory_holds() {
+    let mut server = Server::start_with(&SETTINGS);
+    fill(&server.api());
+    server.kill();
+    server.run();
+    let api = server.api();
+    api.append(&id(1), &loose("again")).expect(201);
+    assert_eq!(newest_of_a_user(&api), [id(1), id(117), id(113)]);
+    assert!((2..CHATS).all(|number| api.events(&id(number)).len() == 1));
+    until("tables are read", || 0.0 < metric(&api, "starcite_table_reads_total"));
+    until("sessions leave memory", || metric(&api, "starcite_sessions_resident") < 60.0);
+    api.delete(&id(5));
+    api.await_erased(&id(5));
+    assert!(!has_text(server.data(), "<title 5>") && has_text(server.data(), "<title 6>"));
+
+    let copy = server.directory().join("copy");
+    let run = |words: &[&str], directory| {
+        let output = starcite().args(words).env("STARCITE_DATA_DIR", directory).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    run(&["backup", copy.to_str().unwrap()], server.data());
+    assert!(run(&["inspect", "session", &id(6)], &copy).contains("<title 6>"));
+    let exported = run(&["export", copy.to_str().unwrap()], &copy);
+    assert_eq!(exported.matches("<title ").count(), CHATS - 1);
+}
+
+#[test]
+fn a_node_that_was_away_gets_the_sessions_on_disk() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
+    let mut cluster = cluster.started();
+    fill(&cluster.nodes[0].api());
+    cluster.nodes[2].kill();
+    let api = cluster.nodes[0].api();
+    until("the others lead", || api.append(&id(1), &loose("again")).status == 201);
+    cluster.nodes[2].run();
+    let api = cluster.nodes[2].api();
+    assert_eq!(newest_of_a_user(&api), [id(1), id(117), id(113)]);
+    assert!((2..CHATS).all(|number| api.events(&id(number)).len() == 1));
+}
