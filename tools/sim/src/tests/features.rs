@@ -114,8 +114,10 @@ fn an_archive_follows_expiries_that_are_taken_back() {
 }
 
 #[test]
-fn all_features_hold_with_room_for_a_few_sessions() {
-    let counters = counts_of("--seeds 1..3 features=all upgrade=0 upkeep=on cache=8000");
+fn forks_and_erasure_hold_with_room_for_a_few_sessions() {
+    let counters = counts_of(
+        "--seeds 1..3 extras=none deletions=on redactions=on forks=on upgrade=0 cache=8000",
+    );
     for place in [Reached::TableRead, Reached::TablesMerged, Reached::ErasureAudited] {
         assert!(0 < counters.reached(place), "no {}:\n{counters}", place.name());
     }
