@@ -65,7 +65,7 @@ impl Machine {
         if is_busy || !self.is_record_idle(id, Some(slot), is_needed) {
             return false;
         }
-        // The next start would load it for the archiver in vain.
+        // Rewriting the record clears the flag, so the archiver skips it after a restart.
         if session.is_filed_unarchived && !self.may_be_unarchived(slot) {
             let id = id.clone();
             self.touch(id.as_str());
