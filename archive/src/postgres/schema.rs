@@ -137,7 +137,8 @@ set local lock_timeout = '500ms';
 ";
 
 /// A view that replaces a table of earlier versions: the messages of contexts and conversations,
-/// the only events without an actor. An existing table stays as it is.
+/// the only events without an actor. An existing table stays as it is. `to_regclass` answers from a
+/// cache, and so may miss a view that another node has created while this one waited for the lock.
 const MESSAGES: &str = "
 do $$ begin
     perform pg_advisory_xact_lock(8319381555582170213);
@@ -148,6 +149,7 @@ do $$ begin
                 (payload->>'token_count')::integer as token_count, inserted_at
             from events where type = 'message' and actor = '';
     end if;
+exception when duplicate_table then null;
 end $$;";
 
 /// Advice to the operator about missing columns, and about the view.

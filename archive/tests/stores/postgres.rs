@@ -47,6 +47,25 @@ fn a_start_during_a_dump_blocks_no_other_client() {
 }
 
 #[test]
+fn a_node_accepts_the_view_that_another_created_while_it_waited() {
+    let place = TestArchive::new(Kind::Postgres);
+    start(&place).write(&row("ses_a"), 1, &events(1, 3));
+    place.query("drop view messages; delete from starcite_archive");
+    let other = place.hold(
+        "select pg_advisory_xact_lock(8319381555582170213); create view messages as select 1",
+    );
+    let client = start(&place);
+    let waiting = "select count(*) from pg_stat_activity where datname = current_database() \
+                   and wait_event_type = 'Lock'";
+    until("the node waits for the lock", || place.query(waiting) != "0");
+    other.commit();
+    until("the node has an archive", || {
+        assert_eq!(client.status().error, None);
+        place.query("select count(*) from starcite_archive") == "1"
+    });
+}
+
+#[test]
 fn connections_keep_their_permit_until_they_are_closed() {
     let mut place = TestArchive::new(Kind::Postgres);
     place.environment.insert("DB_POOL_SIZE".to_owned(), "3".to_owned());

@@ -224,6 +224,15 @@ impl Postgres {
 #[derive(Debug)]
 pub struct Transaction(Child);
 
+impl Transaction {
+    /// # Panics
+    /// If the transaction fails.
+    pub fn commit(mut self) {
+        writeln!(self.0.stdin.take().expect("it is a pipe"), "commit;").expect("it reads");
+        assert!(self.0.wait().expect("it runs").success());
+    }
+}
+
 impl Drop for Transaction {
     fn drop(&mut self) {
         // The server rolls back when the client disconnects.
