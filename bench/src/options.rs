@@ -413,16 +413,17 @@ pub(crate) struct Restart {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct IdleChats {
-    /// The number of chats, each with a question and a short answer in a run.
-    #[arg(long, default_value = "800000")]
-    pub(crate) chats: NonZeroU32,
+    /// The sizes to measure, as numbers of chats. Each has a question and a short answer in a run.
+    #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
+    pub(crate) chats: Vec<NonZeroU32>,
     /// The server's memory for sessions, as `STARCITE_SESSION_STORE_MAX_SIZE`; by default that of
     /// a node with 4 GB.
     #[arg(long, default_value = "1365MB", value_name = "SIZE")]
     pub(crate) session_memory: String,
-    /// Sets `STARCITE_UNLOAD_IDLE_SESSIONS`.
+    /// At the last size, also measure a list of all chats, a backup, an export, deletions, a
+    /// doubling and two new nodes.
     #[arg(long)]
-    pub(crate) unload: bool,
+    pub(crate) operations: bool,
 }
 
 #[derive(Debug, Clone, Args)]

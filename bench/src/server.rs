@@ -17,6 +17,8 @@ use crate::process::Process;
 /// The timeout of a single request.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const PROGRAM: &str = "starcite";
+/// The name of a cluster's first node.
+pub(crate) const FIRST_NODE: &str = "n0";
 
 /// The server's binary: `given`, or the one in this program's directory.
 ///
@@ -81,20 +83,36 @@ impl Server {
         if nodes == 1 {
             return Ok(vec![Server::start(program, dir)?]);
         }
+        // A node becomes ready only after the others have started.
+        Server::spawn_cluster(program, dir, nodes, &[])?
+            .into_iter()
+            .map(Server::when_ready)
+            .collect()
+    }
+
+    /// Starts the nodes of a cluster without waiting. Each has a directory with its name in `dir`.
+    ///
+    /// # Errors
+    /// If one cannot be run.
+    pub(crate) fn spawn_cluster(
+        program: &Path,
+        dir: &Path,
+        nodes: usize,
+        common: &[(&str, String)],
+    ) -> Result<Vec<Server>, String> {
         let addresses = free_addresses(2 * nodes)?;
         let (clients, peers) = addresses.split_at(nodes);
         let members: Vec<_> = (0..nodes).map(|node| format!("n{node}@{}", peers[node])).collect();
         let spawn = |node: usize| {
-            let environment = [
+            let own = [
                 (config::NODE_NAME.name, format!("n{node}")),
                 (config::CLUSTER_NODES.name, members.join(",")),
                 (config::SECRET_KEY_BASE.name, "the secret of a benchmark".to_owned()),
             ];
+            let environment = [common, &own].concat();
             Server::spawn(program, &dir.join(format!("n{node}")), clients[node], &environment)
         };
-        // A node becomes ready only after the others have started.
-        let servers = (0..nodes).map(spawn).collect::<Result<Vec<_>, _>>()?;
-        servers.into_iter().map(Server::when_ready).collect()
+        (0..nodes).map(spawn).collect()
     }
 
     fn spawn(
@@ -116,7 +134,9 @@ impl Server {
         Ok(Server { process, address, start_time: Duration::ZERO })
     }
 
-    fn when_ready(mut self) -> Result<Server, String> {
+    /// # Errors
+    /// If it does not become ready, with the end of its log.
+    pub(crate) fn when_ready(mut self) -> Result<Server, String> {
         self.start_time = self.process.wait_until(|| ready(self.address))?;
         Ok(self)
     }

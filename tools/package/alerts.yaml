@@ -107,6 +107,13 @@ groups:
           severity: warning
         annotations:
           summary: "Deleted sessions cannot be erased; `starcite status` names the obstacle."
+      - alert: StarciteDamagedTable
+        expr: "starcite_problem{cause='damaged_table'} > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Sessions on disk are damaged or can't be read; replace the node's data."
       - alert: StarciteArchiveDown
         expr: "starcite_problem{cause='archive_down'} > 0"
         for: 5m

@@ -170,19 +170,18 @@ fn the_cost_of_an_archive_is_counted_in_both_layouts() {
 }
 
 #[test]
-fn idle_chats_are_measured_until_the_node_is_full() {
+fn more_idle_chats_than_the_memory_holds_are_measured() {
     let Some(server) = server() else {
         println!("skipped: there is no server binary in {}", folder().display());
         return;
     };
-    let run = |chats, memory: &str, unload| {
-        let (chats, session_memory) = (NonZeroU32::new(chats).unwrap(), memory.to_owned());
-        idle_chats::run(&IdleChats { chats, session_memory, unload }, &common(Some(server.clone())))
-    };
-    let report = run(200, "64MB", true).unwrap();
-    has(&report, "killed and started", &["memory/chat", "newest of all, first"]);
-    assert!(0.0 < report.median("filled", "counted/chat").unwrap(), "{}", report.table());
-    assert!(run(100_000, "1MB", false).unwrap_err().contains("the node took only"));
+    let (chats, session_memory) = (vec![NonZeroU32::new(2_000).unwrap()], "1MB".to_owned());
+    let options = IdleChats { chats, session_memory, operations: false };
+    let report = idle_chats::run(&options, &common(Some(server))).unwrap();
+    has(&report, "2000 chats, started", &["memory/chat", "newest of all, first"]);
+    let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
+    assert!(1.0 <= reads, "{}", report.table());
+    assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
 }
 
 #[test]

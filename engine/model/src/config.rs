@@ -90,8 +90,6 @@ pub struct ServeConfig {
     pub event_store_bytes: u64,
     /// Bytes that sessions may hold in memory beside their events, for the whole node.
     pub session_store_bytes: u64,
-    /// Whether idle sessions leave memory.
-    pub unloads_idle_sessions: bool,
     /// The time within which nothing is left of a deleted session on nodes that run.
     pub erase_within: Duration,
     /// The interval at which the node checks each stored block of events; `None` for never.
@@ -238,10 +236,6 @@ impl ServeConfig {
             event_store_bytes: reader.event_store_bytes(memory)?,
             session_store_bytes: reader.session_store_bytes(memory)?,
             erase_within: reader.erase_within()?,
-            unloads_idle_sessions: match reader.get(&UNLOAD_IDLE_SESSIONS) {
-                None => false,
-                Some(value) => parse::boolean(&UNLOAD_IDLE_SESSIONS, value)?,
-            },
             scrub_interval: reader.scrub_interval()?,
             connections_max: reader
                 .bounded(&MAX_CONNECTIONS, 1, u32::MAX)?

@@ -63,6 +63,7 @@ causes! {
     SessionStoreFull    "session_store_full"    Degraded;
     SessionStoreFilling "session_store_filling" Healthy;
     ErasureBlocked      "erasure_blocked"       Degraded;
+    DamagedTable        "damaged_table"         Degraded;
     ArchiveDown         "archive_down"          Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
     ArchiveNotOwned     "archive_not_owned"     Degraded;

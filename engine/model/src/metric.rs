@@ -258,6 +258,10 @@ metrics! {
         "Pages of tables that were read to find sessions on disk.";
     TableMerges "starcite_table_merges_total" Counter, Count, ["shard"],
         "Merges of several tables into one.";
+    TableFlushedBytes "starcite_table_flushed_bytes_total" Counter, Bytes, ["shard"],
+        "Bytes of tables that flushes have written.";
+    TableMergedBytes "starcite_table_merged_bytes_total" Counter, Bytes, ["shard"],
+        "Bytes of tables that merges have written.";
     ChunksToRepack "starcite_chunks_to_repack" Gauge, Count, ["shard"],
         "Chunks of the format before 0.3.0. The node rewrites them once all nodes are upgraded.";
     ChunksRepacked "starcite_chunks_repacked_total" Counter, Count, ["shard"],

@@ -237,7 +237,8 @@ impl Driver {
             request_bytes: self.inbox.outstanding_bytes(),
         };
         let facts = self.shard.facts();
-        refusals.update(facts.session_backpressure, levels.shard.session_bytes, Instant::now());
+        let bytes = self.shard.is_crowded().then_some(levels.shard.session_bytes);
+        refusals.update(facts.session_backpressure, bytes, Instant::now());
         meters.count(&facts);
         meters.show(&levels);
         let status = self.stopper.status();
@@ -248,6 +249,7 @@ impl Driver {
                 failing: self.shard.failing(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
+                damaged_table: self.shard.damaged_table(),
                 chunk_bytes: self.shard.chunk_bytes(),
                 refuses_sessions: refusals.are_current(),
             },

@@ -422,6 +422,9 @@ pub struct Facts {
     pub table_reads: u64,
     /// Merges of tables whose output a checkpoint has named.
     pub table_merges: u64,
+    /// Bytes of the tables that flushes have written, and of those that merges have.
+    pub table_bytes_flushed: u64,
+    pub table_bytes_merged: u64,
     /// Bytes of JSON in the events that have left the disk for the archive.
     pub evicted_bytes: u64,
     /// Blocks that were not evicted since the archive has other events, or lacks some.

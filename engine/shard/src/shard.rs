@@ -5,6 +5,7 @@
 //! `disk` and `peers`.
 
 mod clients;
+mod digest;
 mod disk;
 pub(crate) mod groups;
 pub(crate) mod peers;
@@ -63,7 +64,6 @@ use crate::shard::peers::snapshot_import::Imports;
 use crate::shard::turn::Turn;
 use crate::shard::warm_up::WarmUp;
 use crate::state::divisions::Lineage;
-use crate::state::encoding::put_session;
 use crate::state::machine::Machine;
 use crate::tables::cache::PageCache;
 use crate::wal::{LogIdentity, Wal};
@@ -92,9 +92,6 @@ pub struct Options {
     pub hot_bytes_max: u64,
     /// Bytes that sessions may hold beside their events before it refuses new ones.
     pub session_bytes_max: u64,
-    /// Whether idle sessions leave memory, once the cluster has recorded protocol 5. A shard that
-    /// has written tables goes on with them whatever this says.
-    pub unloads_sessions: bool,
     /// Bytes of sessions from which on idle ones leave; `None` for half of `session_bytes_max`.
     pub session_cache_bytes: Option<u64>,
     /// Bytes of one log segment; `SEGMENT_BYTES` except in tests.
@@ -141,7 +138,6 @@ impl Options {
             life,
             hot_bytes_max,
             session_bytes_max: u64::MAX,
-            unloads_sessions: false,
             session_cache_bytes: None,
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
@@ -296,7 +292,7 @@ impl Shard {
             archive_erasure: ArchiveErasure::default(),
             text_erasure: TextErasure::default(),
             keeper_copies: KeeperCopies::default(),
-            scrub: Scrub::new(options.scrub_interval_micros, options.life),
+            scrub: Scrub::new(options.scrub_interval_micros, options.placement, options.life),
             damaged: None,
             files,
             neighbours: Neighbours::new(options.placement),
@@ -517,26 +513,6 @@ impl Shard {
         self.groups.iter().map(|group| &**group.node.membership())
     }
 
-    /// A digest of a group's sessions in memory, and the last entry applied to them. Replicas that
-    /// have applied the same entries have the same digest. It does not depend on where events are
-    /// stored.
-    pub fn digest(&self, group: GroupId) -> (raft::Index, u64) {
-        let sessions = &self.machine.sessions;
-        let mut slots = self.machine.of_group(group).to_vec();
-        slots.retain(|slot| !sessions.is_gone(*slot));
-        slots.sort_unstable_by_key(|slot| sessions.id(*slot));
-        let mut frame = Vec::new();
-        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-        for slot in slots {
-            frame.clear();
-            put_session(&mut frame, sessions.id(slot).as_str(), sessions.get(slot), &[]);
-            for byte in &frame {
-                hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            }
-        }
-        (self.groups[self.slot_of(group)].applied().1, hash)
-    }
-
     /// Whether the disk had no room at the last attempt to write a log segment or to flush memory.
     pub fn no_space(&self) -> bool {
         self.log_writes.segment_retry_at.is_some() || self.flush.retry_at.is_some()
@@ -647,7 +623,6 @@ impl Shard {
         self.check_erasures(now);
         self.check_cleanup(now);
         self.look_at_times(now);
-        let unloaded = usize::try_from(self.machine.residency.unloaded).unwrap_or(usize::MAX);
-        self.scrub.tick(now, self.machine.sessions.slots() + unloaded);
+        self.scrub.tick(now, &self.machine);
     }
 }

@@ -153,6 +153,19 @@ impl Tables {
         self.0.iter().map(|table| table.place_of(&range.end) - table.place_of(&range.start)).sum()
     }
 
+    /// Whether a session may be the base of forks in tables. Reads nothing.
+    pub(crate) fn may_have_forks(&self, base: &str) -> bool {
+        let hash = keys::filter_hash(&keys::fork(base, ""));
+        self.0.iter().any(|table| table.may_have(keys::Section::Forks as u8, hash))
+    }
+
+    /// Where a range continues after the damaged page that has its first key.
+    pub(crate) fn key_after(&self, damage: TableDamage, range: &KeyRange) -> Option<Key> {
+        let table = self.0.iter().find(|table| table.file() == damage.file)?;
+        let next = table.separator(table.place_of(&range.start) + 1);
+        next.filter(|next| **next < *range.end).map(Key::from)
+    }
+
     pub(crate) fn have_section(&self, section: keys::Section) -> bool {
         self.0.iter().any(|table| table.may_have(section as u8, None))
     }

@@ -62,6 +62,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "slow": shards.iter().any(|shard| shard.gauges.slow),
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
         "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
+        "damaged_table": shards.iter().find_map(|shard| Some(shard.damaged_table?.to_string())),
         "chunks_to_repack": shards.iter().map(|shard| shard.gauges.chunks_to_repack).sum::<u64>(),
         "chunks_repacked": shards.iter().map(|shard| shard.gauges.chunks_repacked).sum::<u64>(),
         "repacking_awaits_upgrade": status.protocol() < PROTOCOL_5,

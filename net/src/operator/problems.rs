@@ -93,6 +93,13 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     if let Some(obstacle) = report["erasure_obstacle"].as_str() {
         add(Cause::ErasureBlocked, &format!("cannot erase deleted sessions: {obstacle}"));
     }
+    if let Some(damage) = report["damaged_table"].as_str() {
+        let text = format!(
+            "cannot read some sessions: {damage}; empty its data directory if \
+             other nodes have them, or restore a backup"
+        );
+        add(Cause::DamagedTable, &text);
+    }
     if report["archive"]["ownership"] == "rejected" {
         let owner = report["archive"]["owner"].as_str().unwrap_or_default();
         let text = format!(

@@ -1,7 +1,8 @@
 //! Enumerates everything that can happen to files, instead of drawing some of it at random.
 //!
 //! ```text
-//! script    three nodes and a thousand appends; logs roll, are truncated, replaced by snapshots, rewritten
+//! script    three nodes and a thousand appends; logs roll, are truncated, replaced by snapshots, rewritten;
+//!           checkpoints are converted to tables, and those are merged
 //! crash     what a crash may leave, at every boundary of every write, is opened and compared
 //! failing   every operation of a disk fails once, in every way, at every place of a script
 //! rot       every bit, length, sector and batch of a node's files is damaged
@@ -28,6 +29,8 @@ mod truth;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+use shard::effect::Facts;
 
 use crate::base::output::say;
 use crate::enumerate::crash::{Counts, Crasher, Depth};
@@ -127,8 +130,10 @@ fn crashes_of(script: Script, share: Share) -> Report {
     let played = caught(|| {
         let mut player = play(script, NoWatch);
         let mut findings = player.verdict();
-        if findings.is_empty() && player.trio.repacked() == 0 {
-            findings.push("the script repacks no chunk".to_owned());
+        let counts: [fn(&Facts) -> u64; 3] =
+            [|it| it.chunks_repacked, |it| it.table_merges, |it| it.table_reads];
+        if findings.is_empty() && counts.into_iter().any(|count| player.trio.count(count) == 0) {
+            findings.push("the script repacks no chunk, or merges or reads no table".to_owned());
         }
         let truth = findings.is_empty().then(|| player.truth());
         (player.summary(), findings, truth)
@@ -202,7 +207,7 @@ fn failures_of(script: Script, share: Share) -> Report {
 }
 
 /// Damages every part of the files of two nodes: one was stopped before a later batch or a mark
-/// proved its newest batch, the other was idle.
+/// proved its newest batch, the other was idle. A third has a checkpoint from before the upgrade.
 pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let player = play(Script::new(seed, ROT_APPENDS), NoWatch);
     let mut report = Report { findings: player.trio.findings.clone(), ..Report::default() };
@@ -211,19 +216,25 @@ pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let rests = player.trio.nodes.values().map(|node| (&node.options, &node.store.files));
     let rests = rests.filter_map(|(options, files)| DamagedFiles::new(options, files));
     let rests = rests.into_iter().find(DamagedFiles::is_proven);
-    for (name, damaged) in [("in the middle", busy), ("at rest", rests)] {
+    let mut unconverted = player.unconverted.values();
+    let unconverted = unconverted.find_map(|(options, files)| DamagedFiles::new(options, files));
+    for (name, damaged, harms) in [
+        ("in the middle", busy, &HARMS[..]),
+        ("at rest", rests, &HARMS),
+        ("before the upgrade", unconverted, &[Harm::StateBit, Harm::StateCut, Harm::StateSector]),
+    ] {
         let Some(damaged) = damaged else {
             report.findings.push(format!("seed {seed}: no node stopped {name}"));
             continue;
         };
         report.lines.push(format!("damage, seed {seed}, a node {name}: {damaged}"));
-        damage(&damaged, share, &mut report);
+        damage(&damaged, harms, share, &mut report);
     }
     report
 }
 
-fn damage(damaged: &DamagedFiles, share: Share, report: &mut Report) {
-    let pieces = HARMS.into_iter().flat_map(|harm| (0..PIECES).map(move |piece| (harm, piece)));
+fn damage(damaged: &DamagedFiles, harms: &[Harm], share: Share, report: &mut Report) {
+    let pieces = harms.iter().flat_map(|harm| (0..PIECES).map(move |piece| (*harm, piece)));
     let pieces: Vec<(Harm, u32)> = pieces.collect();
     let size = |number: u32| usize::try_from(number).expect("small");
     let done = each(share.threads, &pieces, |(harm, piece)| {

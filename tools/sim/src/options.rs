@@ -75,7 +75,7 @@ pub(crate) struct Options {
     pub(crate) expiries: bool,
     /// Whether the nodes scrub their blocks and merge small chunks, every few seconds.
     pub(crate) upkeep: bool,
-    /// Bytes of sessions from which on idle ones leave memory; `None` if all stay.
+    /// Bytes of sessions from which on idle ones leave memory; `None` if they all fit.
     pub(crate) cache: Option<u64>,
     /// Number of zones that the nodes stand in; 0 if they have none.
     pub(crate) zones: usize,
@@ -205,6 +205,7 @@ impl Options {
         self.upgrade.get_or_insert(dice.below(UPGRADE_LATEST));
         (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
         (self.redactions, self.expiries) = (true, true);
+        self.cache = self.cache.or(dice.pick(&[Some(3_000), Some(6_000), Some(20_000), None]));
     }
 
     /// Microseconds from the start until the planned upgrade; 0 if there is none.

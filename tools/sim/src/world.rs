@@ -386,6 +386,7 @@ impl World {
         self.note_divisions(node, shard);
         self.note_dropped_groups(node, shard);
         self.count_upkeep(node, shard);
+        self.note_damaged_table(node, shard);
         for op in sinks.ops.drain(..) {
             self.submit(node, shard, op);
         }

@@ -160,9 +160,7 @@ settings! {
     EVENT_STORE_MAX_SIZE "STARCITE_EVENT_STORE_MAX_SIZE" "event-store-max-size" Size, "a quarter of the memory that the machine or the container has, at most `2GB`"
         "Memory for events, on the whole node.";
     SESSION_STORE_MAX_SIZE "STARCITE_SESSION_STORE_MAX_SIZE" "session-store-max-size" Size, "a third of the memory that the machine or the container has"
-        "Memory for sessions apart from their events, on the whole node: ids, titles, metadata, and the state that deduplicates retries.";
-    UNLOAD_IDLE_SESSIONS "STARCITE_UNLOAD_IDLE_SESSIONS" "unload-idle-sessions" Boolean, "`false`"
-        "Whether idle sessions leave memory, and are read from the disk on demand. A data directory keeps this once it has tables.";
+        "Memory for the sessions in use and a cache of idle ones, on the whole node: ids, titles, metadata, and the state that deduplicates retries.";
     ERASE_WITHIN "STARCITE_ERASE_WITHIN" "erase-within" Text, "`1day`"
         "Time within which running nodes erase deleted or redacted text, such as `12h`.";
     SCRUB_INTERVAL "STARCITE_SCRUB_INTERVAL" "scrub-interval" Text, "`7days`"

@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 33] = [
+const COUNTERS: [(Metric, Count); 35] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -43,6 +43,8 @@ const COUNTERS: [(Metric, Count); 33] = [
     (Metric::ChunksMerged, |f| f.chunks_merged),
     (Metric::TableReads, |f| f.table_reads),
     (Metric::TableMerges, |f| f.table_merges),
+    (Metric::TableFlushedBytes, |f| f.table_bytes_flushed),
+    (Metric::TableMergedBytes, |f| f.table_bytes_merged),
     (Metric::ErasedBytes, |f| f.erased_bytes),
     (Metric::ErasuresFailed, |f| f.erasures_failed),
     (Metric::ArchiveEvictedBytes, |f| f.evicted_bytes),

@@ -99,6 +99,8 @@ pub struct ShardStatus {
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
+    /// The last damage that the shard has found in a table.
+    pub damaged_table: Option<shard::TableDamage>,
     /// Why events stay in chunks, as of the last order to evict.
     pub chunk_bytes: ChunkBytes,
     /// Whether the shard has recently refused a session for lack of memory, and has no more room

@@ -14,12 +14,13 @@ pub(crate) struct SessionRefusals {
 }
 
 impl SessionRefusals {
-    /// Takes the shard's number of refusals and the bytes of its sessions.
-    pub(crate) fn update(&mut self, count: u64, bytes: u64, now: Instant) {
+    /// Takes the shard's number of refusals, and the bytes of its sessions if those are near the
+    /// bound. Otherwise idle sessions have made room since the last refusal.
+    pub(crate) fn update(&mut self, count: u64, bytes: Option<u64>, now: Instant) {
         if std::mem::replace(&mut self.count, count) < count {
-            self.last = Some((now, bytes));
+            self.last = bytes.map(|bytes| (now, bytes));
         }
-        self.last.take_if(|(at, bytes_then)| *at + COUNTS <= now || bytes < *bytes_then);
+        self.last.take_if(|(at, bytes_then)| *at + COUNTS <= now || bytes < Some(*bytes_then));
     }
 
     pub(crate) fn are_current(&self) -> bool {

@@ -6,8 +6,8 @@
 //!   shard-0000/
 //!     log/0000000000000001.log      a segment of the log, named by its number
 //!     chunk-0000000000000001        sealed events
-//!     checkpoint-0000000000000001   all sessions at one moment
-//!     table-0000000000000001        records of sessions, if the checkpoint names tables
+//!     checkpoint-0000000000000001   the state at one moment
+//!     table-0000000000000001        records of sessions; the checkpoint names its tables
 //!     snapshot-0000000000000001     one group's sessions, taken over from another node
 //!     *.tmp                         a file that is not published yet; removed at the next start
 //! ```

@@ -92,7 +92,8 @@ pub(crate) fn read_only(
     recovery::read(options, &files, |_| true, |_| {})
 }
 
-/// Visits the sessions in the tables of a checkpoint, or `only` one. Changes no file.
+/// Visits `only` one session in the tables of a checkpoint, or verifies the tables and visits all.
+/// Changes no file.
 ///
 /// # Errors
 /// Tables that cannot be read or are damaged.
@@ -104,6 +105,9 @@ pub fn visit_stored(
     visit: impl FnMut(SessionId, Session),
 ) -> Result<(), OpenError> {
     let files = DiskFiles { dir: dir.clone(), progress: StartProgress::default() };
+    if only.is_none() {
+        recovery::verify_pages(&files, shard.0, stored)?;
+    }
     recovery::visit_stored(&files, shard, stored, only, visit)
 }
 

@@ -11,6 +11,7 @@
 //! A snapshot from another node is stored in the same format: its head names one group, and its
 //! sessions' extents are complete.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::doubling::HashRange;
@@ -69,8 +70,8 @@ pub struct StoredIn {
     /// The oldest first.
     pub tables: Vec<TableMark>,
     pub sessions: u64,
-    /// The archives that alone have held events of such sessions.
-    pub archives: Vec<ArchiveId>,
+    /// For each archive, the number of such sessions with events that it alone holds.
+    pub archives: BTreeMap<ArchiveId, u64>,
     /// The archive for which the tables name all sessions that it may lack.
     pub awaited: Option<ArchiveId>,
 }
@@ -175,7 +176,10 @@ fn put_stored(out: &mut Vec<u8>, stored: &StoredIn) {
     }
     out.put_u64(stored.sessions);
     out.put_u32(u32::try_from(stored.archives.len()).expect("archives are few"));
-    stored.archives.iter().for_each(|archive| out.put_u64(archive.0));
+    for (archive, sessions) in &stored.archives {
+        out.put_u64(archive.0);
+        out.put_u64(*sessions);
+    }
     put_optional(out, stored.awaited.map(|archive| archive.0));
 }
 
@@ -184,10 +188,11 @@ fn take_stored(take: &mut Take<'_>) -> Option<StoredIn> {
         let (number, pages, index) = (take.u64()?, take.u32()?, take.u64()?..take.u64()?);
         Some(TableMark { number, pages, index, filtered: take.u64()?, sections: take.u16()? })
     };
+    let take_archive = |take: &mut Take<'_>| Some((ArchiveId(take.u64()?), take.u64()?));
     Some(StoredIn {
         tables: (0..take.u32()?).map(|_| take_table(take)).collect::<Option<_>>()?,
         sessions: take.u64()?,
-        archives: (0..take.u32()?).map(|_| take.u64().map(ArchiveId)).collect::<Option<_>>()?,
+        archives: (0..take.u32()?).map(|_| take_archive(take)).collect::<Option<_>>()?,
         awaited: take_optional(take)?.map(ArchiveId),
     })
 }

@@ -12,20 +12,19 @@
 //! 4. The sessions get the new extents and their events leave memory, some each turn. Log segments
 //!    that the checkpoint covers are released, and the previous checkpoint is removed.
 //!
-//! A shard that keeps idle sessions on disk writes only the dirty [records], to tables. Those are
+//! Once all nodes speak protocol 5, a flush writes only the dirty [records], to tables. Those are
 //! published before the checkpoint, which names them.
 
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use model::ids::{GroupId, Seq, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use self::records::Records;
-pub(crate) use self::records::TablePlan;
+pub(crate) use self::records::{PublishedTables, TablePlan};
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
 use crate::files::chunk::{BlockEncoder, ENTRIES_PER_FRAME, Format, put_entries, put_trailer};
@@ -37,7 +36,6 @@ use crate::state::ending::leftovers::Leftover;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
-use crate::tables::table::Table;
 use crate::wal::{LogFloor, LogIdentity};
 
 /// Sessions visited or installed in one turn, whatever their size.
@@ -331,8 +329,8 @@ impl Flush {
     }
 
     /// The tables of the checkpoint that has just become durable, if it has tables.
-    pub(crate) fn published_tables(&mut self) -> Option<Vec<Arc<Table>>> {
-        Some(self.job.as_mut()?.records.take()?.tables)
+    pub(crate) fn published_tables(&mut self) -> Option<PublishedTables> {
+        Some(self.job.as_mut()?.records.take()?.into_published())
     }
 
     /// The state of each group in the newest checkpoint of this process.

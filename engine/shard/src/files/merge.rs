@@ -1,6 +1,7 @@
 //! Merges adjacent tables into one. A damaged or erased value is copied as it is, once two reads
 //! agree on it. A single bad read would otherwise destroy the only copy.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -47,7 +48,6 @@ pub(crate) struct Merge {
     pub(crate) places: Range<usize>,
     inputs: Vec<Input>,
     pub(crate) writer: TableWriter,
-    key: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -114,12 +114,7 @@ impl Merge {
             entry: 0,
         };
         let writer = TableWriter::new(number, Builder::new(identity, number, filtered, page_bytes));
-        Merge {
-            places,
-            inputs: tables.iter().zip(0..).map(input).collect(),
-            writer,
-            key: Vec::new(),
-        }
+        Merge { places, inputs: tables.iter().zip(0..).map(input).collect(), writer }
     }
 
     /// Whether a read is that of a merge, which may have ended since.
@@ -166,23 +161,31 @@ impl Merge {
 
     /// Writes the newest version of the least key, or ends the table. Returns the work in bytes.
     fn put_next(&mut self) -> usize {
-        let entries = self.inputs.iter().rev().filter_map(Input::peek);
-        let Some(newest) = entries.min_by_key(|entry| entry.key) else {
+        // One bit for each input that has the least key.
+        let (mut least, mut holders) = (None::<Entry<'_>>, 0_u32);
+        for (place, input) in self.inputs.iter().enumerate() {
+            let Some(entry) = input.peek() else { continue };
+            match least.as_ref().map_or(Ordering::Less, |least| entry.key.cmp(least.key)) {
+                Ordering::Less => (least, holders) = (Some(entry), 1 << place),
+                Ordering::Equal => (least, holders) = (Some(entry), holders | 1 << place),
+                Ordering::Greater => {}
+            }
+        }
+        let Some(newest) = least else {
             self.writer.end();
             return 0;
         };
-        newest.key.clone_into(&mut self.key);
-        let has_key = |input: &Input| input.peek().is_some_and(|entry| *entry.key == *self.key);
         // A key without a value is set and removed in turns, so two of its versions cancel.
-        let is_cancelled = newest.key[0] != Section::Records as u8
-            && self.inputs.iter().filter(|input| has_key(input)).count().is_multiple_of(2);
+        let is_cancelled =
+            newest.key[0] != Section::Records as u8 && holders.count_ones().is_multiple_of(2);
         // A tombstone stays while an earlier table may have the key.
         let is_needed = newest.value.is_some() || 0 < self.places.start;
         if is_needed && !is_cancelled {
             self.writer.put(newest.key, newest.value);
         }
         let work = 2 * newest.key.len() + newest.value.map_or(0, <[u8]>::len);
-        self.inputs.iter_mut().filter(|input| has_key(input)).for_each(Input::advance);
+        let inputs = self.inputs.iter_mut().enumerate();
+        inputs.filter(|(place, _)| holders >> place & 1 == 1).for_each(|(_, it)| it.advance());
         work
     }
 }

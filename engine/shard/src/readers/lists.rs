@@ -40,14 +40,11 @@ struct Scan {
     groups: Vec<GroupId>,
     rows: Vec<SessionRow>,
     bytes: usize,
-    /// In a list by activity, the first ones of the sessions that were looked at: one more than the
-    /// page has.
+    /// The first ones of the sessions that were looked at: one more than the page has.
     recent: BTreeSet<(Reverse<Micros>, SessionId, Slot)>,
     /// If the list searches the times of activity, the number of slots that it has yet to pass. If
     /// not, the list follows the ids, and its cursor is the last id that it has passed.
     slots_left: Option<usize>,
-    /// Whether sessions may be on disk. All that match are then ranked before the rows are made.
-    has_tables: bool,
     /// The cursor with which the list began.
     first_cursor: Option<Box<str>>,
     /// Set once memory is searched.
@@ -113,7 +110,6 @@ impl Lists {
             && sessions.has_many_candidates(&ListFilter::by(&list));
         self.scans.push_back(Scan {
             ticket,
-            has_tables: machine.residency.is_on,
             first_cursor: list.cursor.clone(),
             stored: None,
             list,
@@ -204,7 +200,7 @@ impl Scan {
             }
             None => self.pass_ids(sessions, &query, allowance),
         };
-        if !self.has_tables || !matches!(progress, Progress::AllPassed) {
+        if machine.residency.tables.0.is_empty() || !matches!(progress, Progress::AllPassed) {
             return progress;
         }
         self.stored = Some(self.begin_stored(machine, &query));
@@ -221,15 +217,10 @@ impl Scan {
         for Candidate { id, slot, may_be } in sessions.candidates(query, cursor.as_deref()) {
             let session = may_be.then(|| sessions.get(slot));
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
-                if matches!(self.list.order, ListOrder::Recent(_)) {
-                    self.rank(id, slot, session);
-                } else if self.has_tables {
-                    self.rank(id, slot, session);
-                    if (self.list.limit as usize) < self.recent.len() {
-                        return Progress::AllPassed;
-                    }
-                } else if !self.add_row(id, session) {
-                    return Progress::PageFull;
+                self.rank(id, slot, session);
+                let is_full = (self.list.limit as usize) < self.recent.len();
+                if is_full && matches!(self.list.order, ListOrder::ById) {
+                    return Progress::AllPassed;
                 }
             }
             if allowance.spend(session.map(|session| size(id, session))) {
@@ -277,7 +268,7 @@ impl Scan {
         }
     }
 
-    /// Keeps a session if it is among the first ones of a list by activity.
+    /// Keeps a session if it is among the first ones of the list.
     fn rank(&mut self, id: &SessionId, slot: Slot, session: &Session) {
         if let ListOrder::Recent(Some(place)) = &self.list.order
             && !place.is_before(session.last_at, id.as_str())
@@ -319,7 +310,7 @@ impl Scan {
             && has_members(session.metadata(), &self.list.metadata)
     }
 
-    /// Makes rows of the sessions that a list by activity has found; whether there are more.
+    /// Makes rows of the sessions that the list has found; whether there are more.
     fn take_recent(&mut self, sessions: &Sessions) -> bool {
         let limit = self.list.limit as usize;
         let is_longer = limit < self.recent.len();

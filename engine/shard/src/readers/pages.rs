@@ -34,6 +34,11 @@ struct Page {
 }
 
 impl Pages {
+    /// The sessions of the pages that wait for blocks.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
+        self.pages.values().map(|page| &page.session)
+    }
+
     /// Begins a page. Returns its reply at once when memory holds all of it.
     pub(crate) fn open(
         &mut self,

@@ -73,7 +73,6 @@ impl Opening {
         let groups = groups.map(fresh).collect();
         let mut machine = Machine::new(options.placement, !options.cluster.is_alone());
         machine.sessions.index_later();
-        machine.residency.is_on = options.unloads_sessions;
         Opening {
             machine,
             head: None,

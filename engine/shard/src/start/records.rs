@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::ids::{Placement, SessionId};
+use model::ids::{GroupId, Placement, SessionId};
+use raft::Index;
 
 use crate::effect::FileName;
 use crate::files::checkpoint::StoredIn;
+use crate::shard::Shard;
 use crate::start::recovery::Files;
 use crate::state::machine::Machine;
-use crate::state::residency::loading::Walk;
-use crate::state::residency::stored_record::StoredRecord;
+use crate::state::residency::loading::Reach;
+use crate::state::residency::stored_record::visit_sessions;
+use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::page::Page;
@@ -62,7 +65,7 @@ impl<'a, F: Files> BlockingPages<'a, F> {
     }
 
     pub(crate) fn load(&mut self, machine: &mut Machine, id: &str) -> Result<(), F::Error> {
-        machine.load(self, id).map_err(|unread| self.error(unread))
+        machine.load(self, id, Reach::Family).map_err(|unread| self.error(unread))
     }
 
     pub(crate) fn load_range(
@@ -70,7 +73,7 @@ impl<'a, F: Files> BlockingPages<'a, F> {
         machine: &mut Machine,
         range: KeyRange,
     ) -> Result<(), F::Error> {
-        let mut walk = Walk::over(range);
+        let mut walk = Walk::over(range).with(Reach::Family);
         while !walk.is_over() && !machine.residency.tables.0.is_empty() {
             machine.walk(self, &mut walk).map_err(|unread| self.error(unread))?;
         }
@@ -86,9 +89,9 @@ pub(crate) fn open_tables<F: Files>(
     machine: &mut Machine,
 ) -> Result<(), F::Error> {
     let residency = &mut machine.residency;
-    (residency.is_on, residency.is_converted) = (true, true);
+    residency.is_converted = true;
     (residency.unloaded, residency.awaited) = (stored.sessions, stored.awaited);
-    residency.archives.extend(&stored.archives);
+    residency.archives.clone_from(&stored.archives);
     residency.tables = read_tables(files, identity, stored)?;
     let mut pages = BlockingPages::new(files);
     pages.load_range(machine, KeyRange::section(Section::Pinned))?;
@@ -118,21 +121,41 @@ pub fn visit_stored<F: Files>(
     (identity, placement): (LogIdentity, Placement),
     stored: &StoredIn,
     only: Option<&str>,
-    mut visit: impl FnMut(SessionId, Session),
+    visit: impl FnMut(SessionId, Session),
 ) -> Result<(), F::Error> {
-    let (tables, mut pages) = (read_tables(files, identity, stored)?, BlockingPages::new(files));
     let only = only.map(|id| KeyRange::only(keys::record(placement, id)));
-    let mut rest = Some(only.unwrap_or_else(|| KeyRange::section(Section::Records)));
-    while let Some(range) = rest {
-        let part = tables.keys(&mut pages, &range, usize::MAX).map_err(|it| pages.error(it))?;
-        for key in part.items {
-            let id = keys::id_of(&key);
-            let record = tables.get(&mut pages, &key, |value| StoredRecord::decode(&id, value));
-            if let Some(session) = record.map_err(|it| pages.error(it))?.and_then(|it| it.session) {
-                visit(id, session);
-            }
+    let range = only.unwrap_or_else(|| KeyRange::section(Section::Records));
+    let (tables, mut pages) = (read_tables(files, identity, stored)?, BlockingPages::new(files));
+    visit_sessions(&tables, &mut pages, range, visit).map_err(|unread| pages.error(unread))
+}
+
+/// Verifies the keys in all pages of a checkpoint's tables. [`visit_stored`] verifies the values.
+///
+/// # Errors
+/// Tables that cannot be read or are damaged.
+pub fn verify_pages<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    stored: &StoredIn,
+) -> Result<(), F::Error> {
+    let mut pages = BlockingPages::new(files);
+    for table in read_tables(files, identity, stored)?.0 {
+        for place in 0..table.pages() {
+            pages.page(&table, place).map_err(|unread| pages.error(unread))?;
         }
-        rest = part.next.map(|start| KeyRange { start, ..range });
     }
     Ok(())
+}
+
+impl Shard {
+    /// The last applied entry of a group, and a digest of its sessions. Replicas that have applied
+    /// the same entries have the same digest. It does not depend on where sessions and events are
+    /// stored.
+    ///
+    /// # Errors
+    /// Tables in the shard's `files` that cannot be read or are damaged.
+    pub fn digest<F: Files>(&self, group: GroupId, files: &F) -> Result<(Index, u64), F::Error> {
+        let mut pages = BlockingPages::new(files);
+        self.digest_from(group, &mut pages).map_err(|unread| pages.error(unread))
+    }
 }

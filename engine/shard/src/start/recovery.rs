@@ -13,8 +13,8 @@ use crate::files::checkpoint::Head;
 use crate::files::chunk::{self, Trailer};
 use crate::shard::{Options, Shard};
 use crate::start::opening::Opening;
-pub use crate::start::records::visit_stored;
 use crate::start::records::{BlockingPages, open_tables};
+pub use crate::start::records::{verify_pages, visit_stored};
 use crate::tables::keys::KeyRange;
 use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 

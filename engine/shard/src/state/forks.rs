@@ -108,6 +108,11 @@ impl Sessions {
         })
     }
 
+    /// The last session of that chain.
+    pub(crate) fn root(&self, slot: Slot) -> Slot {
+        self.chain(slot).last().expect("a chain has its first session")
+    }
+
     pub(crate) fn base_of(&self, slot: Slot) -> Option<Slot> {
         let (id, life) = self.get(slot).sharing()?.base.as_ref()?;
         self.resident(id.as_str()).filter(|base| self.get(*base).life == *life)
@@ -174,8 +179,18 @@ impl Machine {
         (self.sessions.id(slot).clone(), self.sessions.get(slot).life)
     }
 
-    /// The sessions whose base this one is, if there are any.
+    /// The sessions whose base this one is, if there are any. Its whole family must be loaded.
     pub(crate) fn forks_of(&self, slot: Slot) -> Option<&BTreeSet<(Seq, Slot)>> {
+        assert!(!self.lacks_forks(slot), "all forks of {} are loaded", self.sessions.id(slot));
+        self.resident_forks(slot)
+    }
+
+    /// Whether some sessions of its tree may be only on disk.
+    pub(crate) fn lacks_forks(&self, slot: Slot) -> bool {
+        self.sessions.get(self.sessions.root(slot)).lacks_forks
+    }
+
+    pub(crate) fn resident_forks(&self, slot: Slot) -> Option<&BTreeSet<(Seq, Slot)>> {
         self.forks.by_base.get(&self.life_of(slot))
     }
 

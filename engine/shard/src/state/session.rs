@@ -70,6 +70,8 @@ pub struct Session {
     pub(crate) dirty_until: u64,
     /// Whether a request has used it since the search for idle sessions last came by.
     pub(crate) is_used: bool,
+    /// Set on the first session of a tree of forks, if some of them may be only on disk.
+    pub(crate) lacks_forks: bool,
     /// Whether the tables name it as one that the archive may lack.
     pub(crate) is_filed_unarchived: bool,
     /// Tells it apart from all other sessions that this process has had in memory. It rises with
@@ -192,6 +194,7 @@ impl Session {
             captured: 0,
             dirty_until: 0,
             is_used: false,
+            lacks_forks: false,
             is_filed_unarchived: false,
             born: 0,
             counted_bytes: 0,

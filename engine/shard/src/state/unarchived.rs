@@ -14,7 +14,7 @@ use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 use crate::state::context::Context;
 use crate::state::forks::Role;
 use crate::state::machine::Machine;
-use crate::state::residency::loading::Walk;
+use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
 use crate::tables::keys::{KeyRange, Section};
@@ -220,8 +220,7 @@ impl Machine {
             if id.as_str() != INTENT_SESSION {
                 look.visit(archiving, slot, session);
             }
-            if self.residency.is_on && !session.is_filed_unarchived && archiving.has(slot, session)
-            {
+            if !session.is_filed_unarchived && archiving.has(slot, session) {
                 unfiled.push(id.clone());
             }
         }

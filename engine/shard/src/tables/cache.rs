@@ -142,11 +142,9 @@ impl PageCache {
 
     /// Whether an operation that has waited may get further now.
     pub(crate) fn take_news(&mut self, now: u64) -> bool {
-        if self.failures.is_empty() {
+        if self.failures.is_empty() || self.retry_at <= now {
             self.retry_at = now + RETRY_MICROS;
-        } else if self.retry_at <= now {
-            self.failures.clear();
-            return true;
+            self.has_news |= !std::mem::take(&mut self.failures).is_empty();
         }
         std::mem::take(&mut self.has_news)
     }

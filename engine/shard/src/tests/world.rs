@@ -10,7 +10,7 @@ use model::ask::Ask;
 use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
 use model::ending::NumberedLife;
 use model::error::Code;
-use model::ids::{Micros, Now, Placement, Seq, SessionId, ShardId};
+use model::ids::{GroupId, Micros, Now, Placement, Seq, SessionId, ShardId};
 use raft::NodeId;
 
 use crate::base::aligned::AlignedBuffer;
@@ -44,8 +44,9 @@ pub(super) struct FakeDisk {
     /// Whether only checkpoints find none, and how often one was tried.
     pub(super) full_for_checkpoints: bool,
     pub(super) checkpoints_tried: u64,
-    /// Whether reads fail.
+    /// Whether reads of chunks and of the log fail, and whether those of tables do.
     pub(super) unreadable: bool,
+    pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
     held: Vec<Completion>,
@@ -200,7 +201,9 @@ impl Disk for FakeDisk {
                     _ => self.files.get(&file),
                 };
                 buffer.extend_from_slice(content.map_or(&[], |all| &all[begin..begin + bytes]));
-                let is_lost = self.unreadable || content.is_none();
+                let is_table = matches!(file, FileName::Table(_));
+                let fails = if is_table { self.unreadable_tables } else { self.unreadable };
+                let is_lost = fails || content.is_none();
                 let result = if is_lost { Err("EIO".to_owned()) } else { Ok(buffer) };
                 Completion::FileRead { read, result }
             }
@@ -324,6 +327,11 @@ impl World {
         disk.crash();
         let shard = open(options.clone(), &mut disk).expect("a crash leaves an explicable disk");
         World::with(shard, disk, options)
+    }
+
+    /// The digest of the first group.
+    pub(super) fn digest(&self) -> u64 {
+        self.shard.digest(GroupId(0), &self.disk).unwrap().1
     }
 
     /// Has the cluster record a protocol. A single node begins with the newest.

@@ -389,7 +389,6 @@ fn open_shards(
         let log_id = manifest.identity(shard).log_id;
         Options {
             session_bytes_max: config.session_store_bytes / u64::from(shards),
-            unloads_sessions: config.unloads_idle_sessions,
             kept_events: config.archive.kept_events,
             erase_pause_micros: micros(config.erase_within) / ERASE_PASSES,
             scrub_interval_micros: config.scrub_interval.map(micros),

@@ -1,5 +1,7 @@
 //! Nodes that keep idle sessions on disk.
 
+use std::fs;
+
 use serde_json::json;
 
 use crate::harness::cluster::Cluster;
@@ -10,12 +12,8 @@ use crate::harness::server::{Server, starcite};
 use crate::harness::session::{Api, loose};
 use crate::harness::wait::until;
 
-const SETTINGS: [(&str, &str); 4] = [
-    ("STARCITE_SHARDS", "1"),
-    ("STARCITE_UNLOAD_IDLE_SESSIONS", "true"),
-    ("STARCITE_SESSION_STORE_MAX_SIZE", "1MB"),
-    AT_ONCE,
-];
+const SETTINGS: [(&str, &str); 3] =
+    [("STARCITE_SHARDS", "1"), ("STARCITE_SESSION_STORE_MAX_SIZE", "1MB"), AT_ONCE];
 /// Their titles alone take more than the budget.
 const CHATS: usize = 120;
 
@@ -81,4 +79,32 @@ fn a_node_that_was_away_gets_the_sessions_on_disk() {
     let api = cluster.nodes[2].api();
     assert_eq!(newest_of_a_user(&api), [id(1), id(117), id(113)]);
     assert!((2..CHATS).all(|number| api.events(&id(number)).len() == 1));
+}
+
+#[test]
+fn a_damaged_table_is_named_to_the_client_and_to_the_operator() {
+    let mut server = Server::start_with(&SETTINGS);
+    fill(&server.api());
+    server.kill();
+    for entry in fs::read_dir(server.data().join("shard-0000")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.file_name().unwrap().to_string_lossy().starts_with("table-") {
+            let (mut bytes, title) = (fs::read(&path).unwrap(), b"<title 7>");
+            while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {
+                bytes[place] ^= 1;
+            }
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+    server.run();
+    let api = server.api();
+    let refused = api.get(&format!("/v1/sessions/{}", id(7)));
+    let refused = refused.refused(503, "archive_read_unavailable");
+    assert!(refused["message"].as_str().unwrap().contains("table-"), "{refused}");
+    assert_eq!(api.events(&id(8)).len(), 1);
+    until("the status names the table", || {
+        let status = starcite().arg("status").env("STARCITE_DATA_DIR", server.data()).output();
+        let text = String::from_utf8(status.unwrap().stdout).unwrap();
+        text.contains("degraded") && text.contains("cannot read some sessions: the page")
+    });
 }

@@ -15,10 +15,15 @@ fn large(n: usize) -> Value {
 }
 
 #[test]
-fn sessions_have_a_budget_of_their_own() {
+fn sessions_in_use_have_a_budget_of_their_own() {
     let mut server = Server::start_with(&[("STARCITE_SESSION_STORE_MAX_SIZE", "32MB")]);
     let api = server.api();
-    let made = (0..20).take_while(|n| api.post("/v1/sessions", &large(*n)).status == 201).count();
+    let run = json!({"worker": "agent", "ttl_seconds": 3600});
+    let is_made = |n: &usize| {
+        api.post("/v1/sessions", &large(*n)).status == 201
+            && api.post(&format!("/v1/sessions/large-{n}/runs"), &run).status == 201
+    };
+    let made = (0..20).take_while(is_made).count();
     assert!((5..=10).contains(&made), "{made} sessions of 3 MB fit 32 MB on two shards");
     let refused = api.post("/v1/sessions", &large(made));
     let body = refused.refused(429, "session_store_backpressure");

@@ -109,6 +109,7 @@ names! {
         MembershipAsked "asked whether still a member",
         JointMembership "joint membership",
         ReopenRefused "damaged node refused to start",
+        TableDamageReported "node reported a damaged table",
         AllDownAtOnce "all nodes down at once",
         LearnerOutrun "clients wait for a learner",
         GroupsDoubled "all groups divided",

@@ -200,7 +200,7 @@ impl<'a> Crasher<'a> {
         if !ledger.agrees(opened.first, opened.next, &opened.records) {
             return Err("the log holds other records than were written".to_owned());
         }
-        self.compare(&opened.shard, ledger, flying)?;
+        self.compare((&opened.shard, &image), ledger, flying)?;
         if self.dice.below(self.depth.healed) == 0 {
             self.crash_again(&member.options, before, &opened)?;
             self.heal(member, opened, image)?;
@@ -209,11 +209,16 @@ impl<'a> Crasher<'a> {
     }
 
     /// Compares the state of every group with the expected state after its entries.
-    fn compare(&self, shard: &Shard, ledger: &Ledger, flying: bool) -> Result<(), String> {
+    fn compare(
+        &self,
+        (shard, files): (&Shard, &Files),
+        ledger: &Ledger,
+        flying: bool,
+    ) -> Result<(), String> {
         for (group, status) in shard.statuses() {
             let none = Chain::default();
             let chain = self.truth.chains.get(&group.0).unwrap_or(&none);
-            let (applied, digest) = shard.digest(group);
+            let (applied, digest) = shard.digest(group, files)?;
             let fold = ledger.fold(group.0, flying);
             let term = chain.term(applied.0).ok_or("more is applied than was ever committed")?;
             let place = usize::try_from(applied.0).expect("scripts are short");

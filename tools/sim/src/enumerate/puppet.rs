@@ -181,7 +181,8 @@ impl Puppet {
 
     /// The last applied entry, and the digest of the state.
     pub(crate) fn digest(&self, group: u32) -> (u64, u64) {
-        let (index, digest) = self.shard.digest(GroupId(group));
+        let (index, digest) =
+            self.shard.digest(GroupId(group), &self.store.files).expect("no table is damaged");
         (index.0, digest)
     }
 

@@ -3,11 +3,14 @@
 //!
 //! ```text
 //! harmless   everything that was written is found: the damaged bytes have no meaning
-//! doubtful   the newest batch, which nothing proves, is truncated; the node asks others before it
-//! votes unseen     the same, but nothing is left to distinguish the batch from one that was never
-//! written refused    the start fails and names file and place, or the reader gets an error ```
+//! doubtful   the newest batch, which nothing proves, is truncated; the node asks others before it votes
+//! unseen     the same, but nothing is left to distinguish the batch from one that was never written
+//! refused    the start fails and names file and place, or the reader gets an error
+//! ```
 //!
 //! A batch is proven by the next one, or by a mark once the log is idle.
+
+mod tables;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +24,7 @@ use shard::effect::{FileName, SegmentNumber};
 use shard::shard::Options;
 use shard::wal::{LogFloor, Record, Recovery};
 
+use self::tables::DamagedTables;
 use crate::enumerate::ledger::{Rec, Says};
 use crate::enumerate::opening;
 use crate::machines::files::{Files, SECTOR_BYTES};
@@ -102,9 +106,15 @@ pub(crate) enum Harm {
     ChunkCut,
     /// A sector of a chunk is zeros.
     ChunkSector,
+    /// A bit of a table is flipped.
+    TableBit,
+    /// A table is truncated.
+    TableCut,
+    /// A sector of a table is zeros.
+    TableSector,
 }
 
-pub(crate) const HARMS: [Harm; 12] = [
+pub(crate) const HARMS: [Harm; 15] = [
     Harm::LogBit,
     Harm::LogCut,
     Harm::LogSector,
@@ -117,6 +127,9 @@ pub(crate) const HARMS: [Harm; 12] = [
     Harm::ChunkBit,
     Harm::ChunkCut,
     Harm::ChunkSector,
+    Harm::TableBit,
+    Harm::TableCut,
+    Harm::TableSector,
 ];
 
 /// The position of a batch.
@@ -147,6 +160,7 @@ pub(crate) struct DamagedFiles {
     newest: Vec<Rec>,
     checkpoint: (FileName, Arc<Vec<u8>>),
     state: String,
+    tables: Option<DamagedTables>,
 }
 
 impl DamagedFiles {
@@ -159,7 +173,9 @@ impl DamagedFiles {
         let bytes = Arc::clone(&files.named[&newest]);
         let state = read_state(&bytes, options).expect("an undamaged checkpoint");
         let (head, _) = Reader::open(&bytes, options.identity()).expect("an undamaged checkpoint");
+        let tables = head.stored.and_then(|stored| DamagedTables::new(options, &files, stored));
         let mut damaged = DamagedFiles {
+            tables,
             options: options.clone(),
             files,
             floor: Some(head.floor),
@@ -271,6 +287,9 @@ impl DamagedFiles {
                 | Harm::LogMissing => self.harm_log(harm, place),
                 Harm::StateBit | Harm::StateCut | Harm::StateSector => self.harm_state(harm, place),
                 Harm::ChunkBit | Harm::ChunkCut | Harm::ChunkSector => self.harm_chunk(harm, place),
+                Harm::TableBit | Harm::TableCut | Harm::TableSector => {
+                    self.tables.as_ref().expect("there is a place").harm(harm, place)
+                }
             };
             match class {
                 // After a flipped bit, enough of a batch is always left to see that there was one.
@@ -294,6 +313,7 @@ impl DamagedFiles {
         let segment = self.files.segments.values().next().map_or(0, |image| image.len());
         let state = self.checkpoint.1.len();
         let chunk = self.chunk().1.len();
+        let table = self.tables.as_ref().map_or(0, DamagedTables::bytes);
         match harm {
             Harm::LogBit => segments * segment * 8,
             Harm::LogCut => segments * segment,
@@ -307,6 +327,9 @@ impl DamagedFiles {
             Harm::ChunkBit => chunk * 8,
             Harm::ChunkCut => chunk,
             Harm::ChunkSector => chunk / SECTOR_BYTES,
+            Harm::TableBit => table * 8,
+            Harm::TableCut => table,
+            Harm::TableSector => table / SECTOR_BYTES,
         }
     }
 
@@ -446,7 +469,8 @@ impl fmt::Display for DamagedFiles {
             self.batches.len()
         )?;
         write!(f, "checkpoint of {} bytes; ", self.checkpoint.1.len())?;
-        write!(f, "chunk of {} bytes", self.chunk().1.len())
+        write!(f, "chunk of {} bytes; ", self.chunk().1.len())?;
+        write!(f, "table of {} bytes", self.places(Harm::TableCut))
     }
 }
 

@@ -24,6 +24,8 @@ const SESSIONS: usize = 12;
 const WRITERS: usize = 3;
 /// Size of a session's metadata, large enough for a checkpoint of four blocks.
 const METADATA_BYTES: usize = 1_200;
+/// Room for about half of the sessions.
+const CACHE_BYTES: u64 = 16 << 10;
 /// Rounds of 40 milliseconds within which all requests must succeed, whatever fails.
 const ROUNDS_MAX: usize = 500;
 /// Maximum number of events in a page.
@@ -45,6 +47,7 @@ impl Script {
             segment_bytes: 16 << 10,
             hot_bytes_max: 96 << 10,
             log_kept_bytes: 12 << 10,
+            cache_bytes: Some(CACHE_BYTES),
             #[cfg(feature = "sabotage")]
             sabotage: None,
         };
@@ -80,7 +83,8 @@ enum Operation {
     Replace,
     /// Wait until the new node is a full member.
     Join,
-    /// Record that all nodes speak protocol 5: they pack commands, and repack their chunks.
+    /// Record that all nodes speak protocol 5: they pack commands, repack their chunks, and
+    /// convert their checkpoints to tables.
     Upgrade,
 }
 
@@ -143,6 +147,8 @@ pub(crate) struct Player<W> {
     acked: Vec<Acked>,
     /// The nodes' files when the last append was acknowledged.
     pub(crate) busy: BTreeMap<NodeId, (Options, Files)>,
+    /// The same before the upgrade, when checkpoints held all sessions.
+    pub(crate) unconverted: BTreeMap<NodeId, (Options, Files)>,
 }
 
 /// Runs a script to its end.
@@ -157,9 +163,7 @@ pub(crate) fn play<W: Watch>(script: Script, watch: W) -> Player<W> {
         }
         player.append_some();
     }
-    for (own, member) in &player.trio.nodes {
-        player.busy.insert(*own, (member.options.clone(), member.store.files.clone()));
-    }
+    player.busy = player.files();
     player.end();
     player
 }
@@ -181,7 +185,13 @@ impl<W: Watch> Player<W> {
         });
         let lanes = lanes.collect();
         let dice = Dice::new(script.seed, Concern::Client(0));
-        Player { trio, script, dice, lanes, asked: 0, acked: Vec::new(), busy: BTreeMap::new() }
+        let (busy, unconverted) = Default::default();
+        Player { trio, script, dice, lanes, asked: 0, acked: Vec::new(), busy, unconverted }
+    }
+
+    fn files(&self) -> BTreeMap<NodeId, (Options, Files)> {
+        let nodes = self.trio.nodes.iter();
+        nodes.map(|(own, it)| (*own, (it.options.clone(), it.store.files.clone()))).collect()
     }
 
     fn group(&self, session: &SessionId) -> u32 {
@@ -297,7 +307,10 @@ impl<W: Watch> Player<W> {
         match operation {
             Operation::Wait => self.trio.pass(600),
             Operation::Join => self.wait(Player::has_members),
-            Operation::Upgrade => self.trio.upgrade(),
+            Operation::Upgrade => {
+                self.unconverted = self.files();
+                self.trio.upgrade();
+            }
             Operation::Heal => self.trio.cut.clear(),
             Operation::CutLast => drop(self.trio.cut.insert(self.last_node())),
             Operation::CutLeader => self.cut_leader(),
@@ -403,11 +416,12 @@ impl<W: Watch> Player<W> {
         let checkpoints = named(|name| matches!(name, FileName::Checkpoint(_)));
         let segments = self.trio.nodes.values().map(|member| &member.store.files.segments);
         let segments: u64 = segments.filter_map(|all| all.keys().max()).map(|n| n.0).sum();
-        let repacked = self.trio.repacked();
+        let repacked = self.trio.count(|facts| facts.chunks_repacked);
+        let merges = self.trio.count(|facts| facts.table_merges);
         format!(
             "{batches} batches in {segments} segments, {checkpoints} files of state; {replaced} \
              entries replaced, {again} written again, {taken} states taken over, \
-             {repacked} chunks repacked"
+             {repacked} chunks repacked, {merges} merges of tables"
         )
     }
 
@@ -431,8 +445,9 @@ impl<W: Watch> Player<W> {
         for (own, member) in &self.trio.nodes {
             let shard = member.shard.as_ref().expect("everybody lives at the end");
             for (group, chain) in &truth.chains {
-                let (index, digest) = shard.digest(model::ids::GroupId(*group));
-                if (index.0, Some(&digest)) != (chain.last(), chain.digests.last()) {
+                let found = shard.digest(model::ids::GroupId(*group), &member.store.files);
+                let found = found.ok().map(|(index, digest)| (index.0, digest));
+                if found != chain.digests.last().map(|digest| (chain.last(), *digest)) {
                     findings.push(format!("{own} has another state of group {group}"));
                 }
             }

@@ -8,7 +8,7 @@ use model::cluster::{MemberId, NameTag, PROTOCOL_5};
 use model::ids::{Micros, Now, Placement, ShardId};
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
-use shard::effect::{Completion, DiskOp, Effect, FromShard, Input, TailId, Ticket, ToShard};
+use shard::effect::{Completion, DiskOp, Effect, Facts, FromShard, Input, TailId, Ticket, ToShard};
 use shard::operator_targets::OperatorTargets;
 use shard::peer::PeerMessage;
 use shard::shard::{Options, Shard};
@@ -35,6 +35,8 @@ pub(crate) struct Size {
     pub(crate) hot_bytes_max: u64,
     /// Bytes of applied entries that are kept for slow followers.
     pub(crate) log_kept_bytes: usize,
+    /// Bytes of sessions from which on idle ones leave memory.
+    pub(crate) cache_bytes: Option<u64>,
     /// The deliberate bug, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -107,8 +109,8 @@ pub(crate) struct Trio<W> {
     pub(crate) doomed: BTreeMap<NodeId, usize>,
     /// Whether the cluster has recorded that all nodes speak protocol 5.
     is_upgraded: bool,
-    /// Chunks that were repacked by processes which have ended.
-    repacked: u64,
+    /// The counts of the processes that have ended.
+    ended: Vec<Facts>,
     pub(crate) now: Now,
     next: u64,
     dice: Dice,
@@ -141,8 +143,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         life: 1,
         hot_bytes_max: size.hot_bytes_max,
         session_bytes_max: u64::MAX,
-        unloads_sessions: false,
-        session_cache_bytes: None,
+        session_cache_bytes: size.cache_bytes,
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
         kept_events: 0,
@@ -183,7 +184,7 @@ impl<W: Watch> Trio<W> {
             cut: BTreeSet::new(),
             doomed: BTreeMap::new(),
             is_upgraded: false,
-            repacked: 0,
+            ended: Vec::new(),
             now: at,
             next: 1,
             dice,
@@ -232,7 +233,8 @@ impl<W: Watch> Trio<W> {
         self.tell_upgrade(own);
     }
 
-    /// Lets all nodes pack their commands and chunks from now on, and repack their plain chunks.
+    /// Lets all nodes pack their commands and chunks from now on, repack their plain chunks, and
+    /// write tables.
     pub(crate) fn upgrade(&mut self) {
         self.is_upgraded = true;
         self.alive().into_iter().for_each(|own| self.tell_upgrade(own));
@@ -245,17 +247,18 @@ impl<W: Watch> Trio<W> {
         }
     }
 
-    /// Number of plain chunks that were rewritten.
-    pub(crate) fn repacked(&self) -> u64 {
+    /// The sum of a count over all processes.
+    pub(crate) fn count(&self, count: fn(&Facts) -> u64) -> u64 {
         let shards = self.nodes.values().filter_map(|member| member.shard.as_ref());
-        self.repacked + shards.map(|shard| shard.facts().chunks_repacked).sum::<u64>()
+        let running = shards.map(|shard| count(&shard.facts()));
+        running.chain(self.ended.iter().map(count)).sum()
     }
 
     /// Ends a node's process. Of a log write in flight, `landed` sectors land.
     pub(crate) fn end(&mut self, own: NodeId, landed: usize) {
         let member = self.nodes.get_mut(&own).expect("a known node");
         let Some(shard) = member.shard.take() else { return };
-        self.repacked += shard.facts().chunks_repacked;
+        self.ended.push(shard.facts());
         if let Some(write) = &member.store.log {
             member.store.files.land(write, |sector| sector < landed);
         }

@@ -124,7 +124,7 @@ impl Truth {
     /// Computes the digests with a follower that applies one entry at a time and evicts nothing.
     fn replay(&mut self, size: Size) {
         let roomy = Size { hot_bytes_max: 1 << 30, log_kept_bytes: 1 << 30, ..size };
-        let roomy = Size { segment_bytes: 8 << 20, ..roomy };
+        let roomy = Size { segment_bytes: 8 << 20, cache_bytes: None, ..roomy };
         #[cfg(feature = "sabotage")]
         let roomy = Size { sabotage: None, ..roomy };
         let own = founders()[0];

@@ -178,7 +178,6 @@ impl Frame {
             life: u64::from(self.life) << 32,
             hot_bytes_max: self.hot_bytes_max,
             session_bytes_max: u64::MAX,
-            unloads_sessions: self.cache.is_some(),
             session_cache_bytes: self.cache,
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
@@ -341,4 +340,18 @@ impl FoundLogs {
             }
         }
     }
+}
+
+/// Reads all pages and records of the tables that a shard's newest checkpoint names.
+///
+/// # Errors
+/// What is damaged.
+pub(crate) fn verify_tables(options: &Options, files: &Files) -> Result<(), String> {
+    let mut named = files.named.iter();
+    let newest = named.rfind(|(name, _)| matches!(name, shard::effect::FileName::Checkpoint(_)));
+    let Some((_, bytes)) = newest else { return Ok(()) };
+    let (head, _) = shard::checkpoint::Reader::open(bytes, options.identity())?;
+    let Some(stored) = head.stored else { return Ok(()) };
+    recovery::verify_pages(files, options.identity(), &stored)?;
+    recovery::visit_stored(files, (options.identity(), options.placement), &stored, None, |_, _| {})
 }

@@ -41,7 +41,10 @@ impl World {
     /// Checks that the members of a group have the same sessions, in all their fields.
     fn compare_replicas(&mut self, group: usize) {
         let id = GroupId(u32::try_from(group).expect("a group"));
-        let digest = |node: &usize| self.shard_of(*node, id).map(|shard| shard.digest(id));
+        let digest = |node: &usize| {
+            let disk = &self.nodes[*node].disks[self.placement(*node).shard(id).0 as usize];
+            self.shard_of(*node, id).map(|shard| shard.digest(id, &disk.files))
+        };
         let digests: Vec<_> = self.staged().wanted[group].iter().map(digest).collect();
         if digests.iter().any(|digest| *digest != digests[0]) {
             self.findings.add(Kind::StateDiffers, format!("group {group}: {digests:?}"));

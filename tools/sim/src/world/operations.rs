@@ -335,8 +335,9 @@ impl World {
             for disk in &mut self.nodes[node].disks {
                 disk.mishap = None;
             }
-            let now = self.now();
+            let (now, damage) = (self.now(), self.hidden_table_damage(node));
             let this = &mut self.nodes[node];
+            this.broken = this.broken.take().or(damage);
             this.paused_until = now;
             this.stalled_until.fill(now);
             this.clock.jump(0);

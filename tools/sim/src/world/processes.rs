@@ -6,7 +6,9 @@ use shard::timing::Timing;
 
 use crate::base::count::{Fault, Reached};
 use crate::base::queue::MILLI;
+use crate::machines::disk::Disk;
 use crate::machines::disk::End;
+use crate::machines::node::verify_tables;
 use crate::machines::node::{
     Caller, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
 };
@@ -109,9 +111,33 @@ impl World {
             self.findings.add(Kind::CannotOpen, format!("node {node}: {what}"));
         }
         self.counters.reach(Reached::ReopenRefused);
+        self.order_disk(node, what);
+    }
+
+    /// Has the operator follow a node's report of a damaged table, if its files have rotted. The
+    /// node serves until then.
+    pub(crate) fn note_damaged_table(&mut self, node: usize, shard: u32) {
+        let this = &mut self.nodes[node];
+        let damage = this.running(shard).and_then(|running| running.shard.damaged_table());
+        if let Some(damage) = damage.filter(|_| this.rotten && this.broken.is_none()) {
+            self.counters.reach(Reached::TableDamageReported);
+            self.order_disk(node, damage.to_string());
+        }
+    }
+
+    /// The damage that the scrub would find in a node's tables. It takes longer than a run.
+    pub(crate) fn hidden_table_damage(&self, node: usize) -> Option<String> {
+        let (this, frame) = (&self.nodes[node], self.frame(node));
+        let verify = |(disk, shard): (&Disk, u32)| {
+            verify_tables(&frame.options(this.shards, shard), &disk.files).err()
+        };
+        this.disks.iter().zip(0..).filter(|_| this.rotten).find_map(verify)
+    }
+
+    /// The operator replaces the disk of a node that has reported damage.
+    fn order_disk(&mut self, node: usize, what: String) {
         self.damage.found_out(node);
         self.nodes[node].broken = Some(what);
-        // The operator replaces the disk.
         let at = self.now() + 500 * MILLI + self.turns.below(500 * MILLI);
         let operation = crate::faults::nemesis::Operation::Empty { node, down: 100 * MILLI };
         self.queue.plan(at, Event::Operation(operation));

@@ -84,6 +84,8 @@ fn alert(cause: Cause) -> Alert {
             "Sessions use 80 % of their memory; delete some, give them more or add nodes."),
         Cause::ErasureBlocked => ("StarciteErasureBlocked", WARNING, "15m",
             "Deleted sessions cannot be erased; `starcite status` names the obstacle."),
+        Cause::DamagedTable => ("StarciteDamagedTable", CRITICAL, "1m",
+            "Sessions on disk are damaged or can't be read; replace the node's data."),
         Cause::ArchiveDown => ("StarciteArchiveDown", CRITICAL, "5m",
             "The node cannot use its archive; `starcite status` shows the store's error."),
         Cause::ArchiveConflict => ("StarciteArchiveConflict", WARNING, "5m",

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::ids::ArchiveId;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use super::{Job, Stage};
@@ -33,6 +34,16 @@ pub(crate) struct TablePlan {
     pub(crate) page_bytes: usize,
 }
 
+/// The tables of a durable checkpoint.
+#[derive(Debug)]
+pub(crate) struct PublishedTables {
+    pub(crate) tables: Vec<Arc<Table>>,
+    /// See [`StoredIn::archives`].
+    pub(crate) archives: BTreeMap<ArchiveId, u64>,
+    /// Bytes of the flush's own tables.
+    pub(crate) written: u64,
+}
+
 #[derive(Debug)]
 pub(super) struct Records {
     identity: LogIdentity,
@@ -41,7 +52,7 @@ pub(super) struct Records {
     stored: StoredIn,
     page_bytes: usize,
     /// The tables that the checkpoint names. Those from `first_new` on are this flush's.
-    pub(super) tables: Vec<Arc<Table>>,
+    tables: Vec<Arc<Table>>,
     first_new: usize,
     pub(super) writer: Option<TableWriter>,
     /// The records that are left for the flush, and for the present table.
@@ -64,10 +75,11 @@ impl Records {
         machine.residency.changes.begin_flush();
         let (sessions, awaited) = (machine.session_count(), machine.awaited_archive());
         machine.residency.awaited = awaited;
+        let archives = machine.residency.archives.clone();
         Records {
             identity,
             head,
-            stored: StoredIn { tables: Vec::new(), sessions, archives: Vec::new(), awaited },
+            stored: StoredIn { tables: Vec::new(), sessions, archives, awaited },
             page_bytes: plan.page_bytes,
             first_new: plan.earlier.len(),
             tables: plan.earlier,
@@ -86,6 +98,12 @@ impl Records {
         complete.chain(open.map(|writer| writer.stream.file()))
     }
 
+    /// What the shard adopts once the checkpoint is durable.
+    pub(super) fn into_published(self) -> PublishedTables {
+        let written = self.tables[self.first_new..].iter().map(|table| table.bytes()).sum();
+        PublishedTables { tables: self.tables, archives: self.stored.archives, written }
+    }
+
     /// Adds a record whose events are in the chunk.
     fn put(&mut self, key: &[u8], before: &Filing, after: &Filing, value: &[u8]) {
         let writer = self.writer.as_mut().expect("a table is being written");
@@ -99,6 +117,14 @@ impl Records {
             self.others.extend(removed.map(|key| (key.clone(), false)));
             let added = new.into_iter().filter(|key| old.binary_search(key).is_err());
             self.others.extend(added.map(|key| (key, true)));
+        }
+        if before.archives != after.archives {
+            let counts = &mut self.stored.archives;
+            after.archives.iter().for_each(|archive| *counts.entry(*archive).or_default() += 1);
+            for archive in &before.archives {
+                *counts.get_mut(archive).expect("the record's last version was counted") -= 1;
+            }
+            counts.retain(|_, count| 0 < *count);
         }
         self.left -= 1;
         let is_full = KEYS_PER_TABLE <= self.others.len();
@@ -147,7 +173,7 @@ impl Job {
         let goes_on = match &mut records.writer {
             Some(writer) => writer.work(ops) || writer.is_complete(),
             None => {
-                self.put_head(&records, machine);
+                self.put_head(&records);
                 true
             }
         };
@@ -174,11 +200,10 @@ impl Job {
         self.scratch.len()
     }
 
-    fn put_head(&mut self, records: &Records, machine: &Machine) {
+    fn put_head(&mut self, records: &Records) {
         let stored = StoredIn {
             tables: records.tables.iter().map(|table| table.mark.clone()).collect(),
-            archives: machine.residency.archives.iter().copied().collect(),
-            ..records.stored
+            ..records.stored.clone()
         };
         let head = Head { newest_chunk: None, stored: Some(stored), ..records.head.clone() };
         self.scratch.clear();

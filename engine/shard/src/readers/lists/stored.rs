@@ -10,6 +10,7 @@ use model::ids::SessionId;
 use super::{Progress, Scan};
 use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
+use crate::state::residency::loading::Reach;
 use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Unread};
 
@@ -90,7 +91,7 @@ impl Scan {
         let mut found = part.items.iter().map(|key| (key, keys::id_of(key))).filter(is_new);
         let ids: Vec<_> = found.by_ref().take(wanted.min(SESSIONS_PER_TURN)).collect();
         let next = found.next().map(|(key, _)| key.clone()).or_else(|| part.next.clone());
-        machine.load_all(source, ids.iter().map(|(_, id)| id.as_str()))?;
+        machine.load_all(source, ids.iter().map(|(_, id)| id.as_str()), Reach::Bases)?;
         range.start = next.unwrap_or_else(|| range.end.clone());
         for (_, id) in ids {
             let Some(slot) = machine.sessions.find(id.as_str()) else { continue };
@@ -123,7 +124,7 @@ impl Scan {
                 (true, true) => Progress::Vanished,
             });
         }
-        machine.load_all(source, next.iter().map(SessionId::as_str))?;
+        machine.load_all(source, next.iter().map(SessionId::as_str), Reach::Bases)?;
         for id in next {
             self.recent.pop_first();
             let session = machine.sessions.find(id.as_str()).map(|it| machine.sessions.get(it));

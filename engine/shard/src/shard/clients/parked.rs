@@ -11,6 +11,7 @@ use model::limits::REQUEST_BYTES_PER_SHARD;
 use crate::shard::Shard;
 use crate::shard::clients::held::reserved;
 use crate::shard::groups::group::Read;
+use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
 
 #[derive(Debug, Default)]
@@ -38,17 +39,22 @@ fn session_of(request: &Read) -> Option<&SessionId> {
 
 impl Shard {
     /// Loads a request's session, unless earlier requests wait for it.
-    pub(crate) fn load_requested(&mut self, id: Option<&SessionId>) -> Result<(), Unread> {
+    pub(crate) fn load_requested(
+        &mut self,
+        id: Option<&SessionId>,
+        reach: Reach,
+    ) -> Result<(), Unread> {
         match id {
             None => Ok(()),
             Some(id) if self.parked.ids.contains(id) => Err(Unread::Pending),
-            Some(id) => self.machine.load(&mut self.pages, id.as_str()),
+            Some(id) => self.machine.load(&mut self.pages, id.as_str(), reach),
         }
     }
 
     /// Returns a read if its session is in memory, and parks or refuses it otherwise.
     pub(crate) fn loaded(&mut self, slot: usize, read: Read) -> Option<Read> {
-        let Err(unread) = self.load_requested(session_of(&read)) else { return Some(read) };
+        let reach = if let Read::Ask(_, ask) = &read { Reach::of(ask) } else { Reach::Bases };
+        let Err(unread) = self.load_requested(session_of(&read), reach) else { return Some(read) };
         self.park(read, Resume::Answer(slot), unread);
         None
     }

@@ -31,6 +31,7 @@ use crate::state::ending::deletion;
 use crate::state::ending::deletions::{KEPT_MICROS, Key, Record};
 use crate::state::forks::Role;
 use crate::state::machine::UNKNOWN;
+use crate::state::residency::loading::Reach;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
 use crate::tables::Unread;
@@ -269,7 +270,7 @@ impl Shard {
         if self.options.sabotage == Some(Sabotage::RefuseWithoutRound) && !self.is_possible(&ask) {
             return self.refuse(ticket, Code::SessionNotFound);
         }
-        if let Err(unread) = self.load_requested(ask.session()) {
+        if let Err(unread) = self.load_requested(ask.session(), Reach::of(&ask)) {
             return self.park(Read::Ask(ticket, Box::new(ask)), Resume::Command, unread);
         }
         if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {

@@ -35,7 +35,6 @@ use model::packed::Block;
 
 use self::merging::Merging;
 use self::survey::{Evictable, Rule, Survey};
-use self::visit::Visit;
 use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::{Damage, Format};
@@ -43,13 +42,11 @@ use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_writer::FileWriter;
 use crate::files::flush::Flush;
 use crate::shard::Shard;
+use crate::state::residency::walk::Walk;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::Slot;
 use crate::tables::Unread;
 
-/// Monotonic microseconds for each session on disk between two searches for unused chunks after an
-/// erasure. Such a search may read all records.
-const SEARCH_PAUSE_MICROS: u64 = 1_000;
 /// Blocks whose sessions get the new extents in one turn.
 const MOVES_PER_TURN: usize = 4096;
 /// Bytes a microsecond, on average, that are rewritten to free few bytes: of chunks of which little
@@ -126,7 +123,7 @@ struct Sweep {
     /// When the next blocks may be read.
     read_at: u64,
     chunks: BTreeSet<u64>,
-    visit: Visit,
+    visit: Walk,
     /// Whether all sessions were visited to find blocks.
     is_visited: bool,
     waiting: VecDeque<OldBlock>,
@@ -191,7 +188,7 @@ struct Move {
 
 #[derive(Debug)]
 struct Check {
-    visit: Visit,
+    visit: Walk,
     chunks: BTreeSet<u64>,
     /// Whether a merge has moved their blocks.
     are_merged: bool,
@@ -359,19 +356,18 @@ impl Shard {
     pub fn archives(&self) -> BTreeSet<ArchiveId> {
         let sessions = self.machine.sessions.after(None);
         let extents = sessions.flat_map(|(_, slot)| &self.machine.sessions.get(slot).extents);
-        let on_disk = self.machine.residency.archives.iter().copied();
+        let on_disk = self.machine.residency.archives.keys().copied();
         extents.filter_map(Extent::archive).chain(on_disk).collect()
     }
 
     /// Looks for chunks to which no session refers, unless an eviction is in progress, which does
     /// so itself.
     pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>, now: Now) {
-        let eviction = &mut self.eviction;
+        let (pause, eviction) = (self.visit_pause(), &mut self.eviction);
         if eviction.is_idle() && eviction.emptied.is_empty() && eviction.search_at <= now.monotonic
         {
-            eviction.search_at =
-                now.monotonic + self.machine.residency.unloaded * SEARCH_PAUSE_MICROS;
-            let visit = Visit::default();
+            eviction.search_at = now.monotonic + pause;
+            let visit = Walk::all();
             eviction.stage = Stage::Check(Check { visit, chunks, are_merged: false });
         }
     }
@@ -455,17 +451,14 @@ impl Shard {
             let (sessions, evictable) = (&self.machine.sessions, self.evictable(slot, survey.rule));
             survey.add(sessions.id(slot), sessions.get(slot), evictable);
         }
-        if !survey.visit.is_over {
+        if !survey.visit.is_over() {
             return Stage::Survey(survey);
         }
         self.turn.more_work = true;
-        // Each sweep ends with a checkpoint of all sessions, which should be the smaller part.
-        let rewritten = if survey.rule.is_none() { 2 * self.machine.session_bytes } else { 0 };
-        let bytes_max = EVICTION_BYTES_MAX.max(rewritten);
         if survey.merges {
-            return self.merge(survey, bytes_max);
+            return self.merge(survey);
         }
-        let choice = survey.choose(&self.eviction.unreadable, bytes_max);
+        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX);
         if survey.rule.is_some() {
             self.eviction.held = survey.held(&self.eviction.unreadable);
         }
@@ -475,7 +468,9 @@ impl Shard {
                 self.turn.ops.extend(self.wal.shrink());
             }
             if !(survey.rule.is_some() && self.flushes_to_evict(&survey, now)) {
-                self.eviction.backoff_until = now.monotonic + EVICTION_PAUSE_MS * 1_000;
+                // The disk is filling, so this pause is shorter than that of other visits.
+                let pause = (EVICTION_PAUSE_MS * 1_000).max(self.visit_pause() / 16);
+                self.eviction.backoff_until = now.monotonic + pause;
             }
             return Stage::Idle;
         }
@@ -513,7 +508,7 @@ impl Shard {
             merges: false,
             read_at: 0,
             chunks,
-            visit: Visit::default(),
+            visit: survey::walk_for(rule),
             is_visited: false,
             waiting: VecDeque::new(),
             reading: BTreeMap::new(),
@@ -563,7 +558,7 @@ impl Shard {
                 self.facts.evicted_bytes += sweep.evicted_bytes;
                 (self.eviction.repack_at, self.eviction.repack_attempts) = (0, 0);
                 let (chunks, are_merged) = (sweep.chunks, sweep.merges);
-                return Stage::Check(Check { visit: Visit::default(), chunks, are_merged });
+                return Stage::Check(Check { visit: Walk::all(), chunks, are_merged });
             }
         }
         Stage::Sweep(sweep)
@@ -579,7 +574,7 @@ impl Shard {
                     sweep.add(id, session, self.evictable(slot, sweep.rule));
                 }
             }
-            sweep.is_visited = sweep.visit.is_over;
+            sweep.is_visited = sweep.visit.is_over();
             self.turn.more_work |= sweep.is_visited;
         }
         let is_between = sweep.reading.is_empty() && sweep.comparing.is_empty();
@@ -718,7 +713,7 @@ impl Shard {
             .iter()
             .rev()
             .take(READS_IN_FLIGHT_MAX)
-            .map(|known| self.machine.load_in_passing(&mut self.pages, known.session.as_str()));
+            .map(|it| self.machine.load_in_passing(&mut self.pages, it.session.as_str()));
         let outcome = loads.next().unwrap_or(Ok(()));
         if outcome == Err(Unread::Pending) {
             loads.for_each(|_| {});
@@ -734,7 +729,7 @@ impl Shard {
                 check.chunks.remove(&extent.chunk);
             }
         }
-        if !check.visit.is_over && !check.chunks.is_empty() {
+        if !check.visit.is_over() && !check.chunks.is_empty() {
             return Stage::Check(check);
         }
         // A running flush has already named them in its checkpoint.

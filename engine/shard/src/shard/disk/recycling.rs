@@ -72,7 +72,7 @@ impl Shard {
                 self.turn.ops.extend(self.wal.release(floor));
             }
             let leftovers = self.leftovers_for_checkpoint();
-            let format = (self.chunk_format(), self.plan_tables());
+            let format = (self.chunk_format(), self.plan_tables(now));
             self.flush.begin(&mut self.machine, floor, marks, leftovers, format);
             self.pause_record_flushes(now);
             self.erasure.needs_flush = false;

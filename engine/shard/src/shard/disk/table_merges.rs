@@ -8,7 +8,7 @@ use model::ids::Now;
 
 use crate::effect::{DiskOp, FileName, ReadId};
 use crate::files::file_writer::FileWriter;
-use crate::files::flush::TablePlan;
+use crate::files::flush::{PublishedTables, TablePlan};
 use crate::files::merge::{self, Merge};
 use crate::shard::Shard;
 use crate::tables::Tables;
@@ -70,7 +70,9 @@ impl Shard {
             return self.turn.ops.push(DiskOp::FileRemove { file: merge.writer.stream.file() });
         }
         if let Some(merge) = merges.running.take_if(|merge| merge.writer.is_complete()) {
-            merges.merged = Some((merge.places, merge.writer.into_table().map(Arc::new)));
+            let output = merge.writer.into_table().map(Arc::new);
+            self.facts.table_bytes_merged += output.as_ref().map_or(0, |table| table.bytes());
+            merges.merged = Some((merge.places, output));
         }
         match &mut merges.running {
             Some(merge) => self.turn.more_work |= merge.work(&mut self.turn.ops),
@@ -113,21 +115,25 @@ impl Shard {
     }
 
     /// The tables for a flush that begins; `None` if its checkpoint holds all sessions.
-    pub(crate) fn plan_tables(&mut self) -> Option<TablePlan> {
+    pub(crate) fn plan_tables(&mut self, now: Now) -> Option<TablePlan> {
         let mut earlier = self.machine.residency.tables.0.clone();
         let merges = &mut self.table_merges;
         merges.is_in_flush = merges.merged.is_some();
         if let Some((places, output)) = merges.merged.clone() {
             earlier.splice(places, output);
         }
-        self.writes_tables().then(|| TablePlan { earlier, page_bytes: self.page_bytes() })
+        self.writes_tables(now).then(|| TablePlan { earlier, page_bytes: self.page_bytes() })
     }
 
     /// Takes the tables of a checkpoint that has become durable, and removes the others.
     pub(crate) fn adopt_tables(&mut self) {
-        let Some(tables) = self.flush.published_tables() else { return };
+        let Some(PublishedTables { tables, archives, written }) = self.flush.published_tables()
+        else {
+            return;
+        };
+        self.facts.table_bytes_flushed += written;
         let residency = &mut self.machine.residency;
-        residency.is_converted = true;
+        (residency.is_converted, residency.archives) = (true, archives);
         for table in std::mem::replace(&mut residency.tables, Tables(tables)).0 {
             if residency.tables.0.iter().all(|kept| kept.file() != table.file()) {
                 self.pages.forget(&table);

@@ -7,7 +7,8 @@ use model::doubling::HashRange;
 use model::ids::{Micros, Now, SessionId};
 
 use crate::shard::Shard;
-use crate::state::residency::loading::Walk;
+use crate::state::residency::loading::Reach;
+use crate::state::residency::walk::Walk;
 use crate::state::sessions::Slot;
 use crate::tables::TableDamage;
 use crate::tables::keys::{self, Key, KeyRange, Section};
@@ -23,6 +24,8 @@ const DUE_AHEAD_MICROS: u64 = 10_000_000;
 const DUE_PAUSE_MICROS: u64 = 1_000_000;
 /// The least pause after a search that could unload nothing, and between flushes for dirty records.
 const PAUSE_MICROS: u64 = 100_000;
+/// The least time between two attempts to convert the checkpoint. Each may fill the disk.
+const CONVERT_PAUSE_MICROS: u64 = 60_000_000;
 /// About the memory of a dirty record without a session.
 const RECORD_BYTES_MIN: u64 = 512;
 
@@ -42,6 +45,8 @@ pub(crate) struct Unloading {
     /// Whether the last search has unloaded nothing.
     is_stuck: bool,
     flush_at: u64,
+    /// When the next attempt to convert the checkpoint may begin.
+    convert_at: u64,
 }
 
 impl Shard {
@@ -56,8 +61,9 @@ impl Shard {
         usize::try_from((self.cache_bytes() / 16).clamp(256, 16 * 1024)).expect("it is small")
     }
 
-    /// Whether background work must wait before it keeps further sessions in memory.
-    pub(crate) fn is_crowded(&self) -> bool {
+    /// Whether sessions take most of their budget. Background work must then wait before it keeps
+    /// further ones in memory.
+    pub fn is_crowded(&self) -> bool {
         self.options.session_bytes_max / 4 * 3 < self.machine.budgeted_bytes()
     }
 
@@ -77,7 +83,7 @@ impl Shard {
     /// Whether dirty records keep so much memory that a flush should write them.
     pub(crate) fn wants_records_flushed(&self, now: Now) -> bool {
         let (machine, dirty) = (&self.machine, self.machine.residency.changes.dirty() as u64);
-        if dirty == 0 || now.monotonic < self.unloading.flush_at || !self.writes_tables() {
+        if dirty == 0 || now.monotonic < self.unloading.flush_at || !self.writes_tables(now) {
             return false;
         }
         let average = machine.session_bytes / machine.sessions.len().max(1) as u64;
@@ -85,16 +91,23 @@ impl Shard {
             || (self.unloading.is_stuck && self.is_crowded())
     }
 
-    /// Whether the next flush writes tables. After one that had no room for the conversion, a flush
-    /// in the smaller, earlier format comes first.
-    pub(crate) fn writes_tables(&self) -> bool {
-        let residency = &self.machine.residency;
-        residency.is_converted
-            || (residency.is_on && self.is_upgraded() && self.flush.retry_at.is_none())
+    /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
+    /// smaller, earlier format.
+    pub(crate) fn writes_tables(&self, now: Now) -> bool {
+        let needed = self.machine.session_bytes + self.options.segment_bytes;
+        self.machine.residency.is_converted
+            || (self.is_upgraded()
+                && self.unloading.convert_at <= now.monotonic
+                && self.flush.retry_at.is_none()
+                && self.eviction.free_bytes.is_none_or(|free| needed <= free))
     }
 
+    /// Notes that a flush has begun.
     pub(crate) fn pause_record_flushes(&mut self, now: Now) {
         self.unloading.flush_at = now.monotonic + PAUSE_MICROS;
+        if self.writes_tables(now) {
+            self.unloading.convert_at = now.monotonic + CONVERT_PAUSE_MICROS;
+        }
     }
 
     /// Has all that has waited for pages try again, if some have arrived.
@@ -113,9 +126,6 @@ impl Shard {
 
     /// The last work of a turn: all that holds a slot is known by then.
     pub(crate) fn work_on_residency(&mut self, now: Now) {
-        if !self.machine.residency.is_on {
-            return;
-        }
         self.load_held();
         self.load_due(now);
         self.unload(now);
@@ -131,7 +141,8 @@ impl Shard {
         for range in ranges {
             let range = KeyRange::records(self.options.placement, range);
             let known = before.extract_if(.., |(held, _)| *held == range).next();
-            let (range, mut walk) = known.unwrap_or_else(|| (range.clone(), Walk::over(range)));
+            let (range, mut walk) =
+                known.unwrap_or_else(|| (range.clone(), Walk::over(range).with(Reach::Family)));
             if !walk.is_over() {
                 self.turn.more_work |= self.machine.walk(&mut self.pages, &mut walk).is_ok();
             }
@@ -149,7 +160,7 @@ impl Shard {
             let end = keys::due(residency.horizon, "");
             let start = unloading.due_end.replace(end.clone());
             let start = start.unwrap_or_else(|| KeyRange::section(Section::Due).start);
-            unloading.due = Some(Walk::over(KeyRange { start, end, hash: None }));
+            unloading.due = Some(Walk::over(KeyRange { start, end, hash: None }).past_damage());
         }
         // A crowded shard takes one step after each pause, so expiry never stops.
         let Some(walk) = unloading.due.as_mut().filter(|_| is_time || !is_crowded) else { return };
@@ -158,6 +169,8 @@ impl Shard {
             unloading.due_at = now.monotonic + DUE_PAUSE_MICROS;
         }
         if walk.is_over() {
+            // The disk may recover, so the next search begins with what this one could not read.
+            unloading.due_end = walk.first_damaged.take().or(unloading.due_end.take());
             unloading.due = None;
         } else {
             self.turn.more_work |= outcome.is_ok();
@@ -182,8 +195,8 @@ impl Shard {
         if !(is_due || has_passing) || !self.machine.residency.is_converted {
             return;
         }
-        let read: BTreeSet<&SessionId> =
-            self.reads.sessions().chain(self.repairs.sessions()).collect();
+        let read = self.reads.sessions().chain(self.repairs.sessions());
+        let read: BTreeSet<&SessionId> = read.chain(self.queries.pages.sessions()).collect();
         let is_needed = |id: &SessionId, key: &[u8], slot: Option<Slot>| {
             read.contains(id)
                 || self.erasure.covers(id)
@@ -191,8 +204,9 @@ impl Shard {
                 || slot.is_some_and(|slot| self.tails.reports.has(slot))
         };
         let (machine, mut freed) = (&mut self.machine, Vec::new());
-        while has_passing && let Some(slot) = machine.residency.passing.pop_front() {
-            freed.extend(machine.unload_if_idle(slot, &is_needed));
+        machine.residency.whole_trees.clear();
+        while has_passing && let Some(id) = machine.residency.passing.pop_front() {
+            freed.extend(machine.unload_record(&id, &is_needed));
         }
         if is_due {
             (0..SLOTS_PER_TURN).for_each(|_| freed.extend(machine.unload_next(&is_needed)));

@@ -18,6 +18,7 @@ use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::shard::Shard;
+use crate::state::residency::loading::Reach;
 use crate::state::session::Session;
 use crate::tables::Unread;
 
@@ -126,7 +127,7 @@ impl Shard {
         let is_on_disk = !self.machine.residency.tables.0.is_empty();
         let wants = if is_on_disk { &wants[..wants.len().min(SNAPSHOT_BLOCKS_MAX)] } else { wants };
         let ids = wants.iter().map(|want| want.session.as_str());
-        match self.machine.load_all(&mut self.pages, ids) {
+        match self.machine.load_all(&mut self.pages, ids, Reach::Bases) {
             Ok(()) => {}
             Err(Unread::Pending) if self.event_server.loading.len() < EVENT_REQUESTS_PER_SHARD => {
                 self.event_server.loading.insert((to, number), (group, wants.to_vec()));

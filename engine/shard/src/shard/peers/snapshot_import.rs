@@ -389,10 +389,14 @@ impl Shard {
 
     /// Takes an offer. The snapshot is installed when its turn comes.
     fn offered(&mut self, slot: usize, offer: Offer) {
-        if let Some(import) = &self.imports.running
+        if let Some(import) = &mut self.imports.running
             && import.slot == slot
             && import.from == offer.from
         {
+            // The sender repeats its offer while it loads the group from its tables.
+            if offer.number == import.number && import.stage == Stage::Frames {
+                import.heard_at = offer.at;
+            }
             // A sender's numbers rise, so an offer with a lower number is out of date.
             if offer.number <= import.number || !import.stage.pulls() {
                 return;

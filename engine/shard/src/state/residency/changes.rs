@@ -10,7 +10,6 @@ use super::filing::Filing;
 use crate::state::capture::Run;
 use crate::state::encoding::{put_deletion, put_session};
 use crate::state::machine::Machine;
-use crate::state::session::Extent;
 use crate::tables::keys::{self, Key};
 
 #[derive(Debug, Default)]
@@ -84,9 +83,6 @@ impl Changes {
 impl Machine {
     /// Makes a loaded record dirty. Must be called before it changes.
     pub(crate) fn touch(&mut self, id: &str) {
-        if !self.residency.is_on {
-            return;
-        }
         let key = keys::record(self.divisions.placement, id);
         let changes = &self.residency.changes;
         if changes.dirty.contains_key(&key) {
@@ -121,7 +117,6 @@ impl Machine {
             let session = self.sessions.get_mut(slot);
             session.is_filed_unarchived = is_unarchived;
             put_session(&mut frames, id.as_str(), session, &session.extents);
-            self.residency.archives.extend(session.extents.iter().filter_map(Extent::archive));
             let (first, last) = (session.hot_first(), session.last_seq);
             if first <= last {
                 session.seal();

@@ -1,12 +1,14 @@
 //! The keys under which tables find a record, beside its own. They follow from the record alone.
 
-use model::ids::{GroupId, Micros, SessionId};
+use std::collections::BTreeSet;
+
+use model::ids::{ArchiveId, GroupId, Micros, SessionId};
 
 use crate::state::ending::deletions::{KEPT_MICROS, Key as ReceiptKey, Record};
 use crate::state::forks::Role;
 use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
-use crate::state::session::Session;
+use crate::state::session::{Extent, Session};
 use crate::tables::keys::{self, Key, Section};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub(crate) struct Filing {
     base: Option<SessionId>,
     lists: Box<[u32]>,
     last_at: Micros,
+    /// The archives that alone hold some of its events.
+    pub(crate) archives: Box<[ArchiveId]>,
 }
 
 impl Filing {
@@ -38,9 +42,13 @@ impl Filing {
 impl Session {
     /// Whether the shard acts on it without a request.
     fn is_pinned(&self) -> bool {
+        self.active_run().is_some() || self.is_ending()
+    }
+
+    /// Whether it, or some of its text, is about to be erased or is kept only for forks.
+    pub(super) fn is_ending(&self) -> bool {
         self.role() != Role::Shown
             || self.is_expired()
-            || self.active_run().is_some()
             || self.holds_text()
             || !self.pending_texts().is_empty()
             || self.sharing().is_some_and(|sharing| sharing.keeper.is_some())
@@ -49,7 +57,7 @@ impl Session {
 
 impl Machine {
     /// The group under which memory has an id's receipts.
-    pub(super) fn group_of_receipts(&self, id: &SessionId) -> GroupId {
+    pub(crate) fn group_of_receipts(&self, id: &SessionId) -> GroupId {
         self.divisions.nearest(self.divisions.placement.hash_slot(id.as_str()))
     }
 
@@ -80,6 +88,8 @@ impl Machine {
     pub(super) fn filing(&self, id: &SessionId) -> Filing {
         let session = self.sessions.resident(id.as_str()).map(|slot| self.sessions.get(slot));
         let (is_pinned, due) = self.duties(id, session);
+        let extents = session.iter().flat_map(|session| &session.extents);
+        let archives: BTreeSet<ArchiveId> = extents.filter_map(Extent::archive).collect();
         Filing {
             exists: session.is_some() || self.receipts(id).next().is_some(),
             is_pinned,
@@ -88,6 +98,7 @@ impl Machine {
             base: session.and_then(Session::base).cloned(),
             lists: session.map(Keys::in_tables).unwrap_or_default(),
             last_at: session.map_or(Micros(0), |session| session.last_at),
+            archives: archives.into_iter().collect(),
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Loads records from tables: those of an id, of a command, or of a range of keys.
+//! Loads records from tables: those of an id, or all that a command looks up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::command::{ArchivedCommand, owned};
+use model::ask::{Ask, Query, What};
+use model::command::{ArchivedCommand, Command, owned};
 use model::creation::CreateSession;
 use model::fork::Fork;
 use model::ids::SessionId;
@@ -10,39 +11,44 @@ use model::ids::SessionId;
 use super::stored_record::StoredRecord;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
-use crate::tables::keys::{self, KeyRange, Section};
+use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Unread};
 
-/// Records that one step of a walk loads.
-const RECORDS_PER_STEP: usize = 64;
-
-/// Visits the records under a range of keys once, in the order of the keys.
-#[derive(Debug, Clone)]
-pub(crate) struct Walk {
-    /// The keys that it has yet to visit; `None` at its end.
-    rest: Option<KeyRange>,
-    /// Whether it includes all dirty records.
-    has_dirty: bool,
+/// Which other sessions are loaded with one that shares events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Those from which it reads.
+    Bases,
+    /// Its whole tree of forks, which may have thousands. See [`Machine::forks_of`].
+    Family,
 }
 
-impl Walk {
-    /// Visits the ids that tables have under these keys. A range of records also has the dirty
-    /// ones.
-    pub(crate) fn over(range: KeyRange) -> Walk {
-        Walk { has_dirty: range.start[0] == Section::Records as u8, rest: Some(range) }
+impl Reach {
+    /// What a request needs before it is answered or proposed.
+    pub(crate) fn of(ask: &Ask) -> Reach {
+        use Command as C;
+        match &ask.what {
+            What::See(Query::Sharers(_)) => Reach::Family,
+            What::See(_)
+            | What::Do(C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) | C::ChangeRun(_))
+            | What::Do(C::Close(_) | C::Patch(_) | C::SetHidden(_)) => Reach::Bases,
+            What::Do(_) => Reach::Family,
+        }
     }
 
-    pub(crate) fn all() -> Walk {
-        Walk::over(KeyRange::section(Section::Records))
-    }
-
-    pub(crate) fn is_over(&self) -> bool {
-        self.rest.is_none()
+    fn of_entry(command: &ArchivedCommand) -> Reach {
+        use ArchivedCommand as C;
+        match command {
+            C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) | C::ChangeRun(_) => Reach::Bases,
+            C::Close(_) | C::Patch(_) | C::SetHidden(_) => Reach::Bases,
+            C::MarkArchived(_) | C::MarkLives(_) | C::MarkPacked(_) => Reach::Bases,
+            _ => Reach::Family,
+        }
     }
 }
 
 /// Combines the results of loads that have all begun. Damage counts more than a pending read.
-fn all(results: impl Iterator<Item = Result<(), Unread>>) -> Result<(), Unread> {
+pub(super) fn all(results: impl Iterator<Item = Result<(), Unread>>) -> Result<(), Unread> {
     let mut outcome = Ok(());
     for result in results {
         outcome = match (outcome, result) {
@@ -55,21 +61,28 @@ fn all(results: impl Iterator<Item = Result<(), Unread>>) -> Result<(), Unread> 
 
 impl Machine {
     /// Whether memory has all that exists under an id.
-    fn is_loaded(&self, id: &SessionId, key: &[u8]) -> bool {
+    pub(crate) fn is_loaded(&self, id: &SessionId, key: &[u8]) -> bool {
         self.sessions.resident(id.as_str()).is_some()
             || self.residency.changes.has(key)
             || self.receipts(id).next().is_some()
     }
 
     /// Has memory answer for an id, at least until the turn ends.
-    pub(crate) fn load(&mut self, source: &mut dyn PageSource, id: &str) -> Result<(), Unread> {
+    pub(crate) fn load(
+        &mut self,
+        source: &mut dyn PageSource,
+        id: &str,
+        reach: Reach,
+    ) -> Result<(), Unread> {
         if self.residency.tables.0.is_empty() {
             return Ok(());
         }
-        if self.sessions.resident(id).is_none() {
-            self.load_family(source, id)?;
+        let mut found = self.sessions.resident(id);
+        if found.is_none_or(|slot| self.lacks(slot, reach)) {
+            self.load_relatives(source, id, reach)?;
+            found = self.sessions.resident(id);
         }
-        if let Some(slot) = self.sessions.resident(id) {
+        if let Some(slot) = found {
             self.sessions.get_mut(slot).is_used = true;
         }
         Ok(())
@@ -80,8 +93,28 @@ impl Machine {
         &mut self,
         source: &mut dyn PageSource,
         ids: impl Iterator<Item = &'a str>,
+        reach: Reach,
     ) -> Result<(), Unread> {
-        all(ids.map(|id| self.load(source, id)))
+        all(ids.map(|id| self.load(source, id, reach)))
+    }
+
+    /// Loads an id with its bases for background work. They leave soon, unless a request uses them.
+    pub(crate) fn load_in_passing(
+        &mut self,
+        source: &mut dyn PageSource,
+        id: &str,
+    ) -> Result<(), Unread> {
+        if !self.residency.tables.0.is_empty()
+            && self.sessions.resident(id).is_none()
+            && self.load_relatives(source, id, Reach::Bases)?
+        {
+            self.residency.passing.extend(SessionId::new(id));
+        }
+        Ok(())
+    }
+
+    fn lacks(&self, slot: Slot, reach: Reach) -> bool {
+        reach == Reach::Family && self.lacks_forks(slot)
     }
 
     /// Loads all that a command looks up.
@@ -113,7 +146,8 @@ impl Machine {
             }
             _ => Vec::new(),
         };
-        self.load_all(source, others.into_iter().chain([command.session()]))
+        let ids = others.into_iter().chain([command.session()]);
+        self.load_all(source, ids, Reach::of_entry(command))
     }
 
     /// Loads the id of a new session, and its source if it is a fork.
@@ -124,14 +158,29 @@ impl Machine {
         new: &CreateSession,
     ) -> Result<(), Unread> {
         let origin = new.fields.forked_from.iter().map(|origin| origin.session.as_str());
-        self.load_all(source, origin.chain([command.session()]))
+        self.load_all(source, origin.chain([command.session()]), Reach::Family)
     }
 
-    /// Loads an id's record with all sessions that share events with it, or nothing.
-    fn load_family(&mut self, source: &mut dyn PageSource, id: &str) -> Result<(), Unread> {
-        let mut wanted = Vec::from_iter(SessionId::new(id));
-        let (mut found, mut outcome) = (BTreeMap::new(), Ok(()));
+    /// Loads an id's record with all sessions within reach, or nothing. Returns whether it has
+    /// loaded any record.
+    pub(super) fn load_relatives(
+        &mut self,
+        source: &mut dyn PageSource,
+        first: &str,
+        reach: Reach,
+    ) -> Result<bool, Unread> {
+        let mut wanted = Vec::from_iter(SessionId::new(first));
+        let (mut found, mut completed, mut outcome) = (BTreeMap::new(), BTreeSet::new(), Ok(()));
         while let Some(id) = wanted.pop() {
+            if let Some(slot) = self.sessions.resident(id.as_str()) {
+                if self.lacks(slot, reach) && completed.insert(slot) {
+                    let forks = self.resident_forks(slot).into_iter().flatten();
+                    wanted.extend(forks.map(|(_, fork)| self.sessions.id(*fork).clone()));
+                    wanted.extend(self.sessions.get(slot).base().cloned());
+                    outcome = all([outcome, self.find_forks(source, &id, &mut wanted)].into_iter());
+                }
+                continue;
+            }
             let key = keys::record(self.divisions.placement, id.as_str());
             if found.contains_key(&id) || self.is_loaded(&id, &key) {
                 continue;
@@ -139,22 +188,36 @@ impl Machine {
             let decode = |value: &[u8]| StoredRecord::decode(&id, value);
             let record = match self.residency.tables.get(source, &key, decode) {
                 Err(Unread::Pending) => {
-                    outcome = Err(Unread::Pending);
+                    outcome = all([outcome, Err(Unread::Pending)].into_iter());
                     continue;
                 }
                 record => record?,
             };
             let Some(record) = record else { continue };
             if let Some(session) = &record.session {
+                // Only a start loads such a session. The shard looks at its forks from then on.
+                if reach == Reach::Bases && session.is_ending() {
+                    return self.load_relatives(source, first, Reach::Family);
+                }
                 wanted.extend(session.base().cloned());
                 wanted.extend(session.sharing().and_then(|sharing| sharing.keeper.clone()));
-                outcome = all([outcome, self.find_forks(source, &id, &mut wanted)].into_iter());
+                if reach == Reach::Family {
+                    outcome = all([outcome, self.find_forks(source, &id, &mut wanted)].into_iter());
+                }
             }
             found.insert(id, record);
         }
         outcome?;
+        completed.into_iter().for_each(|slot| self.sessions.get_mut(slot).lacks_forks = false);
+        let has_found = !found.is_empty();
         found.into_iter().for_each(|(id, record)| self.admit_record(id, record));
-        Ok(())
+        if let Some(slot) = self.sessions.resident(first).filter(|_| reach == Reach::Bases) {
+            let root = self.sessions.root(slot);
+            let (tables, id) = (&self.residency.tables, self.sessions.id(root).as_str());
+            let lacks_forks = root != slot || tables.may_have_forks(id);
+            self.sessions.get_mut(root).lacks_forks = lacks_forks;
+        }
+        Ok(has_found)
     }
 
     fn find_forks(
@@ -177,51 +240,11 @@ impl Machine {
         for ((_, id, life), receipt) in record.receipts {
             self.deletions.add((group, id, life), receipt);
         }
-        if let Some(mut session) = record.session {
-            // The group may have divided since the record was written.
-            session.group = group;
-            self.residency.unloaded -= 1;
-            let slot = self.admit(id, session);
-            self.reload_to_backlog(slot);
-        }
-    }
-
-    /// Loads the next records of a walk, and returns their sessions. If reads are pending, the walk
-    /// stays where it is.
-    pub(crate) fn walk(
-        &mut self,
-        source: &mut dyn PageSource,
-        walk: &mut Walk,
-    ) -> Result<Vec<Slot>, Unread> {
-        let Some(rest) = &walk.rest else { return Ok(Vec::new()) };
-        let part = self.residency.tables.keys(source, rest, RECORDS_PER_STEP)?;
-        let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
-        if walk.has_dirty {
-            let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
-            found.extend(dirty.into_iter().filter(|key| **key < end).cloned());
-            found.sort_unstable();
-            found.dedup();
-        }
-        if let Some(cut) = found.drain(RECORDS_PER_STEP.min(found.len())..).next() {
-            end = cut;
-        }
-        let next = (end < rest.end).then(|| KeyRange { start: end, ..rest.clone() });
-        let ids: Vec<SessionId> = found.iter().map(|key| keys::id_of(key)).collect();
-        all(ids.iter().map(|id| self.load_in_passing(source, id.as_str())))?;
-        walk.rest = next;
-        Ok(ids.iter().filter_map(|id| self.sessions.find(id.as_str())).collect())
-    }
-
-    /// Loads an id for background work. Its session leaves soon, unless a request uses it.
-    pub(crate) fn load_in_passing(
-        &mut self,
-        source: &mut dyn PageSource,
-        id: &str,
-    ) -> Result<(), Unread> {
-        if !self.residency.tables.0.is_empty() && self.sessions.resident(id).is_none() {
-            self.load_family(source, id)?;
-            self.residency.passing.extend(self.sessions.resident(id));
-        }
-        Ok(())
+        let Some(mut session) = record.session else { return };
+        // The group may have divided since the record was written.
+        session.group = group;
+        self.residency.unloaded -= 1;
+        let slot = self.admit(id, session);
+        self.reload_to_backlog(slot);
     }
 }

@@ -10,6 +10,8 @@ use crate::base::codec::{Put, Take, put_frame};
 use crate::state::encoding::{Contents, put_extents, take_contents, take_extents, take_flag};
 use crate::state::ending::deletions::{Key, Record};
 use crate::state::session::{Extent, Session};
+use crate::tables::keys::{self, KeyRange};
+use crate::tables::{PageSource, Tables, Unread};
 
 #[derive(Debug)]
 pub(crate) struct StoredRecord {
@@ -41,4 +43,27 @@ impl StoredRecord {
         }
         (is_whole && is_own).then_some(StoredRecord { session, receipts: contents.deletions })
     }
+}
+
+/// Visits the sessions in a range of records, without keeping them in memory. The source must not
+/// leave reads pending.
+pub(crate) fn visit_sessions(
+    tables: &Tables,
+    source: &mut dyn PageSource,
+    range: KeyRange,
+    mut visit: impl FnMut(SessionId, Session),
+) -> Result<(), Unread> {
+    let mut rest = Some(range);
+    while let Some(range) = rest {
+        let part = tables.keys(source, &range, usize::MAX)?;
+        for key in part.items {
+            let id = keys::id_of(&key);
+            let record = tables.get(source, &key, |value| StoredRecord::decode(&id, value))?;
+            if let Some(session) = record.and_then(|it| it.session) {
+                visit(id, session);
+            }
+        }
+        rest = part.next.map(|start| KeyRange { start, ..range });
+    }
+    Ok(())
 }

@@ -27,32 +27,59 @@ impl Machine {
         }
     }
 
-    /// Unloads a session with all that share events with it, unless one of them must stay. Returns
+    /// Unloads an id's session or receipts, if they are idle. Returns the slots that are free then.
+    pub(crate) fn unload_record(&mut self, id: &SessionId, is_needed: IsNeeded<'_>) -> Vec<Slot> {
+        if let Some(slot) = self.sessions.resident(id.as_str()) {
+            return self.unload_if_idle(slot, is_needed);
+        }
+        if self.is_record_idle(id, None, is_needed) {
+            self.unload_receipts(id);
+        }
+        Vec::new()
+    }
+
+    /// Unloads a session and then its bases, each if it is idle and has no fork in memory. Returns
     /// their slots.
-    pub(crate) fn unload_if_idle(&mut self, slot: Slot, is_needed: IsNeeded<'_>) -> Vec<Slot> {
-        if self.sessions.living(slot).is_none() || !self.is_idle(slot, is_needed) {
-            return Vec::new();
-        }
-        let root = self.sessions.chain(slot).last().expect("a chain has its first session");
-        let (mut family, mut next) = (vec![root], 0);
-        while let Some(member) = family.get(next).copied() {
-            if member != slot && !self.is_idle(member, is_needed) {
-                return Vec::new();
+    fn unload_if_idle(&mut self, slot: Slot, is_needed: IsNeeded<'_>) -> Vec<Slot> {
+        let (mut next, mut freed) = (self.sessions.living(slot).map(|_| slot), Vec::new());
+        while let Some(slot) = next.filter(|slot| self.resident_forks(*slot).is_none())
+            && self.is_idle(slot, is_needed)
+        {
+            next = self.sessions.base_of(slot);
+            if next.is_some() && !self.lacks_forks(slot) {
+                let root = self.sessions.root(slot);
+                if self.residency.whole_trees.contains(&root) || self.needs_family(root, is_needed)
+                {
+                    self.residency.whole_trees.insert(root);
+                    break;
+                }
+                self.sessions.get_mut(root).lacks_forks = true;
             }
-            family.extend(self.forks_of(member).into_iter().flatten().map(|(_, fork)| *fork));
-            next += 1;
-        }
-        for member in family.iter().rev() {
-            let id = self.sessions.id(*member).clone();
-            self.unload_from_backlog(*member);
-            self.unindex(*member);
+            let id = self.sessions.id(slot).clone();
+            self.unload_from_backlog(slot);
+            self.unindex(slot);
             self.sessions.unlink(id.as_str());
-            self.free(*member);
+            self.free(slot);
             self.unload_receipts(&id);
             self.sessions.note_unloaded(id);
             self.residency.unloaded += 1;
+            freed.push(slot);
         }
-        family
+        freed
+    }
+
+    /// Whether the shard may look at the forks of a tree without a request or an entry.
+    fn needs_family(&self, root: Slot, is_needed: IsNeeded<'_>) -> bool {
+        let mut members = vec![root];
+        while let Some(slot) = members.pop() {
+            let id = self.sessions.id(slot);
+            let key = keys::record(self.divisions.placement, id.as_str());
+            if self.sessions.get(slot).is_ending() || is_needed(id, &key, None) {
+                return true;
+            }
+            members.extend(self.resident_forks(slot).into_iter().flatten().map(|(_, fork)| *fork));
+        }
+        false
     }
 
     fn is_idle(&mut self, slot: Slot, is_needed: IsNeeded<'_>) -> bool {

@@ -152,7 +152,10 @@ fn many_sessions_of_a_snapshot_come_in_bounded_turns() {
     net.pass(2_000);
     assert_eq!(facts(&net, behind).snapshots_installed, 1);
     assert!(net.most_new_sessions < 20, "{} sessions in one turn", net.most_new_sessions);
-    let digest = |at: NodeId| net.nodes[&at].shard.as_ref().unwrap().digest(GroupId(0));
+    let digest = |at: NodeId| {
+        let node = &net.nodes[&at];
+        node.shard.as_ref().unwrap().digest(GroupId(0), &node.disk).unwrap()
+    };
     assert_eq!(digest(behind), digest(leader));
     assert_eq!(net.gauges(behind).sessions, 200);
 }

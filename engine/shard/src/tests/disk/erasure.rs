@@ -45,7 +45,8 @@ fn places(world: &World, file: FileName) -> (Range<usize>, Vec<usize>) {
     let place = |offset: u64| usize::try_from(offset).unwrap();
     let trailer = chunk::read_trailer(&bytes[bytes.len() - TRAILER_BYTES..]).unwrap();
     let directory = place(trailer.offset)..place(trailer.offset + trailer.bytes);
-    let entries = chunk::read_directory(&bytes[directory.clone()], trailer, 0).unwrap();
+    let mut entries = chunk::read_directory(&bytes[directory.clone()], trailer, 0).unwrap();
+    entries.sort_by_key(|entry| entry.session.clone());
     (directory, entries.iter().map(|entry| place(entry.extent.offset)).collect())
 }
 

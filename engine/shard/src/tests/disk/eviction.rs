@@ -352,6 +352,7 @@ fn the_operators_hidden_session_is_neither_archived_nor_evicted() {
     let mut world = world.restart();
     assert_eq!(lacking(&mut world), [id("s")]);
     evict(&mut world);
+    world.answer(Query::Session(id(INTENT_SESSION)));
     assert_eq!(evicted(&world.shard, INTENT_SESSION), 0);
 }
 

@@ -186,8 +186,10 @@ fn blocks_have_the_events_of_a_fork_in_both_directions() {
 fn blocks_end_before_one_that_cannot_be_read() {
     let mut world = filled(PROTOCOL_5);
     let all = events(&mut world, "a");
-    let oldest = FileName::Chunk(chunks(&world).next().unwrap().0);
-    world.disk.files.get_mut(&oldest).unwrap()[100] ^= 1;
+    let sessions = &world.shard.machine.sessions;
+    let oldest = sessions.get(sessions.find("a").unwrap()).extents[0];
+    let place = usize::try_from(oldest.offset).unwrap() + 12;
+    world.disk.files.get_mut(&FileName::Chunk(oldest.chunk)).unwrap()[place] ^= 1;
     assert_eq!(blocks(&mut world, "a", Place::After(Seq(0))), []);
     let newest = blocks(&mut world, "a", Place::Newest);
     assert!((1..all.len()).contains(&newest.len()) && all.ends_with(&newest));

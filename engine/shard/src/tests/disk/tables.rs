@@ -3,6 +3,7 @@
 mod archiving;
 mod equality;
 mod faults;
+mod forks;
 
 use histories::stored_text;
 use model::api::{EventsPage, List, ListOrder, Reply};
@@ -23,10 +24,9 @@ const DAY: u64 = 24 * 60 * 60 * SECOND;
 const CACHE_BYTES: u64 = 3_000;
 
 impl World {
-    /// The same shard after a restart that lets idle sessions leave memory.
+    /// The same shard after a restart with a small cache.
     fn unloading(mut self) -> World {
-        (self.options.unloads_sessions, self.options.session_cache_bytes) =
-            (true, Some(CACHE_BYTES));
+        self.options.session_cache_bytes = Some(CACHE_BYTES);
         self.restart()
     }
 
@@ -170,7 +170,6 @@ fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
     let all = world.list(ListOrder::ById);
     let mut world = world.restart_from_checkpoint();
     world.rest();
-    world.options.unloads_sessions = false;
     let mut world = world.restart();
     world.speak(PROTOCOL_4);
     world.add_chats(20..21);

@@ -6,7 +6,6 @@ use model::command::{Command, Create};
 use model::creation::CreateSession;
 use model::error::{Code, Refusal};
 use model::expiry::{CreateExpiring, Expiry};
-use model::ids::GroupId;
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::Input;
@@ -48,8 +47,8 @@ fn both_forms_create_the_same_sessions_and_survive_a_restart() {
         let replies = [create("a").into(), create("a").into(), expiring.into()]
             .map(|new: CreateSession| world.answer(form(Command::CreateSession(Box::new(new)))));
         assert_eq!(replies[1], Refusal::from(Code::SessionExists).into());
-        let (digest, bytes) = (world.shard.digest(GroupId(0)).1, world.shard.machine.session_bytes);
-        assert_eq!(world.restart().shard.digest(GroupId(0)).1, digest);
+        let (digest, bytes) = (world.digest(), world.shard.machine.session_bytes);
+        assert_eq!(world.restart().digest(), digest);
         (replies, digest, bytes)
     };
     assert_eq!(state(|new| new), state(Command::into_older_form));

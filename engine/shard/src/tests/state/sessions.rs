@@ -285,6 +285,8 @@ fn list_in_turns(world: &mut World, list: Query) -> (Vec<String>, usize) {
 /// 20,000 sessions: two of each user, ten teams, one of another tenant, one in a thousand hidden.
 fn many_sessions() -> World {
     let mut world = World::new(4, 1 << 30);
+    // Without tables, lists search only the index in memory.
+    world.speak(model::cluster::PROTOCOL_4);
     for number in 0..20_000 {
         let mut create = create(&format!("s{number:05}"));
         if let Command::Create(create) = &mut create {

@@ -116,7 +116,8 @@ fn nodes_notice_that_their_archives_differ() {
     scrape_with(&cluster.nodes[2], Cause::ArchivesDiffer);
 }
 
-/// Creates sessions until the server refuses one, or a condition holds; returns their ids.
+/// Creates sessions until the server refuses one, or a condition holds; returns their ids. A run
+/// keeps each in memory.
 fn fill(server: &Server, is_enough: impl Fn() -> bool) -> Vec<String> {
     let (api, mut ids) = (server.api(), Vec::new());
     while !is_enough() {
@@ -125,7 +126,10 @@ fn fill(server: &Server, is_enough: impl Fn() -> bool) -> Vec<String> {
             created.refused(429, "session_store_backpressure");
             break;
         }
-        ids.push(created.expect(201)["id"].as_str().expect("an id").to_owned());
+        let id = created.expect(201)["id"].as_str().expect("an id").to_owned();
+        let run = json!({"worker": "agent", "ttl_seconds": 3600});
+        api.post(&format!("/v1/sessions/{id}/runs"), &run).expect(201);
+        ids.push(id);
     }
     ids
 }

@@ -4,7 +4,7 @@
 //! a node would collect thousands of small files, with a block in each for a session in use.
 
 use model::ids::Now;
-use model::limits::{MERGED_CHUNKS_MIN, SMALL_CHUNK_BYTES};
+use model::limits::{EVICTION_BYTES_MAX, MERGED_CHUNKS_MIN, SMALL_CHUNK_BYTES};
 
 use super::Stage;
 use super::survey::Survey;
@@ -24,12 +24,14 @@ impl Shard {
     pub fn needs_free_space(&self) -> bool {
         self.has_plain_chunks()
             || self.machine.residency.is_converted
+            || self.is_upgraded()
             || MERGED_CHUNKS_MIN <= self.flush.chunks().len()
     }
 
     /// Begins a survey for small chunks, if one is due.
     pub(super) fn begin_merge(&mut self, now: Now) -> Stage {
         let Some(pause) = self.options.merge_pause_micros else { return Stage::Idle };
+        let pause = pause.max(self.visit_pause());
         let merging = &mut self.eviction.merging;
         if now.monotonic < *merging.survey_at.get_or_insert(now.monotonic + pause) {
             return Stage::Idle;
@@ -48,13 +50,13 @@ impl Shard {
     }
 
     /// Begins to merge the oldest small chunks of a complete survey, if there are enough.
-    pub(super) fn merge(&mut self, mut survey: Survey, bytes_max: u64) -> Stage {
+    pub(super) fn merge(&mut self, mut survey: Survey) -> Stage {
         survey.shares.retain(|_, share| share.all < SMALL_CHUNK_BYTES);
         if survey.shares.len() < MERGED_CHUNKS_MIN {
             self.eviction.merging.settled_at = Some(self.flush.next_number());
             return Stage::Idle;
         }
-        let choice = survey.choose(&self.eviction.unreadable, bytes_max);
+        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX);
         let mut sweep = self.new_sweep(None, choice.chunks);
         sweep.merges = true;
         Stage::Sweep(sweep)

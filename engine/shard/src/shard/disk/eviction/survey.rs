@@ -13,9 +13,10 @@ use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_reserved;
 use model::limits::IN_USE_KEPT_EVENTS;
 
-use super::visit::Visit;
 use crate::effect::{ChunkBytes, EvictionOrder};
 use crate::state::machine::Machine;
+use crate::state::residency::loading::Reach;
+use crate::state::residency::walk::Walk;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::Slot;
 use crate::state::unarchived::left_to_others;
@@ -58,7 +59,7 @@ pub(super) struct Survey {
     pub(super) rule: Option<Rule>,
     /// Whether it looks for small chunks to merge.
     pub(super) merges: bool,
-    pub(super) visit: Visit,
+    pub(super) visit: Walk,
     pub(super) shares: BTreeMap<u64, Share>,
     /// Bytes that stay. Those that can leave are in the shares.
     pub(super) staying: ChunkBytes,
@@ -86,6 +87,11 @@ pub(super) struct Choice {
     pub(super) is_wasteful: bool,
     /// Whether a further chunk is not needed, or would be too much for one sweep.
     is_full: bool,
+}
+
+/// A walk over all sessions. Which events may leave depends on a session's forks too.
+pub(super) fn walk_for(rule: Option<Rule>) -> Walk {
+    Walk::all().with(if rule.is_some() { Reach::Family } else { Reach::Bases })
 }
 
 /// Grows with the time, in steps of some percent.
@@ -148,7 +154,7 @@ impl Survey {
         Survey {
             rule,
             merges: false,
-            visit: Visit::default(),
+            visit: walk_for(rule),
             shares,
             staying: ChunkBytes::default(),
             has_unflushed: false,

@@ -1,9 +1,12 @@
 //! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
 
 use model::api::{ListOrder, Reply};
+use model::cluster::{PROTOCOL_4, PROTOCOL_5};
+use model::command::Command;
 use model::error::Code;
+use model::expiry::{CreateExpiring, Expiry};
 
-use super::{chat, with_chats};
+use super::{SECOND, chat, titled, with_chats};
 use crate::effect::FileName;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{World, append, open};
@@ -13,16 +16,19 @@ const CHATS: usize = 12;
 /// A shard whose next flush converts a checkpoint with all sessions.
 fn before_conversion() -> World {
     let mut world = World::new(4, 1 << 20);
+    world.speak(PROTOCOL_4);
     world.add_chats(0..CHATS - 2);
     world.rest();
     world.add_chats(CHATS - 2..CHATS);
-    (world.options.unloads_sessions, world.options.session_cache_bytes) = (true, Some(1 << 20));
-    world.restart()
+    assert!(world.tables().is_empty());
+    world.speak(PROTOCOL_5);
+    world
 }
 
 /// A shard whose next flush starts a merge. Each table has a version of each chat.
 fn before_merge() -> World {
-    let mut world = before_conversion();
+    let mut world = World::new(4, 1 << 20);
+    world.add_chats(0..CHATS);
     for _ in 0..3 {
         world.rest();
         (0..CHATS)
@@ -152,10 +158,10 @@ fn a_committed_entry_waits_until_its_session_can_be_read() {
     world.options.session_cache_bytes = Some(1 << 20);
     let mut world = world.restart();
     world.append(append(&chat(0), None, "only in the log")).unwrap();
-    world.disk.unreadable = true;
+    world.disk.unreadable_tables = true;
     let mut world = world.restart();
     assert!(!world.shard.is_ready() && world.shard.damaged_table().is_some());
-    world.disk.unreadable = false;
+    world.disk.unreadable_tables = false;
     world.pass(3_000_000);
     assert!(matches!(world.page(&chat(0)), Reply::Events { events, .. } if events.len() == 2));
     assert!(world.shard.is_ready() && world.shard.damaged_table().is_none());
@@ -180,4 +186,77 @@ fn a_merge_does_not_copy_what_one_read_has_corrupted() {
     world.rest();
     assert_eq!(world.tables().len(), 1);
     assert!(contents(&mut world.restart(), 0) == expected);
+}
+
+/// Flips a bit after the last place in the only table where some bytes are.
+fn damage(world: &mut World, bytes: &[u8]) {
+    let [file] = world.tables()[..] else { panic!("{:?}", world.tables()) };
+    let table = world.disk.files.get_mut(&file).unwrap();
+    let pages = usize::try_from(world.shard.machine.residency.tables.0[0].mark.index.start);
+    let place = table[..pages.unwrap()].windows(bytes.len()).rposition(|it| it == bytes).unwrap();
+    table[place] ^= 1;
+}
+
+/// A shard with one table, in which the chats from `first_expiring` on expire after an hour.
+fn with_one_table(first_expiring: usize, chats: usize) -> World {
+    let mut world = World::new(4, 1 << 20);
+    // Few batches start no flush.
+    for name in (0..first_expiring).map(chat) {
+        world.ask(Command::Create(titled(&name, "ada")));
+    }
+    world.run();
+    for name in (0..first_expiring).map(chat) {
+        world.ask(Command::Append(append(&name, None, "text")));
+    }
+    for name in (first_expiring..chats).map(chat) {
+        let (create, expiry) = (titled(&name, "ada"), Expiry::After(3_600));
+        world.ask(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    }
+    world.run();
+    world.rest();
+    world
+}
+
+#[test]
+fn the_scrub_finds_a_damaged_record_or_key_and_continues() {
+    // The last id is in a page of keys for lists.
+    for bytes in ["<of chat-0003>", "chat-0"] {
+        let mut world = with_one_table(400, 400);
+        damage(&mut world, bytes.as_bytes());
+        world.options.scrub_interval_micros = Some(10 * SECOND);
+        let mut world = world.restart();
+        assert!(world.shard.damaged_table().is_none());
+        (0..200).for_each(|_| world.pass(SECOND / 4));
+        assert!(world.shard.damaged_table().is_some(), "{bytes}");
+        let scrubbed = world.shard.facts().blocks_scrubbed;
+        (0..200).for_each(|_| world.pass(SECOND / 4));
+        let facts = world.shard.facts();
+        assert!(scrubbed + 800 <= facts.blocks_scrubbed, "{bytes}: {scrubbed} {facts:?}");
+    }
+}
+
+#[test]
+fn a_damaged_record_does_not_keep_other_sessions_from_expiring() {
+    let mut world = with_one_table(2, CHATS);
+    damage(&mut world, b"<of chat-0002>");
+    let mut world = world.restart();
+    (0..8).for_each(|_| world.pass(1_000 * SECOND));
+    for number in 3..CHATS {
+        let slot = world.shard.machine.sessions.resident(&chat(number));
+        assert!(slot.is_none_or(|it| world.shard.machine.sessions.get(it).is_expired()));
+    }
+    assert_eq!(world.shard.machine.residency.unloaded, 3);
+}
+
+#[test]
+fn a_conversion_without_room_is_not_repeated_at_once() {
+    let mut world = before_conversion();
+    world.shard.options.session_cache_bytes = Some(3_000);
+    world.disk.full_for_files = true;
+    world.rest();
+    world.disk.full_for_files = false;
+    (0..20).for_each(|_| world.pass(SECOND));
+    assert!(world.tables().is_empty());
+    (0..60).for_each(|_| world.pass(SECOND));
+    assert!(!world.tables().is_empty());
 }

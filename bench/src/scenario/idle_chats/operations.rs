@@ -1,0 +1,146 @@
+//! Measures the operations that visit all chats: their time, their memory, and how they delay the
+//! appends of one client.
+
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::config;
+use model::metric::Metric;
+
+use super::Node;
+use super::costs::millis;
+use crate::client::blocking::Client;
+use crate::process::kibibytes_of_status;
+use crate::report::{Figure, Latencies, Report, Unit};
+use crate::scenario::mebibytes;
+use crate::scenario::stored::METRICS_DELAY;
+use crate::server::Server;
+use crate::workload::delete_sessions;
+
+/// The pause between two appends, and between two looks at a command's memory.
+const PAUSE: Duration = Duration::from_millis(10);
+/// How long the appends are measured by themselves.
+const ALONE: Duration = Duration::from_secs(2);
+/// The timeout of the commands that wait for the cluster, in milliseconds.
+const WAIT: &str = "86400000";
+
+pub(super) fn measure(mut node: Node, report: &mut Report) -> Result<(), String> {
+    let copy = node.parent.join("backup");
+    let copy_name = copy.to_string_lossy().into_owned();
+    let mut add = |name: &str, node: &Node, work: &dyn Fn() -> Result<Vec<Figure>, String>| {
+        report.add(&format!("{} chats, {name}", node.chats), beside_appends(node, work)?);
+        Ok::<_, String>(())
+    };
+    add("no operation", &node, &|| {
+        thread::sleep(ALONE);
+        Ok(Vec::new())
+    })?;
+    add("a list of all", &node, &|| list_all(&node).map(|()| Vec::new()))?;
+    add("a backup", &node, &|| command(&node, &["backup", &copy_name]))?;
+    add("its export", &node, &|| command(&node, &["export", &copy_name]))?;
+    fs::remove_dir_all(&copy).map_err(|error| format!("{copy_name}: {error}"))?;
+    let deleted = node.chats / 10;
+    add("a tenth deleted", &node, &|| delete(&node, deleted))?;
+    add("a doubling", &node, &|| command(&node, &["ops", "groups", "double", WAIT]))?;
+    node.server.process.stop()?;
+    let mut nodes = Server::spawn_cluster(&node.program, &node.parent, 3, &node.environment)?;
+    node.server = nodes.remove(0).when_ready()?;
+    node.target.address = node.server.address().into();
+    add("two new nodes", &node, &|| {
+        command(&node, &["ops", "members", "wait", WAIT])?;
+        let peaks = nodes.iter().map(|it| it.process.memory_peak());
+        let peak = peaks.collect::<Result<Vec<_>, _>>()?.into_iter().max();
+        Ok(vec![mebibytes("peak memory of a new node", peak.unwrap_or_default())])
+    })
+}
+
+/// Runs some work while one client appends. The node's peak memory is that since its start.
+fn beside_appends(
+    node: &Node,
+    work: &dyn Fn() -> Result<Vec<Figure>, String>,
+) -> Result<Vec<Figure>, String> {
+    let (target, is_over) = (&node.target, AtomicBool::new(false));
+    let line = format!("POST /v1/sessions/{}/append", target.session(node.chats - 1));
+    let request = target.request(&line, r#"{"type":"message","payload":{"text":"hello"}}"#);
+    let mut client = Client::connect(target.address)?;
+    let began = Instant::now();
+    let (figures, appends) = thread::scope(|scope| {
+        let appends = scope.spawn(|| {
+            let (mut latencies, mut failed) = (Latencies::default(), 0);
+            while !is_over.load(Ordering::Relaxed) {
+                let sent = Instant::now();
+                failed += u64::from(client.send(&request).is_err());
+                latencies.record(sent.elapsed());
+                thread::sleep(PAUSE);
+            }
+            (latencies, failed)
+        });
+        let figures = work();
+        is_over.store(true, Ordering::Relaxed);
+        (figures, appends.join())
+    });
+    let (latencies, failed) = appends.map_err(|_| "the appending client has failed")?;
+    let mut figures = figures?;
+    figures.push(millis("time", began.elapsed()));
+    figures.push(mebibytes("peak memory", node.server.process.memory_peak()?));
+    figures.extend(latencies.figures("append "));
+    figures.push(Figure::count("failed appends", failed));
+    Ok(figures)
+}
+
+fn list_all(node: &Node) -> Result<(), String> {
+    let mut client = Client::connect(node.target.address)?;
+    let (mut query, mut listed) = (Some(String::new()), 0);
+    while let Some(cursor) = query {
+        let line = format!("GET /v1/sessions?limit=1000{cursor}");
+        let page = client.json(&node.target.request(&line, ""))?;
+        listed += page["sessions"].as_array().map_or(0, Vec::len);
+        query = page["next_cursor"].as_str().map(|cursor| format!("&cursor={cursor}"));
+    }
+    if listed == node.chats { Ok(()) } else { Err(format!("the list has {listed} chats")) }
+}
+
+/// Deletes the first chats, and waits until they are erased.
+fn delete(node: &Node, chats: usize) -> Result<Vec<Figure>, String> {
+    delete_sessions(&node.target, chats)?;
+    loop {
+        thread::sleep(METRICS_DELAY);
+        if node.server.metric(Metric::DeletionsPending)? == 0.0 {
+            let bytes = node.server.metric(Metric::SessionStoreBytes)?;
+            let name = "memory for sessions afterwards";
+            return Ok(vec![Figure::new(name, Unit::Bytes, bytes)]);
+        }
+    }
+}
+
+/// Runs a command of the server's program on the node's data, and discards its output.
+fn command(node: &Node, words: &[&str]) -> Result<Vec<Figure>, String> {
+    let failed = |error: io::Error| format!("{}: {error}", words.join(" "));
+    let mut child = Command::new(&node.program)
+        .args(words)
+        .env(config::DATA_DIR.name, node.dir().join("data"))
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
+    let (status, mut peak) = (Path::new("/proc").join(child.id().to_string()).join("status"), 0);
+    let mut errors = child.stderr.take().expect("it is a pipe");
+    let mut said = String::new();
+    thread::scope(|scope| {
+        let reader = scope.spawn(|| errors.read_to_string(&mut said));
+        while !reader.is_finished() {
+            let status = fs::read_to_string(&status).unwrap_or_default();
+            peak = kibibytes_of_status(&status, "VmHWM:").unwrap_or(peak);
+            thread::sleep(PAUSE);
+        }
+    });
+    if !child.wait().map_err(failed)?.success() {
+        return Err(format!("{} has failed: {said}", words.join(" ")));
+    }
+    Ok(vec![mebibytes("peak memory of the command", peak * 1024)])
+}

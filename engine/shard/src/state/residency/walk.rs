@@ -1,0 +1,107 @@
+//! Visits the records under a range of keys once, in the order of the keys.
+
+use model::ids::SessionId;
+
+use super::loading::{Reach, all};
+use crate::state::machine::Machine;
+use crate::state::sessions::Slot;
+use crate::tables::keys::{self, Key, KeyRange, Section};
+use crate::tables::{PageSource, Part, Unread};
+
+/// Records that one step loads.
+const RECORDS_PER_STEP: usize = 64;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Walk {
+    /// The keys that it has yet to visit; `None` at its end.
+    rest: Option<KeyRange>,
+    /// Whether it includes all dirty records.
+    has_dirty: bool,
+    reach: Reach,
+    passes_damage: bool,
+    /// Where the first step began that has passed damage.
+    pub(crate) first_damaged: Option<Key>,
+}
+
+impl Walk {
+    /// Visits the ids that tables have under these keys. A range of records also has the dirty
+    /// ones.
+    pub(crate) fn over(range: KeyRange) -> Walk {
+        let has_dirty = range.start[0] == Section::Records as u8;
+        Walk {
+            has_dirty,
+            rest: Some(range),
+            reach: Reach::Bases,
+            passes_damage: false,
+            first_damaged: None,
+        }
+    }
+
+    pub(crate) fn all() -> Walk {
+        Walk::over(KeyRange::section(Section::Records))
+    }
+
+    /// Has it load more than the bases of its sessions.
+    pub(crate) fn with(self, reach: Reach) -> Walk {
+        Walk { reach, ..self }
+    }
+
+    /// Has it omit the records that it cannot read, for work that needs none of them for another.
+    pub(crate) fn past_damage(self) -> Walk {
+        Walk { passes_damage: true, ..self }
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.rest.is_none()
+    }
+}
+
+impl Machine {
+    /// Loads the next records of a walk, and returns their sessions. After an error the walk is
+    /// where it was.
+    pub(crate) fn walk(
+        &mut self,
+        source: &mut dyn PageSource,
+        walk: &mut Walk,
+    ) -> Result<Vec<Slot>, Unread> {
+        let Some(rest) = &walk.rest else { return Ok(Vec::new()) };
+        let (tables, mut has_passed) = (&self.residency.tables, false);
+        let part = match tables.keys(source, rest, RECORDS_PER_STEP) {
+            Err(Unread::Damaged(damage)) if walk.passes_damage => {
+                has_passed = true;
+                Part { items: Vec::new(), next: tables.key_after(damage, rest) }
+            }
+            part => part?,
+        };
+        let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
+        if walk.has_dirty {
+            let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
+            found.extend(dirty.into_iter().filter(|key| **key < end).cloned());
+            found.sort_unstable();
+            found.dedup();
+        }
+        if let Some(cut) = found.drain(RECORDS_PER_STEP.min(found.len())..).next() {
+            end = cut;
+        }
+        let ids: Vec<SessionId> = found.iter().map(|key| keys::id_of(key)).collect();
+        all(ids.iter().map(|id| match self.load_in_passing(source, id.as_str()) {
+            Err(Unread::Damaged(_)) if walk.passes_damage => {
+                has_passed = true;
+                Ok(())
+            }
+            outcome => outcome,
+        }))?;
+        // One family at a time, since the ids of a step often have the same. A family stays for the
+        // next steps, unless the cache is full.
+        for id in ids.iter().filter(|_| walk.reach == Reach::Family) {
+            if self.sessions.resident(id.as_str()).is_some_and(|slot| self.lacks_forks(slot)) {
+                self.load_relatives(source, id.as_str(), Reach::Family)?;
+            }
+        }
+        if has_passed {
+            walk.first_damaged.get_or_insert_with(|| rest.start.clone());
+        }
+        walk.rest = (end < rest.end).then(|| KeyRange { start: end, ..rest.clone() });
+        Ok(ids.iter().filter_map(|id| self.sessions.resident(id.as_str())).collect())
+    }
+}
