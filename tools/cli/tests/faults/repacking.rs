@@ -47,13 +47,17 @@ pub(crate) fn write_chunk(fleet: &Fleet, node: usize) {
     });
 }
 
-/// Whether the release reads every entry in the log of a stopped node.
-pub(crate) fn has_plain_log(fleet: &Fleet, node: usize, release: &Path) -> bool {
+/// Whether the release reads the checkpoints and every entry in the log of a stopped node.
+pub(crate) fn is_readable_by_release(fleet: &Fleet, node: usize, release: &Path) -> bool {
     let mut command = Command::new(release);
     command.args(["inspect", "wal", "--records", "--data-dir"]).arg(fleet.nodes[node].data());
     let output = command.output().expect("the binary can be started");
     let records = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if errors.contains("checkpoint format 6 is unknown") {
+        return false;
+    }
+    assert!(output.status.success(), "{errors}");
     assert!(records.contains(" entry term "), "the log has entries");
     !records.contains("unreadable: ")
 }
@@ -62,5 +66,5 @@ pub(crate) fn has_plain_log(fleet: &Fleet, node: usize, release: &Path) -> bool 
 pub(crate) fn check_plain(fleet: &Fleet, node: usize, release: &Path) {
     let chunks = chunks(fleet, node);
     assert!(chunks.values().all(|format| *format == PLAIN), "{chunks:?}");
-    assert!(has_plain_log(fleet, node, release), "the log has a packed command");
+    assert!(is_readable_by_release(fleet, node, release), "it has a packed command or tables");
 }

@@ -12,7 +12,7 @@ use crate::harness::cluster::GROUPS;
 use crate::harness::http::Request;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
-use crate::repacking::{PACKED, check_plain, chunks, has_plain_log, write_chunk};
+use crate::repacking::{PACKED, check_plain, chunks, is_readable_by_release, write_chunk};
 use crate::stage::Stage;
 use crate::switch::NODES;
 
@@ -85,7 +85,7 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     double(&mut stage, 2 * GROUPS);
     stage.phase_and_ready("all die".to_owned(), |stage| {
         stage.kill("all died after the doubling", &[0, 1, 2]);
-        assert!(!has_plain_log(&stage.fleet, 0, &old), "commands are packed now");
+        assert!(!is_readable_by_release(&stage.fleet, 0, &old), "it writes new formats now");
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
     until("all chunks are repacked", || {

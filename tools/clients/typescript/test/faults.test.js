@@ -126,8 +126,11 @@ describe("faults", { concurrency: true }, () => {
 
     const check = async (call, answer, expected) => {
       const { times, session } = refusing(answer)
+      const began = Date.now()
       await assert.rejects(call(session), expected)
-      assert(2 < times.length && times.length < 10, `${times.length} tries`)
+      // A stalled machine uses the time up in fewer tries.
+      assert(2 < times.length || 1000 <= Date.now() - began, `only ${times.length} tries`)
+      assert(times.length < 10, `${times.length} tries`)
     }
     const get = session => session.get()
     await Promise.all([
