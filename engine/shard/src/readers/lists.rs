@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
-use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
+use model::api::{List, ListOrder, Reply, SessionRow};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, SessionId};
 use model::intent::{FEED_STATE, INTENT_SESSION};
@@ -18,7 +18,7 @@ use model::limits::{
 
 use self::stored::Stored;
 use crate::effect::Ticket;
-use crate::state::index::list_keys::ListFilter;
+use crate::state::index::list_keys::{ListFilter, Shown};
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::{Candidate, Sessions, Slot};
@@ -167,7 +167,7 @@ impl Lists {
                 return Some((scan.ticket, Err(refusal)));
             }
             Ok(Progress::PageFull) => true,
-            Ok(Progress::AllPassed) => scan.take_recent(&machine.sessions),
+            Ok(Progress::AllPassed) => false,
         };
         Some((scan.ticket, Ok(Listed { rows: scan.rows, more, groups: scan.groups })))
     }
@@ -200,8 +200,11 @@ impl Scan {
             }
             None => self.pass_ids(sessions, &query, allowance),
         };
-        if machine.residency.tables.0.is_empty() || !matches!(progress, Progress::AllPassed) {
+        if !matches!(progress, Progress::AllPassed) {
             return progress;
+        }
+        if machine.residency.tables.0.is_empty() {
+            return self.take_recent(sessions);
         }
         self.stored = Some(self.begin_stored(machine, &query));
         Progress::Unfinished
@@ -286,17 +289,9 @@ impl Scan {
     fn wants(&self, id: &SessionId, session: &Session) -> bool {
         let is_internal = id.as_str() == INTENT_SESSION
             || (self.list.metadata.is_empty() && id.as_str().starts_with(FEED_STATE));
-        let visible = match self.list.visibility {
-            Visibility::Active => !session.hidden,
-            Visibility::Hidden => session.hidden,
-            Visibility::All | Visibility::WithExpired => true,
-        };
-        // Keys are hashes, so a list may meet an expired session under the key of another one.
-        let is_wanted = !session.is_expired() || self.list.visibility == Visibility::WithExpired;
-        visible
+        // A key proves nothing: it is a hash, and a table keeps it until the next flush.
+        Shown::of(session).is_in(self.list.visibility)
             && !is_internal
-            && is_wanted
-            && session.kind().is_none()
             && self.groups.binary_search(&session.group).is_ok()
             && self.list.tenant.as_deref().is_none_or(|tenant| session.is_of(tenant))
             && self.list.creators.as_ref().is_none_or(|creators| session.is_made_by(creators))
@@ -310,20 +305,29 @@ impl Scan {
             && has_members(session.metadata(), &self.list.metadata)
     }
 
-    /// Makes rows of the sessions that the list has found; whether there are more.
-    fn take_recent(&mut self, sessions: &Sessions) -> bool {
+    /// Makes rows of the sessions that the list has found.
+    fn take_recent(&mut self, sessions: &Sessions) -> Progress {
         let limit = self.list.limit as usize;
         let is_longer = limit < self.recent.len();
         for (_, id, slot) in std::mem::take(&mut self.recent).into_iter().take(limit) {
             // It may have been deleted since the list looked at it.
-            if sessions.find(id.as_str()) != Some(slot) {
+            if sessions.find(id.as_str()) != Some(slot) || !self.wants(&id, sessions.get(slot)) {
                 continue;
             }
             if !self.add_row(&id, sessions.get(slot)) {
-                return true;
+                return Progress::PageFull;
             }
         }
-        is_longer
+        self.conclude(is_longer)
+    }
+
+    /// The outcome once all rows are made. `is_longer` is set if more sessions were ranked.
+    fn conclude(&self, is_longer: bool) -> Progress {
+        match (is_longer, self.rows.is_empty()) {
+            (false, _) => Progress::AllPassed,
+            (true, false) => Progress::PageFull,
+            (true, true) => Progress::Vanished,
+        }
     }
 
     /// Adds a row, or returns `false` if it belongs to the next page. A page has at least one.

@@ -363,7 +363,7 @@ impl Client {
                 worked = self.administered(what, call.start, &reply, ground, now);
             }
             (What::List { visibility }, Reply::Sessions { rows, .. }) => {
-                self.listed(&rows, *visibility, ground, times);
+                self.listed(&rows, (*visibility, call.asked), ground, times);
             }
             (What::Create, Reply::Session(_)) => {
                 history.created.get_or_insert(now);

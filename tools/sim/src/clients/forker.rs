@@ -13,7 +13,7 @@ use model::ids::{Micros, Placement, Seq, SessionId};
 use crate::base::count::Reached;
 use crate::base::dice::{Concern, Dice};
 use crate::base::marks::{MARK, NAME};
-use crate::base::queue::MILLI;
+use crate::base::queue::{MILLI, Time};
 use crate::clients::client::Move;
 use crate::clients::ground::Ground;
 
@@ -164,11 +164,12 @@ impl Forker {
         number: u64,
         reply: Option<Reply>,
         ground: &mut Ground,
+        now: Time,
     ) -> Vec<Move> {
         let Some((place, step)) = self.step.filter(|_| number == self.number) else {
             return Vec::new();
         };
-        self.node = self.dice.index(self.nodes);
+        let asked = std::mem::replace(&mut self.node, self.dice.index(self.nodes));
         match (step, reply) {
             (_, Some(Reply::NotLeader { leader })) => {
                 let hint = leader.and_then(|leader| ground.node_of(leader));
@@ -196,7 +197,8 @@ impl Forker {
                     self.fault(&format!("other events: {} for {}", events.len(), wanted.len()));
                 }
             }
-            (Step::Delete, Some(Reply::Deletion(_))) => {
+            (Step::Delete, Some(Reply::Deletion(deletion))) => {
+                ground.deleted.insert((deletion.session, deletion.created_at), (asked, now));
                 (self.chats[place], self.is_unsure) = (None, false)
             }
             (_, Some(reply)) => self.fault(&format!("{reply:?}")),

@@ -1,9 +1,11 @@
 //! State that all clients share: the sessions, their histories, and the nodes.
 
+use std::collections::BTreeMap;
+
 use histories::history::{Append, Attempt, AttemptOutcome, History, Op, digest, fragment};
 use model::cluster::{MemberId, NameTag};
 use model::command::{self, Command, Create, Dedupe, Principal, Producer};
-use model::ids::SessionId;
+use model::ids::{Micros, SessionId};
 
 use crate::base::count::Counters;
 use crate::base::queue::Time;
@@ -25,6 +27,8 @@ pub(crate) struct Ground {
     pub(crate) heads: Vec<u64>,
     /// The only client that changes `archived` flags.
     pub(crate) archivist: usize,
+    /// For each deleted life of the forker's ids, the node that acknowledged the deletion, and when.
+    pub(crate) deleted: BTreeMap<(SessionId, Micros), (usize, Time)>,
     /// The size of the padding of each event.
     paddings: Vec<usize>,
     /// Whether clients start no new operations.
@@ -45,6 +49,7 @@ impl Ground {
             tags,
             heads: vec![0; sessions],
             archivist,
+            deleted: BTreeMap::new(),
             paddings: Vec::new(),
             stopped: false,
             hushed: false,

@@ -132,11 +132,11 @@ impl Client {
         }
     }
 
-    /// Records a list that was shown.
+    /// Records a list that a node has shown.
     pub(crate) fn listed(
         &self,
         rows: &[SessionRow],
-        visibility: Visibility,
+        (visibility, node): (Visibility, Option<usize>),
         ground: &mut Ground,
         times: (Time, Time),
     ) {
@@ -152,6 +152,14 @@ impl Client {
         };
         if rows.iter().any(hides) {
             wrong.push(format!("a list of {visibility:?} shows others"));
+        }
+        // A former leader may still list a session that its successor has deleted.
+        let is_deleted = |row: &&SessionRow| {
+            let deletion = ground.deleted.get(&(row.id.clone(), row.created_at));
+            deletion.is_some_and(|(by, at)| node == Some(*by) && *at < times.0)
+        };
+        if let Some(row) = rows.iter().find(is_deleted) {
+            wrong.push(format!("a list shows {:?}, which its node has deleted", row.id));
         }
         let is_own = |row: &&SessionRow| {
             let name = row.id.as_str();

@@ -33,14 +33,17 @@ impl World {
 
     /// The same for the client that forks sessions.
     pub(crate) fn forker_event(&mut self, event: Event) -> Option<Event> {
+        let now = self.now();
         let Some(forker) = &mut self.forker else { return Some(event) };
         let ground = &mut self.ground;
         let moves = match event {
             Event::Wake { client: CLIENT } => forker.wake(ground),
             Event::Answer(Caller { client: CLIENT, number }, reply) => {
-                forker.answer(number, Some(reply), ground)
+                forker.answer(number, Some(reply), ground, now)
             }
-            Event::CutOff(Caller { client: CLIENT, number }) => forker.answer(number, None, ground),
+            Event::CutOff(Caller { client: CLIENT, number }) => {
+                forker.answer(number, None, ground, now)
+            }
             event => return Some(event),
         };
         self.carry_out(CLIENT, moves);

@@ -118,11 +118,7 @@ impl Scan {
         let next = self.recent.iter().take(4 * SESSIONS_PER_TURN).map(|(_, id, _)| id.clone());
         let next: Vec<SessionId> = next.collect();
         if next.is_empty() {
-            return Ok(match (is_longer, self.rows.is_empty()) {
-                (false, _) => Progress::AllPassed,
-                (true, false) => Progress::PageFull,
-                (true, true) => Progress::Vanished,
-            });
+            return Ok(self.conclude(is_longer));
         }
         machine.load_all(source, next.iter().map(SessionId::as_str), Reach::Bases)?;
         for id in next {

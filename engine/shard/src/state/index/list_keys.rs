@@ -40,6 +40,11 @@ impl Shown {
             (None, false) => Shown::Active,
         }
     }
+
+    /// Whether a list includes such sessions.
+    pub(crate) fn is_in(self, visibility: Visibility) -> bool {
+        shown_by(visibility).contains(&self)
+    }
 }
 
 /// The keys of one session, ascending.
@@ -247,7 +252,7 @@ impl ListFilter {
 
     /// Whether the list includes sessions of this visibility.
     pub(crate) fn shows(&self, shown: Shown) -> bool {
-        shown_by(self.visibility).contains(&shown)
+        shown.is_in(self.visibility)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A fork on disk needs only its bases, until a command looks at the other forks.
 
-use model::api::{EventsPage, Reply};
+use model::api::{EventsPage, ListOrder, Reply};
 use model::ask::Query;
 use model::ids::Seq;
 
@@ -57,6 +57,21 @@ fn a_deletion_finds_the_forks_on_disk() {
     let mut world = world.restart_from_checkpoint();
     assert!(matches!(world.answer(Query::Session(id(&chat(0)))), Reply::Refused(_)));
     assert!((1..=FORKS).all(|number| events(&mut world, number) == 1));
+}
+
+#[test]
+fn a_list_omits_a_deleted_base_that_waits_for_its_keeper() {
+    let mut world = with_template();
+    let ticket = world.ask(delete(&chat(0)));
+    while !world.clients.replies.contains_key(&ticket) {
+        world.run_some(1);
+    }
+    world.disk.hold_log = true;
+    for order in [ListOrder::ById, ListOrder::Recent(None)] {
+        let Reply::Sessions { rows, .. } = world.list(order) else { panic!("a list") };
+        assert!(rows.len() == FORKS && rows.iter().all(|row| row.id != id(&chat(0))));
+    }
+    assert!(world.shard.machine.sessions.resident(&chat(0)).is_some());
 }
 
 #[test]
