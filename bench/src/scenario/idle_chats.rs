@@ -30,9 +30,10 @@ struct Node {
 }
 
 /// Runs the scenario. The node is filled to each size, and then killed and started in each round.
+/// The fill takes long, so a later failure only adds a note to the figures until then.
 ///
 /// # Errors
-/// If it cannot be completed.
+/// If the node cannot be started.
 pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String> {
     if !options.chats.is_sorted_by(|one, next| one < next) {
         return Err("the numbers of --chats must ascend".to_owned());
@@ -41,7 +42,19 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     report.set("session_memory", options.session_memory.clone());
     let scratch = Scratch::new(&common.dir)?;
     let program = server::program(common.server.as_deref())?;
-    let mut node = Node::start(program, scratch.path().to_owned(), options)?;
+    let node = Node::start(program, scratch.path().to_owned(), options)?;
+    if let Err(reason) = measure(node, options, common, &mut report) {
+        report.doubt(format!("the scenario is incomplete: {reason}"));
+    }
+    Ok(report.conclude())
+}
+
+fn measure(
+    mut node: Node,
+    options: &IdleChats,
+    common: &Common,
+    report: &mut Report,
+) -> Result<(), String> {
     flush(&node.target)?;
     let empty = costs::Empty::of(&mut node)?;
     for chats in options.chats.iter().map(|chats| chats.get() as usize) {
@@ -60,12 +73,7 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
             report.add(&format!("{chats} chats, started"), costs::started(&node, empty, round)?);
         }
     }
-    if options.operations {
-        operations::measure(node, &mut report)?;
-    } else {
-        node.server.process.stop()?;
-    }
-    Ok(report.conclude())
+    if options.operations { operations::measure(node, report) } else { node.server.process.stop() }
 }
 
 impl Node {

@@ -100,6 +100,7 @@ pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Fig
     let mut figures = vec![millis("CPU of the start", server.process.cpu()?)];
     thread::sleep(METRICS_DELAY);
     let grown = server.process.memory()?.saturating_sub(empty.memory);
+    figures.push(mebibytes("memory beyond an empty node's", grown));
     figures.push(Figure::new("memory/chat", Unit::Bytes, quotient(grown.into(), *chats as u128)));
     let mut client = Client::connect(target.address)?;
     let recent = "/v1/sessions?order=recent&limit=20";
