@@ -6,6 +6,7 @@ mod costs;
 mod operations;
 
 use std::path::PathBuf;
+use std::thread;
 use std::time::Instant;
 
 use model::config;
@@ -13,7 +14,7 @@ use model::config;
 use crate::options::{Common, IdleChats};
 use crate::report::{Figure, Report, Unit};
 use crate::request::Target;
-use crate::scenario::stored::flush;
+use crate::scenario::stored::{METRICS_DELAY, flush};
 use crate::scenario::{mebibytes, quotient, target};
 use crate::scratch::Scratch;
 use crate::server::{self, Server};
@@ -63,7 +64,7 @@ fn measure(
         node.chats = chats;
         let rate = quotient(added as u128 * 1_000_000, began.elapsed().as_micros());
         let mut figures = vec![Figure::new("chats", Unit::PerSecond, rate)];
-        flush(&node.target)?;
+        node.rest()?;
         figures.extend(costs::stored(&node)?);
         figures.extend(costs::writes(&node, empty)?);
         figures.push(mebibytes("peak memory", node.server.process.memory_peak()?));
@@ -95,6 +96,24 @@ impl Node {
 
     fn dir(&self) -> PathBuf {
         self.parent.join(server::FIRST_NODE)
+    }
+
+    /// Flushes, and waits for the merges that are due. Their reads and writes would otherwise
+    /// count towards the next figure.
+    fn rest(&self) -> Result<(), String> {
+        self.await_writes()?;
+        flush(&self.target)?;
+        self.await_writes()
+    }
+
+    fn await_writes(&self) -> Result<(), String> {
+        loop {
+            let before = self.server.process.written()?;
+            thread::sleep(METRICS_DELAY);
+            if self.server.process.written()? == before {
+                return Ok(());
+            }
+        }
     }
 
     fn restart(&mut self) -> Result<(), String> {

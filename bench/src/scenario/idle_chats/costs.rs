@@ -43,7 +43,6 @@ impl Empty {
 }
 
 pub(super) fn stored(node: &Node) -> Result<Vec<Figure>, String> {
-    thread::sleep(METRICS_DELAY);
     let chats = quotient(node.chats as u128, 1);
     let each = |name, bytes: f64| Figure::new(name, Unit::Bytes, bytes / chats);
     let chunks = file_bytes(&node.dir(), "chunk-").map_err(|error| error.to_string())?;
@@ -58,7 +57,7 @@ pub(super) fn stored(node: &Node) -> Result<Vec<Figure>, String> {
 pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
     let Node { server, target, chats, .. } = node;
     let tables = || {
-        thread::sleep(METRICS_DELAY);
+        node.await_writes()?;
         let flushed = server.metric(Metric::TableFlushedBytes)?;
         Ok::<_, String>((flushed, server.metric(Metric::TableMergedBytes)?))
     };
@@ -85,7 +84,7 @@ pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
     })?;
     let erasure = server.process.written()? - before;
     super::chats::fill(target, chats - 1..*chats)?;
-    flush(target)?;
+    node.rest()?;
     Ok(vec![
         Figure::new("a flush of 1,000 changes", Unit::Mebibytes, each(flushed)),
         Figure::new("the same with merges", Unit::Mebibytes, each(flushed + merged + later)),
@@ -130,7 +129,7 @@ pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Fig
         figures.push(Figure::new(format!("{name}, disk reads"), Unit::Ratio, each));
     }
     // The next start would replay these appends.
-    flush(target)?;
+    node.rest()?;
     Ok(figures)
 }
 
