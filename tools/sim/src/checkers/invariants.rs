@@ -354,6 +354,11 @@ impl RaftChecker {
         let _dropped = known.nodes.entry(id).or_default().log.split_off(&applied.next());
     }
 
+    /// The groups in which a node has spoken or written.
+    pub(crate) fn groups_of(&self, id: NodeId) -> impl Iterator<Item = u32> {
+        self.groups.iter().filter(move |(_, it)| it.nodes.contains_key(&id)).map(|(id, _)| *id)
+    }
+
     /// Checks what a new process finds on its disk. A disk without faults keeps what it reported as
     /// durable.
     pub(crate) fn reopened(&mut self, group: u32, id: NodeId, found: FoundLog, honest: bool) {

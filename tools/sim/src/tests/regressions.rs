@@ -164,4 +164,6 @@ regressions! {
     a_clock_that_goes_back_hides_no_change
         "10 extras=none archive=on packed=on drill=on expiries=on upgrade=0 \
          faults=wall-jump,transfer calm=500 seconds=12",
+    /// A disk that lied lost all records of a group, and the checker still expected its term.
+    a_disk_loses_every_trace_of_a_group "8100442 features=all packed=on drill=on upkeep=on",
 }

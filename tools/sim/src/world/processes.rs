@@ -1,5 +1,7 @@
 //! Starts and ends processes.
 
+use std::collections::BTreeMap;
+
 use histories::verdict::Kind;
 use shard::cluster::Cluster;
 use shard::timing::Timing;
@@ -10,7 +12,7 @@ use crate::machines::disk::Disk;
 use crate::machines::disk::End;
 use crate::machines::node::verify_tables;
 use crate::machines::node::{
-    Caller, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
+    Caller, FoundLog, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
 };
 use crate::options::TICK;
 use crate::world::World;
@@ -74,9 +76,7 @@ impl World {
                 Err(what) => return self.cannot_open(node, what),
             }
         }
-        for what in found {
-            self.tell_found(node, what);
-        }
+        self.tell_found(node, found);
         let this = &mut self.nodes[node];
         this.life += 1;
         this.config = self.config;
@@ -96,11 +96,17 @@ impl World {
         }
     }
 
-    fn tell_found(&mut self, node: usize, found: FoundLogs) {
+    fn tell_found(&mut self, node: usize, shards: Vec<FoundLogs>) {
         let id = self.nodes[node].id();
-        self.counters.reach_times(Reached::TornTailCut, u64::from(found.cut));
+        // A disk may have lost every trace of a group.
+        let unknown = |group| (group, FoundLog::default());
+        let mut groups: BTreeMap<_, _> = self.checker.groups_of(id).map(unknown).collect();
+        for found in shards {
+            self.counters.reach_times(Reached::TornTailCut, u64::from(found.cut));
+            groups.extend(found.groups);
+        }
         let honest = !self.nodes[node].scarred;
-        for (group, log) in found.groups {
+        for (group, log) in groups {
             self.checker.reopened(group, id, log, honest);
         }
     }
