@@ -27,7 +27,7 @@ pub(crate) struct Ground {
     pub(crate) heads: Vec<u64>,
     /// The only client that changes `archived` flags.
     pub(crate) archivist: usize,
-    /// For each deleted life of the forker's ids, the node that acknowledged the deletion, and when.
+    /// For each deleted life of the forker's ids, which node acknowledged its deletion, and when.
     pub(crate) deleted: BTreeMap<(SessionId, Micros), (usize, Time)>,
     /// The size of the padding of each event.
     paddings: Vec<usize>,
