@@ -19,6 +19,7 @@
 
 mod merging;
 mod survey;
+mod unused;
 mod visit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,6 +36,7 @@ use model::packed::Block;
 
 use self::merging::Merging;
 use self::survey::{Evictable, Rule, Survey};
+use self::unused::Search;
 use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::{Damage, Format};
@@ -93,8 +95,7 @@ pub(crate) struct Eviction {
     wanted_until: u64,
     /// Sessions of which the archive has other events. None of their events leave.
     mismatched: BTreeSet<(SessionId, u64)>,
-    /// When the next search for unused chunks may begin.
-    search_at: u64,
+    search: Option<Search>,
     /// Chunks with a block that cannot be read.
     unreadable: BTreeSet<u64>,
     /// The first checkpoint that has the new places of all blocks that were moved.
@@ -360,18 +361,6 @@ impl Shard {
         extents.filter_map(Extent::archive).chain(on_disk).collect()
     }
 
-    /// Looks for chunks to which no session refers, unless an eviction is in progress, which does
-    /// so itself.
-    pub(crate) fn look_for_unused(&mut self, chunks: BTreeSet<u64>, now: Now) {
-        let (pause, eviction) = (self.visit_pause(), &mut self.eviction);
-        if eviction.is_idle() && eviction.emptied.is_empty() && eviction.search_at <= now.monotonic
-        {
-            eviction.search_at = now.monotonic + pause;
-            let visit = Walk::all();
-            eviction.stage = Stage::Check(Check { visit, chunks, are_merged: false });
-        }
-    }
-
     /// Which events of a session may leave.
     fn evictable(&self, slot: Slot, rule: Option<Rule>) -> Evictable {
         let mismatched = &self.eviction.mismatched;
@@ -404,7 +393,7 @@ impl Shard {
         let rule = match order.filter(|_| !backs_off) {
             Some(order) => Some(Rule { order, kept, now: now.wall, in_use_micros, idle_min: 0 }),
             None if self.may_repack(now) => None,
-            None => return self.begin_merge(now),
+            None => return self.begin_search(now).unwrap_or_else(|| self.begin_merge(now)),
         };
         if rule.is_none() {
             let doublings = self.eviction.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);

@@ -123,6 +123,26 @@ fn a_flush_writes_only_what_has_changed() {
 }
 
 #[test]
+fn the_search_for_unused_chunks_waits_after_an_erasure() {
+    let mut world = with_chats(2_000);
+    world.add_chats(2_000..2_001);
+    world.rest();
+    world.options.erase_pause_micros = SECOND / 8;
+    let mut world = world.restart();
+    let chunks = |world: &World| {
+        world.disk.files.keys().filter(|name| matches!(name, FileName::Chunk(_))).count()
+    };
+    let before = chunks(&world);
+    world.answer(delete(&chat(2_000)));
+    world.finish_erasure();
+    assert!(!world.has_text_of(&chat(2_000)));
+    assert!(world.shard.facts().table_reads < 20, "{:?}", world.shard.facts());
+    assert_eq!(chunks(&world), before);
+    (0..3).for_each(|_| world.pass(SECOND));
+    assert_eq!(chunks(&world), before - 1);
+}
+
+#[test]
 fn merges_keep_the_tables_few() {
     let mut world = with_chats(10);
     for round in 0..100 {
