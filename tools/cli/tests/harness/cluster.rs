@@ -161,27 +161,34 @@ impl Cluster {
     pub(crate) fn check(&self, sessions: &[String], events: u64) {
         for node in self.running() {
             for session in sessions {
-                let target = format!("/v1/sessions/{session}/events?cursor=0&limit=1000");
-                let mut found = Value::Null;
-                until("a node can be read", || {
-                    let answer = Api::new(node.address()).try_call(&Request::get(&target));
-                    let Some(answer) = answer.ok().filter(|a| a.status == 200) else {
-                        return false;
-                    };
-                    found = answer.expect(200)["events"].clone();
-                    true
-                });
-                let seen: Vec<(u64, u64)> = found
-                    .as_array()
-                    .expect("a page of events")
-                    .iter()
-                    .map(|e| {
-                        (e["seq"].as_u64().unwrap_or(0), e["payload"]["n"].as_u64().unwrap_or(0))
-                    })
-                    .collect();
-                let expected: Vec<(u64, u64)> = (1..=events).map(|n| (n, n)).collect();
-                assert_eq!(seen, expected, "{session} at {}", node.address());
+                let seen = numbers(node, session);
+                let place = format!("{session} at {}", node.address());
+                for (n, seen) in (1..).zip(&seen) {
+                    assert_eq!(*seen, (n, n), "the seq and the number of an event of {place}");
+                }
+                assert_eq!(seen.len() as u64, events, "the number of events of {place}");
             }
+        }
+    }
+}
+
+/// The seq and the number of each event of a session. A fast load fills more than one page.
+fn numbers(node: &Server, session: &str) -> Vec<(u64, u64)> {
+    let mut seen = Vec::new();
+    loop {
+        let target = format!("/v1/sessions/{session}/events?cursor={}&limit=1000", seen.len());
+        let mut page = None;
+        until("a node can be read", || {
+            let response = Api::new(node.address()).try_call(&Request::get(&target));
+            page = response.ok().filter(|it| it.status == 200);
+            page.is_some()
+        });
+        let page = page.expect("it was read").expect(200);
+        let events = page["events"].as_array().expect("a page of events");
+        let number = |value: &Value| value.as_u64().unwrap_or(0);
+        seen.extend(events.iter().map(|it| (number(&it["seq"]), number(&it["payload"]["n"]))));
+        if events.is_empty() || page["last_seq"] == seen.len() {
+            return seen;
         }
     }
 }
