@@ -192,7 +192,7 @@ fn read_segment(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn write_segment(path: &Path, batches: &[u8]) -> io::Result<()> {
-    let file = File::create_new(path)?;
+    let file = layout::create_new(path)?;
     file.write_all_at(batches, 0)?;
     file.set_len(SEGMENT_BYTES)?;
     file.sync_all()
@@ -202,7 +202,7 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             // Never overwrites a file: it could be the source under another name.
-            let mut copy = File::create_new(to)?;
+            let mut copy = layout::create_new(to)?;
             io::copy(&mut File::open(from)?, &mut copy)?;
             copy.sync_all()
         }

@@ -449,8 +449,7 @@ fn make(path: &Path, node: &NodeName, wanted: Wanted) -> io::Result<Manifest> {
 /// Replaces the manifest, durably and atomically.
 pub(crate) fn write_manifest(path: &Path, manifest: &Manifest) -> io::Result<()> {
     let temporary = path.join(MANIFEST_TEMPORARY);
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    let mut file = layout::create(&temporary)?;
     file.write_all(manifest.encode().as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path.join(MANIFEST))?;

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
 use shard::effect::{EraseBlocks, FileName};
 
-use crate::storage::layout::{ShardDir, sync_dir};
+use crate::storage::layout::{ShardDir, create, sync_dir};
 
 /// Zeros that are written at once.
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -71,7 +71,7 @@ fn overwrite_copy(
     parts: &[Range<u64>],
 ) -> io::Result<()> {
     let temporary = dir.file_temporary(name);
-    let replaced = File::create(&temporary).and_then(|mut copy| {
+    let replaced = create(&temporary).and_then(|mut copy| {
         io::copy(&mut file, &mut copy)?;
         overwrite(&copy, parts)?;
         fs::rename(&temporary, dir.file(name))?;

@@ -12,8 +12,9 @@
 //!     *.tmp                         a file that is not published yet; removed at the next start
 //! ```
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use model::ids::ShardId;
@@ -138,6 +139,22 @@ fn parse_number(digits: &str) -> Option<u64> {
         return None;
     }
     u64::from_str_radix(digits, 16).ok()
+}
+
+/// Creates a file that only its owner can read, or truncates an existing one.
+pub(super) fn create(path: &Path) -> io::Result<File> {
+    private().create(true).truncate(true).open(path)
+}
+
+/// The same, but fails if the file exists.
+pub(super) fn create_new(path: &Path) -> io::Result<File> {
+    private().create_new(true).open(path)
+}
+
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).mode(0o600);
+    options
 }
 
 /// Makes the names in a directory durable.

@@ -3,14 +3,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 
 use model::limits::BLOCK_BYTES;
 use runtime::direct;
 use shard::effect::SegmentNumber;
 use shard::wal::{LogIdentity, end};
 
-use crate::storage::layout::{ShardDir, sync_dir};
+use crate::storage::layout::{self, ShardDir};
 
 /// The content of the file; empty if there is none, as in the directories of earlier versions.
 pub(crate) fn read(dir: &ShardDir) -> io::Result<Vec<u8>> {
@@ -65,10 +65,9 @@ pub fn copy(from: &ShardDir, to: &ShardDir) -> io::Result<()> {
 
 fn create(dir: &ShardDir, block: &[u8]) -> io::Result<()> {
     let (temporary, path) = (dir.log_end_temporary(), dir.log_end());
-    let file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    let file = layout::create(&temporary)?;
     file.write_all_at(block, 0)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), sync_dir)
+    path.parent().map_or(Ok(()), layout::sync_dir)
 }

@@ -8,9 +8,8 @@
 //! crc32 1b2c3d4e
 //! ```
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -82,8 +81,7 @@ pub(crate) fn keep_intent(data_dir: &Path, intent: &Intent) -> io::Result<()> {
     let mut text = format!("{TITLE}{}\n", intent.encode());
     text.push_str(&format!("crc32 {:08x}\n", crc32fast::hash(text.as_bytes())));
     let temporary = data_dir.join(FILE_TEMPORARY);
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    let mut file = layout::create(&temporary)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, data_dir.join(FILE))?;

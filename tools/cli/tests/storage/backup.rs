@@ -1,5 +1,6 @@
 //! Copies of a running node's directory.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -138,6 +139,29 @@ fn a_copy_made_while_text_is_erased_keeps_the_other_events() {
         for (n, (original, event)) in (1..).zip(originals.iter().zip(&events)) {
             let is_redacted = n % 100 == 25 && event["type"] == "redacted";
             assert!(is_redacted || (event == original && (n % 100 != 25 || before < n)), "{n}");
+        }
+    }
+}
+
+#[test]
+fn only_the_owner_reads_a_copy_and_the_chunk_that_erasure_separates_from_it() {
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
+    let (api, place) = (server.api(), server.directory().join("copy"));
+    let id = api.session("linked");
+    (1..=100).for_each(|n| drop(api.append(&id, &event(n)).expect(201)));
+    api.flush();
+    let (status, text) = run(&server, &["backup", &place.to_string_lossy()]);
+    assert_eq!(status, 0, "{text}");
+    api.redact(&id, 50, 50);
+    api.await_redacted(&id);
+    let mut pending = vec![place, server.data().to_owned()];
+    while let Some(path) = pending.pop() {
+        // The server removes files meanwhile.
+        let Ok(found) = fs::metadata(&path) else { continue };
+        if found.is_dir() {
+            pending.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if found.is_file() {
+            assert_eq!(found.mode() & 0o077, 0, "{}", path.display());
         }
     }
 }

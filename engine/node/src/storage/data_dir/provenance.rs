@@ -13,9 +13,9 @@
 //! or when it is removed. The file `origin` is copied by other tools too, but the copy has another
 //! inode or time of birth. Neither notices a copy of the whole file system.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
@@ -108,7 +108,7 @@ pub(crate) fn find(path: &Path, incarnation: u32) -> io::Result<Provenance> {
 /// Marks a copy of a directory with this incarnation. The mark's content is durable, its name not
 /// yet.
 pub(crate) fn mark(path: &Path, incarnation: u32) -> io::Result<()> {
-    let mut file = create(&path.join(BACKUP))?;
+    let mut file = layout::create(&path.join(BACKUP))?;
     writeln!(file, "{incarnation:08x}")?;
     file.sync_all()
 }
@@ -119,7 +119,7 @@ pub(crate) fn mark(path: &Path, incarnation: u32) -> io::Result<()> {
 /// If the operating system refuses; the directory may then be the original or not.
 pub(crate) fn make_original(path: &Path) -> io::Result<()> {
     let temporary = path.join(ORIGIN_TEMPORARY);
-    let mut file = create(&temporary)?;
+    let mut file = layout::create(&temporary)?;
     let place = Place::of(&file)?;
     file.write_all(place.encode().as_bytes())?;
     file.sync_all()?;
@@ -158,10 +158,6 @@ pub(crate) fn watch(path: &Path, node: Stopper) -> io::Result<()> {
 /// Whether the file `origin` exists.
 pub(crate) fn is_named(path: &Path) -> bool {
     path.join(ORIGIN).exists()
-}
-
-fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 fn read(path: &Path) -> io::Result<Option<(File, String)>> {
