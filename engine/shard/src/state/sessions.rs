@@ -1,7 +1,7 @@
 //! All sessions of a shard: an index by id, an index for the filters of lists, and slots that never
 //! move.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow, Range, RangeInclusive};
 
@@ -29,6 +29,8 @@ pub(crate) const INDEX_ENTRY_BYTES: usize = size_of::<Entry>();
 pub(crate) struct Sessions {
     index: BTreeMap<SessionId, Entry>,
     recent: Recent,
+    /// The id that the last failed search was for. A creation looks its id up several times.
+    absent: RefCell<String>,
     slab: Slab<Session>,
     names: Slab<Name>,
     keys: KeyIndex,
@@ -116,9 +118,21 @@ impl Sessions {
     pub(crate) fn resident(&self, id: &str) -> Option<Slot> {
         let place = self.recent.place(id);
         if place.get().is_none_or(|slot| self.id(slot).as_str() != id) {
-            place.set(Some(self.index.get(id)?.slot));
+            place.set(Some(self.search(id)?));
         }
         place.get()
+    }
+
+    fn search(&self, id: &str) -> Option<Slot> {
+        let mut absent = self.absent.borrow_mut();
+        if *absent == id {
+            return None;
+        }
+        let found = self.index.get(id).map(|entry| entry.slot);
+        if found.is_none() {
+            id.clone_into(&mut absent);
+        }
+        found
     }
 
     /// Prepares for many new sessions: they are added to the index by [`Sessions::index_some`].
@@ -151,6 +165,7 @@ impl Sessions {
     /// Adds a session with a new id.
     pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) -> Slot {
         self.unloaded.remove(&id);
+        self.absent.get_mut().clear();
         self.born += 1;
         session.born = self.born;
         let (shown, keys) = (Shown::of(&session), Keys::of(&session));

@@ -81,6 +81,11 @@ pub(crate) fn record(placement: Placement, id: &str) -> Key {
     [&[Section::Records as u8][..], &position, id.as_bytes()].concat().into()
 }
 
+/// The first bytes of a key as a number. Two keys with different heads compare as those do.
+pub(crate) fn head(key: &[u8]) -> u64 {
+    u64::from_be_bytes(std::array::from_fn(|place| key.get(place).copied().unwrap_or(0)))
+}
+
 /// The same key in another section whose keys are a position and an id.
 pub(crate) fn moved(key: &[u8], section: Section) -> Key {
     [&[section as u8], &key[1..]].concat().into()

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use model::ids::SessionId;
 
 use super::filing::Filing;
+use super::former_filings::FormerFilings;
 use crate::state::capture::Run;
 use crate::state::encoding::{put_deletion, put_session};
 use crate::state::machine::Machine;
@@ -17,9 +18,9 @@ pub(crate) struct Changes {
     /// The flushes that have begun. See [`crate::state::session::Session::dirty_until`].
     pub(crate) flushes: u64,
     /// The records that have changed since the last flush began, each with its filing before that.
-    dirty: BTreeMap<Key, Filing>,
+    dirty: FormerFilings,
     /// The same for the records of the running flush.
-    flushing: BTreeMap<Key, Filing>,
+    flushing: FormerFilings,
     /// The last of those that the flush has taken.
     taken: Option<Key>,
     /// Those after it that were captured since they changed.
@@ -39,7 +40,7 @@ pub(crate) struct Captured {
 
 impl Changes {
     pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.dirty.contains_key(key) || self.flushing.contains_key(key)
+        self.dirty.has(key) || self.flushing.has(key)
     }
 
     /// The number of records for the next flush.
@@ -49,8 +50,8 @@ impl Changes {
 
     /// The first keys of dirty records from one on: at most `most`, ascending.
     pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<&Key> {
-        let bounds = (Bound::Included(start), Bound::Unbounded);
-        let maps = [&self.dirty, &self.flushing].map(|map| map.range::<[u8], _>(bounds).take(most));
+        let maps =
+            [&self.dirty, &self.flushing].map(|map| map.from(Bound::Included(start)).take(most));
         let mut keys: Vec<&Key> = maps.into_iter().flatten().map(|(key, _)| key).collect();
         keys.sort_unstable();
         keys.dedup();
@@ -60,7 +61,7 @@ impl Changes {
 
     /// Hands the dirty records to a flush.
     pub(crate) fn begin_flush(&mut self) {
-        assert!(self.flushing.is_empty(), "one flush at a time");
+        assert!(self.flushing.len() == 0, "one flush at a time");
         (self.flushing, self.taken) = (std::mem::take(&mut self.dirty), None);
         self.flushes += 1;
     }
@@ -68,15 +69,13 @@ impl Changes {
     /// Takes the records back from a flush that has published nothing.
     pub(crate) fn give_up_flush(&mut self) {
         let later = std::mem::replace(&mut self.dirty, std::mem::take(&mut self.flushing));
-        for (key, filing) in later {
-            self.dirty.entry(key).or_insert(filing);
-        }
+        self.dirty.add_all(later);
         self.early.clear();
     }
 
     /// Forgets some records of a flush that is durable. Returns whether those were the last.
     pub(crate) fn end_flush(&mut self, most: usize) -> bool {
-        (0..most).any(|_| self.flushing.pop_first().is_none())
+        (0..most).any(|_| !self.flushing.remove_first())
     }
 }
 
@@ -85,25 +84,24 @@ impl Machine {
     pub(crate) fn touch(&mut self, id: &str) {
         let key = keys::record(self.divisions.placement, id);
         let changes = &self.residency.changes;
-        if changes.dirty.contains_key(&key) {
+        if changes.dirty.has(&key) {
             return;
         }
         let id = keys::id_of(&key);
-        if changes.flushing.contains_key(&key) && changes.taken.as_ref().is_none_or(|it| *it < key)
-        {
+        if changes.taken.as_ref().is_none_or(|it| *it < key) && changes.flushing.has(&key) {
             let captured = self.capture_record(&id);
             self.residency.changes.early.insert(key.clone(), captured);
         }
         let filing = self.filing(&id);
-        self.residency.changes.dirty.insert(key, filing);
+        self.residency.changes.dirty.add(key, filing);
     }
 
     /// The next record of the running flush: its key, its former filing, and its state.
     pub(crate) fn next_flushed(&mut self) -> Option<(Key, Filing, Captured)> {
         let changes = &mut self.residency.changes;
         let start = changes.taken.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let (key, before) = changes.flushing.range::<[u8], _>((start, Bound::Unbounded)).next()?;
-        let (key, before) = (key.clone(), before.clone());
+        let (key, before) = changes.flushing.from(start).next()?;
+        let (key, before) = (key.clone(), before.cloned().unwrap_or_default());
         changes.taken = Some(key.clone());
         let early = changes.early.remove(&key);
         let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&key)));
