@@ -2,5 +2,5 @@
 
 pub mod offline;
 pub mod opening;
-mod records;
+pub(crate) mod records;
 pub mod recovery;

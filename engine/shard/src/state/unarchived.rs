@@ -161,7 +161,7 @@ impl Machine {
     }
 
     /// Continues the first scan for this archive. Returns whether the archiver can get a page: the
-    /// scan is complete, or `is_crowded` and the archiver must first shorten the backlog.
+    /// scan is complete, or `is_crowded` and the archiver or a flush must first make room.
     pub(crate) fn knows_unarchived(
         &mut self,
         (archive, led): (ArchiveId, &[GroupId]),
@@ -182,9 +182,11 @@ impl Machine {
             Some(mut look) => {
                 let is_through = self.look_at_some(&mut look, known, source, &mut unfiled);
                 let is_complete = is_through == Ok(true) && look.are_times_known;
+                // One step for each request lets the scan end also if the shard stays crowded.
+                let pauses = is_crowded && look.are_times_known && look.walk.is_some();
                 look.are_times_known |= is_through == Ok(true);
                 known.first_look = (!is_complete).then_some(look);
-                is_through.map(|_| is_complete)
+                is_through.map(|_| is_complete || pauses)
             }
         };
         self.archiving = archiving;
@@ -233,9 +235,7 @@ impl Machine {
     pub(crate) fn waits_for_archiver(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         self.archiving.as_ref().filter(|known| known.has(slot, session)).is_some_and(|known| {
-            !session.is_filed_unarchived
-                || self.residency.awaited != Some(known.archive)
-                || known.led.binary_search(&session.group).is_ok()
+            !session.is_filed_unarchived || known.led.binary_search(&session.group).is_ok()
         })
     }
 

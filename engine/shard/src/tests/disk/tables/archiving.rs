@@ -6,6 +6,7 @@ use model::command::{ArchivedMark, Command, MarkArchived};
 use model::ids::ArchiveId;
 
 use super::{chat, with_chats};
+use crate::start::records::BlockingPages;
 use crate::tables::cache::PageCache;
 use crate::tests::world::{World, append, id};
 
@@ -52,4 +53,27 @@ fn a_follower_unloads_its_backlog_and_finds_it_again_as_a_leader() {
     world.rest();
     assert_eq!(world.shard.gauges().sessions_resident, 0);
     assert_eq!(lacking(&mut world, ARCHIVE), [(chat(3), 2)]);
+}
+
+#[test]
+fn a_follower_keeps_its_budget_while_it_scans_for_a_new_archive() {
+    const CHATS: usize = 2_000;
+    let mut world = with_chats(CHATS);
+    world.options.session_bytes_max = 400_000;
+    let mut world = world.restart_from_checkpoint();
+    let mut is_complete = false;
+    while !is_complete {
+        let (is_crowded, shard) = (world.shard.is_crowded(), &mut world.shard);
+        let mut pages = BlockingPages::new(&world.disk);
+        let knows = shard.machine.knows_unarchived((ARCHIVE, &[]), &mut pages, is_crowded);
+        is_complete = shard.machine.awaited_archive().is_some();
+        // The scan is faster than flushes, unless it pauses.
+        if knows == Ok(true) || world.shard.machine.residency.changes.dirty() == 0 {
+            world.rest();
+        }
+        assert!(world.shard.gauges().session_bytes < 400_000, "{:?}", world.shard.gauges());
+    }
+    world.shard.options.session_bytes_max = u64::MAX / 2;
+    let reply = world.answer(Query::Unarchived(Unarchived { archive: ARCHIVE, limit: 0 }));
+    assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == CHATS as u64), "{reply:?}");
 }
