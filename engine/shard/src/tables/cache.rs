@@ -15,7 +15,7 @@ use crate::effect::{DiskOp, ReadId};
 const FIRST_READ: u64 = 1 << 62;
 /// Turns for which a page stays, so that the operation that has requested it can retry.
 const KEPT_TURNS: u64 = 16;
-/// Bytes by which pages of unfinished operations may exceed the cache's size.
+/// Bytes by which pages may exceed the cache's size while a slow read is in flight.
 const EXCESS_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Monotonic microseconds after which a damaged page is read again.
 const RETRY_MICROS: u64 = 2_000_000;
@@ -44,6 +44,8 @@ pub(crate) struct PageCache {
     retry_at: u64,
     /// Whether operations that have waited should retry.
     has_news: bool,
+    /// The last turn in which they did.
+    retried: u64,
     /// The last damage that was found in a table which still exists.
     pub(crate) damage: Option<TableDamage>,
 }
@@ -146,17 +148,25 @@ impl PageCache {
             self.retry_at = now + RETRY_MICROS;
             self.has_news |= !std::mem::take(&mut self.failures).is_empty();
         }
+        if self.has_news {
+            self.retried = self.turn;
+        }
         std::mem::take(&mut self.has_news)
     }
 
     /// Submits the turn's reads, and drops the oldest pages. A page stays while a read that began
-    /// before its last use is in flight, since one operation may need both.
+    /// before its last use is in flight, since one operation may need both. The pages of the last
+    /// retry stay at any size: an operation that lost some would never end.
     pub(crate) fn end_turn(&mut self, bytes_max: u64, ops: &mut Vec<DiskOp>) {
         ops.append(&mut self.ops);
         let oldest_read = self.in_flight.values().next().map_or(self.turn, |(.., turn)| *turn);
+        let kept_from = |bytes| {
+            let is_excessive = bytes_max + EXCESS_BYTES_MAX < bytes;
+            if is_excessive { oldest_read.max(self.retried) } else { oldest_read }
+        };
         while bytes_max < self.bytes
             && let Some((used, id)) = self.by_use.first().copied()
-            && (used + KEPT_TURNS < oldest_read || bytes_max + EXCESS_BYTES_MAX < self.bytes)
+            && used + KEPT_TURNS < kept_from(self.bytes)
         {
             self.by_use.pop_first();
             self.bytes -= self.pages.remove(&id).expect("both have the page").0.held_bytes();

@@ -220,19 +220,31 @@ impl Machine {
         Ok(has_found)
     }
 
+    /// Adds the forks of a base once all their pages have arrived. Each retry would otherwise decode
+    /// the earlier records again.
     fn find_forks(
         &self,
         source: &mut dyn PageSource,
         base: &SessionId,
-        forks: &mut Vec<SessionId>,
+        wanted: &mut Vec<SessionId>,
     ) -> Result<(), Unread> {
+        let (tables, mut forks) = (&self.residency.tables, Vec::new());
         let mut range = KeyRange::forks(base.as_str());
         loop {
-            let part = self.residency.tables.keys(source, &range, usize::MAX)?;
+            let part = tables.keys(source, &range, usize::MAX)?;
             forks.extend(part.items.iter().map(|key| keys::id_of(key)));
-            let Some(next) = part.next else { return Ok(()) };
+            let Some(next) = part.next else { break };
             range.start = next;
         }
+        all(forks.iter().map(|id| {
+            let key = keys::record(self.divisions.placement, id.as_str());
+            if self.is_loaded(id, &key) {
+                return Ok(());
+            }
+            tables.get(source, &key, |_| Some(())).map(drop)
+        }))?;
+        wanted.append(&mut forks);
+        Ok(())
     }
 
     fn admit_record(&mut self, id: SessionId, record: StoredRecord) {

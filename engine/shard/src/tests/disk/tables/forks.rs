@@ -2,6 +2,7 @@
 
 use model::api::{EventsPage, ListOrder, Reply};
 use model::ask::Query;
+use model::command::{Command, Patch, TitleChange};
 use model::ids::Seq;
 
 use super::{chat, with_chats};
@@ -57,6 +58,25 @@ fn a_deletion_finds_the_forks_on_disk() {
     let mut world = world.restart_from_checkpoint();
     assert!(matches!(world.answer(Query::Session(id(&chat(0)))), Reply::Refused(_)));
     assert!((1..=FORKS).all(|number| events(&mut world, number) == 1));
+}
+
+#[test]
+fn a_family_is_loaded_though_its_pages_exceed_their_cache() {
+    const FORKS: usize = 2_000;
+    let mut world = World::new(1, 1 << 20).unloading();
+    world.add_chats(0..1);
+    let metadata: Box<str> = format!(r#"{{"text":"{}"}}"#, "x".repeat(40_000)).into();
+    for name in (1..=FORKS).map(chat) {
+        world.fork(&chat(0), &name, 1);
+    }
+    for name in (1..=FORKS).map(chat) {
+        let (title, metadata) = (TitleChange::Keep, Some(metadata.clone()));
+        let patch = Patch { session: id(&name), title, metadata, expected_version: None, at: 0 };
+        assert!(matches!(world.answer(Command::Patch(patch)), Reply::Session(_)));
+    }
+    let mut world = world.restart_from_checkpoint();
+    assert!(matches!(world.fork(&chat(0), "another", 1), Reply::Session(_)));
+    assert!(world.shard.facts().table_reads < 2 * FORKS as u64, "{:?}", world.shard.facts());
 }
 
 #[test]
