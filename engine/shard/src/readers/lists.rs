@@ -101,6 +101,10 @@ impl Lists {
         machine: &Machine,
     ) -> Option<Reply> {
         assert!(groups.is_sorted(), "groups are looked up by search");
+        // No session would ever fill the page, so the search would read all keys of the tables.
+        if groups.is_empty() {
+            return Some(Reply::Sessions { rows: Vec::new(), more: false, groups: Vec::new() });
+        }
         if LISTS_PER_SHARD <= self.scans.len() + self.waiting.len() {
             let refusal = Refusal::from(Code::EventStoreBackpressure);
             return Some(refusal.into());

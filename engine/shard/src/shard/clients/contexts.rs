@@ -90,6 +90,11 @@ impl Shard {
         self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
     }
 
+    /// Whether they use most of their memory. Only a flush lets the changed ones leave it.
+    pub(crate) fn are_contexts_crowded(&self) -> bool {
+        self.options.hot_bytes_max / MEMORY_SHARE / 4 * 3 < self.machine.context_bytes
+    }
+
     fn may_grow(&self, change: &Change) -> bool {
         match &change.action {
             Action::Put(_) | Action::Append(_) => true,

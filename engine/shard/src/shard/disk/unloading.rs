@@ -88,7 +88,7 @@ impl Shard {
         }
         let average = machine.session_bytes / machine.sessions.len().max(1) as u64;
         self.cache_bytes() / 3 <= dirty * average.max(RECORD_BYTES_MIN)
-            || (self.unloading.is_stuck && self.is_crowded())
+            || (self.unloading.is_stuck && (self.is_crowded() || self.are_contexts_crowded()))
     }
 
     /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
@@ -155,11 +155,15 @@ impl Shard {
         let is_crowded = self.is_crowded();
         let (unloading, residency) = (&mut self.unloading, &mut self.machine.residency);
         let is_time = unloading.due_at <= now.monotonic;
-        if unloading.due.is_none() && is_time {
-            residency.horizon = residency.horizon.max(Micros(now.wall.0 + DUE_AHEAD_MICROS));
-            let end = keys::due(residency.horizon, "");
-            let start = unloading.due_end.replace(end.clone());
-            let start = start.unwrap_or_else(|| KeyRange::section(Section::Due).start);
+        let horizon = Micros(now.wall.0 + DUE_AHEAD_MICROS);
+        // The horizon follows a clock that goes back, or it would keep records until then.
+        if horizon < residency.horizon || (unloading.due.is_none() && is_time) {
+            residency.horizon = horizon;
+            let end = keys::due(horizon, "");
+            let searched = unloading.due_end.replace(end.clone());
+            let start = unloading.due.take().and_then(Walk::first_unvisited).or(searched);
+            let start =
+                start.unwrap_or_else(|| KeyRange::section(Section::Due).start).min(end.clone());
             unloading.due = Some(Walk::over(KeyRange { start, end, hash: None }).past_damage());
         }
         // A crowded shard takes one step after each pause, so expiry never stops.
@@ -170,8 +174,8 @@ impl Shard {
         }
         if walk.is_over() {
             // The disk may recover, so the next search begins with what this one could not read.
-            unloading.due_end = walk.first_damaged.take().or(unloading.due_end.take());
-            unloading.due = None;
+            let unread = unloading.due.take().and_then(Walk::first_unvisited);
+            unloading.due_end = unread.or(unloading.due_end.take());
         } else {
             self.turn.more_work |= outcome.is_ok();
         }

@@ -51,6 +51,11 @@ impl Walk {
         Walk { passes_damage: true, ..self }
     }
 
+    /// The key from which it has yet to visit records, or has omitted some.
+    pub(crate) fn first_unvisited(self) -> Option<Key> {
+        self.first_damaged.or(self.rest.map(|rest| rest.start))
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.rest.is_none()
     }

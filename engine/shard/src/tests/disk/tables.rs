@@ -14,7 +14,8 @@ use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
 use model::ids::Seq;
 
-use crate::effect::FileName;
+use crate::effect::{FileName, Ticket};
+use crate::readers::lists::Lists;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{World, append, id};
 
@@ -162,6 +163,34 @@ fn a_session_on_disk_expires() {
     assert_eq!(world.shard.gauges().sessions_resident, 0);
     world.finish_erasure();
     assert!(!world.has_text_of("brief") && world.shard.gauges().sessions == 20);
+}
+
+#[test]
+fn sessions_leave_memory_again_after_the_clock_has_jumped_back() {
+    let mut world = with_chats(0);
+    for name in (0..40).map(chat) {
+        let (create, expiry) = (titled(&name, "ada"), Expiry::After(3_600));
+        world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    }
+    world.rest();
+    let jump = 3_595 * SECOND;
+    world.now.wall.0 += jump;
+    world.pass(SECOND);
+    assert_eq!(world.shard.gauges().sessions_resident, 40);
+    world.now.wall.0 -= jump;
+    world.rest();
+    assert!(world.shard.gauges().session_bytes <= CACHE_BYTES, "{:?}", world.shard.gauges());
+    world.pass(3_600 * SECOND);
+    world.finish_erasure();
+    assert_eq!(world.shard.gauges().sessions, 0);
+}
+
+#[test]
+fn a_shard_without_groups_to_list_responds_without_a_search() {
+    let world = with_chats(300);
+    let (list, machine) = (List { limit: 20, ..List::default() }, &world.shard.machine);
+    let reply = Lists::default().open(Ticket(0), list, Vec::new(), machine);
+    assert_eq!(reply, Some(Reply::Sessions { rows: Vec::new(), more: false, groups: Vec::new() }));
 }
 
 #[test]

@@ -54,6 +54,14 @@ pub(crate) fn compact(tokens: &[u32], expected_version: Option<u64>) -> Action {
     Action::Compact(Compact { replacements, expected_version })
 }
 
+/// Replaces a window with one text.
+fn large(bytes: usize) -> Action {
+    let fragment = format!(r#""seq":null,"text":"{}""#, "x".repeat(bytes)).into();
+    let (part_types, is_dated) = (PartTypes::Text, true);
+    let replacement = Replacement { seq: None, fragment, is_dated, tokens: 1, part_types };
+    Action::Compact(Compact { replacements: vec![replacement], expected_version: None })
+}
+
 struct Api<'a>(&'a mut World, Kind);
 
 impl Api<'_> {
@@ -276,12 +284,6 @@ fn windows_grow_by_no_replacement_beyond_their_memory() {
     let mut world = World::new(4, 1 << 18);
     let mut api = Api(&mut world, Kind::Context);
     let manual = || put(Some(config(1000, 700, Policy::Manual)));
-    let large = |bytes: usize| {
-        let fragment = format!(r#""seq":null,"text":"{}""#, "x".repeat(bytes)).into();
-        let (part_types, is_dated) = (PartTypes::Text, true);
-        let replacement = Replacement { seq: None, fragment, is_dated, tokens: 1, part_types };
-        Action::Compact(Compact { replacements: vec![replacement], expected_version: None })
-    };
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         api.change(name, manual()).expect("made");
     }
@@ -292,4 +294,22 @@ fn windows_grow_by_no_replacement_beyond_their_memory() {
     assert_eq!(api.change("h", large(25_000)), Err(Code::EventStoreBackpressure));
     assert!(api.change("a", large(10)).is_ok(), "what makes a window smaller is always taken");
     assert!(api.change("h", large(25_000)).is_ok(), "then there is room again");
+}
+
+#[test]
+fn changed_windows_are_flushed_to_make_room_for_others() {
+    let mut world = World::new(4, 1 << 20);
+    let names: Vec<String> = (0..40).map(|number| format!("context-{number}")).collect();
+    for name in &names {
+        let mut api = Api(&mut world, Kind::Context);
+        api.change(name, put(Some(config(1000, 700, Policy::Manual)))).expect("there is room");
+        api.change(name, large(25_000)).expect("there is room");
+        world.pass(200_000);
+    }
+    let mut world = world.restart_from_checkpoint();
+    for name in &names {
+        let appended = Api(&mut world, Kind::Context).append(name, message(1, &["text"], None));
+        assert!(appended.is_ok(), "{name}: {appended:?}");
+        world.pass(200_000);
+    }
 }
