@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -93,18 +94,23 @@ pub(crate) fn run<W: Workload>(
     let start = Instant::now();
     let moments = plan.moments(start);
     thread::scope(|scope| {
+        // Nothing is sent: the channel closes when the last thread ends.
+        let (running, ended) = mpsc::channel::<()>();
         let mut handles = Vec::new();
         for (thread, mut driver) in (0..).zip(drivers) {
             let pacing = match plan.pace {
                 Pace::Closed => None,
                 Pace::Open(per_second) => Some(Schedule { start, per_second, thread, threads }),
             };
-            handles.push(scope.spawn(move || driver.run(moments, pacing).map(|()| driver)));
+            let running = running.clone();
+            handles.push(scope.spawn(move || {
+                let _running = running;
+                driver.run(moments, pacing).map(|()| driver)
+            }));
         }
+        drop(running);
         for moment in [moments.begin, moments.end] {
-            while Instant::now() < moment && !handles.iter().all(|handle| handle.is_finished()) {
-                thread::sleep((moment - Instant::now().min(moment)).min(SLEEP_MAX));
-            }
+            let _ = ended.recv_timeout(moment.saturating_duration_since(Instant::now()));
             edge();
         }
         let mut total = LoadResult::default();

@@ -20,8 +20,8 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, archive_cost, chats, cores, disk, footprint, idle_chats, log, pipe,
-    restart, smoke, tail, topics,
+    answers, append, archive, archive_cost, chats, cores, create, disk, footprint, idle_chats, log,
+    pipe, restart, smoke, tail, topics,
 };
 
 mod address;
@@ -93,6 +93,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Disk(options) => disk::run(options, common),
         Scenario::Log(options) => log::run(options, common),
         Scenario::Cores(options) => cores::run(options, common),
+        Scenario::Create(options) => create::run(options, common),
         Scenario::Restart(options) => restart::run(options, common),
         Scenario::IdleChats(options) => idle_chats::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),

@@ -62,6 +62,8 @@ pub(crate) enum Scenario {
     Log(Log),
     /// Measure whether shards on several threads slow each other down, without sockets and disks.
     Cores(Cores),
+    /// Measure the rate at which sessions are created.
+    Create(Create),
     /// Measure the time from start to readiness after a kill, and the memory for each idle session.
     Restart(Restart),
     /// Measure what idle chats cost a node in memory, in writes, at its start and in lists.
@@ -396,6 +398,16 @@ pub(crate) struct Log {
     /// The size of a record's payload in bytes.
     #[arg(long, default_value_t = 256)]
     pub(crate) bytes: usize,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Create {
+    /// The number of sessions created in each round.
+    #[arg(long, default_value = "20000")]
+    pub(crate) sessions: NonZeroU32,
+    /// Another binary of Starcite, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -7,6 +7,7 @@ pub(crate) mod archive_cost;
 pub(crate) mod chats;
 mod contender;
 pub(crate) mod cores;
+pub(crate) mod create;
 pub(crate) mod disk;
 pub(crate) mod footprint;
 pub(crate) mod idle_chats;

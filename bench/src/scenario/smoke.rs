@@ -3,12 +3,13 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Answers, Api, Append, Archive, Chats, Common, Cores, Disk, Footprint, Form, Log, Pipe, Restart,
-    Tail, Topics, Way, Where, Writes,
+    Answers, Api, Append, Archive, Chats, Common, Cores, Create, Disk, Footprint, Form, Log, Pipe,
+    Restart, Tail, Topics, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, disk, footprint, log, pipe, restart, tail, topics,
+    answers, append, archive, chats, cores, create, disk, footprint, log, pipe, restart, tail,
+    topics,
 };
 
 /// The length of a round in seconds.
@@ -45,6 +46,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     run(pipes(&common))?;
     run(some_chats(&common))?;
     run(footprint::run(&footprint_options(), &common))?;
+    run(create::run(&Create { sessions: number(500), versus: None }, &common))?;
     run(restarts(&common))?;
     run(archives(&common))?;
     Ok(sound)

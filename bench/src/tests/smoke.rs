@@ -74,7 +74,7 @@ fn the_server_scenarios_run_against_a_fake_server() {
 }
 
 /// Runs everything with the real server, which is built before these tests in a build of the
-/// workspace. Without it, the fake server has covered all scenarios except `restart`.
+/// workspace. Without it, the fake server has covered all scenarios except `create` and `restart`.
 #[test]
 fn everything_runs_against_the_server_where_it_is_built() {
     let Some(server) = server() else {
@@ -87,7 +87,7 @@ fn everything_runs_against_the_server_where_it_is_built() {
     });
     assert!(sound.unwrap());
     let before = ["answers", "disk", "log", "cores", "append", "append"];
-    let after = ["tail", "topics", "pipe", "chats", "footprint", "restart", "archive"];
+    let after = ["tail", "topics", "pipe", "chats", "footprint", "create", "restart", "archive"];
     assert_eq!(scenarios, [&before[..], &after[..]].concat());
 }
 
