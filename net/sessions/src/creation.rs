@@ -21,7 +21,7 @@ use runtime::rt;
 use crate::client::Client;
 use crate::events_page::{PageRequest, Place};
 use crate::json::{JsonFields, given};
-use crate::session::{self, ID_BYTES};
+use crate::session;
 use crate::system;
 use crate::view::View;
 
@@ -267,8 +267,7 @@ pub fn new_session(client: &Client<'_>, members: &JsonFields<'_>) -> Result<Crea
     if given(members.owner).is_some() {
         client.caller.may_name_owner()?;
     }
-    let random: [u8; ID_BYTES] = system::random()?;
-    let mut create = session::create(members, &client.caller.identity, random)?;
+    let mut create = session::create(members, &client.caller.identity, system::random)?;
     if given(members.id).is_none()
         && let Some(only) = client.caller.lock()
     {

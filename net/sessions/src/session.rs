@@ -47,7 +47,7 @@ pub const ID_BYTES: usize = 12;
 pub(crate) fn create(
     members: &JsonFields<'_>,
     identity: &Identity,
-    random: [u8; ID_BYTES],
+    random: impl FnOnce() -> Result<[u8; ID_BYTES], Problem>,
 ) -> Result<Create, Problem> {
     let creator = if identity.is_proven {
         identity.principal.clone()
@@ -66,7 +66,7 @@ pub(crate) fn create(
             can_be_asked_for(session.as_str())?;
             session
         }
-        None => generated_id(random),
+        None => generated_id(random()?),
     };
     let title = match given(members.title) {
         Some(json) => Some(title(Code::InvalidEvent, json)?),

@@ -56,7 +56,7 @@ fn read(line: &[u8], now: Micros) -> Result<PlainChat, Problem> {
         metadata: fields.get("metadata"),
         ..JsonFields::default()
     };
-    let create = create(&members, &Identity::service(), [0; ID_BYTES])?;
+    let create = create(&members, &Identity::service(), || Ok([0; ID_BYTES]))?;
     let texts = [members.owner, members.title, members.metadata].into_iter().flatten();
     check_size("`owner`, `title` and `metadata` take", texts.map(str::len).sum())?;
     let hidden = match fields.get("archived") {

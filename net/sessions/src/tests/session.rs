@@ -16,7 +16,7 @@ use crate::session::{self, Start};
 
 fn create(body: &str) -> Result<model::command::Create, Problem> {
     let members = JsonFields::parse(body.as_bytes())?;
-    session::create(&members, &Identity::service(), [0xff; session::ID_BYTES])
+    session::create(&members, &Identity::service(), || Ok([0xff; session::ID_BYTES]))
 }
 
 fn patch(body: &str) -> Result<model::command::Patch, Problem> {
@@ -65,11 +65,9 @@ fn create_fills_in_what_is_not_said() {
     expect!["ses_________________"].assert_eq(made.session.as_str());
     assert_eq!((made.title, &*made.metadata), (None, "{}"));
     assert_eq!(made.creator, Principal::service());
-    let made = session::create(
-        &JsonFields::default(),
-        &Identity::service(),
-        [0, 16, 131, 16, 81, 135, 32, 146, 139, 48, 211, 143],
-    );
+    let made = session::create(&JsonFields::default(), &Identity::service(), || {
+        Ok([0, 16, 131, 16, 81, 135, 32, 146, 139, 48, 211, 143])
+    });
     assert_eq!(made.unwrap().session.as_str(), "ses_ABCDEFGHIJKLMNOP");
     let made = create(r#"{"id":"a/b","title":"\u0041","metadata":{"b":1, "a":1.0}}"#).unwrap();
     assert_eq!(made.session.as_str(), "a/b");
