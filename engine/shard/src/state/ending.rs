@@ -126,6 +126,8 @@ impl Machine {
     /// Takes a session out of the index. Its tails must be closed before the end of the turn.
     pub(crate) fn remove(&mut self, id: &str) -> Slot {
         let slot = self.sessions.find(id).expect("the caller has found it");
+        // `change` skips this for a dirty session, whose key a later load must find in order.
+        self.touch(id);
         // A running flush or snapshot still shows it.
         self.change(id, slot);
         if let Some(archiving) = &mut self.archiving {

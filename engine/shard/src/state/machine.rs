@@ -323,8 +323,8 @@ impl Machine {
 
     /// Adds a session that no table has.
     pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
-        self.touch(id.as_str());
-        self.admit(id, session)
+        self.touch_new(&id);
+        self.admit(id, Session { dirty_until: self.residency.changes.flushes + 1, ..session })
     }
 
     /// The number of sessions, in memory or not.

@@ -82,8 +82,8 @@ pub(crate) fn record(placement: Placement, id: &str) -> Key {
 }
 
 /// The first bytes of a key as a number. Two keys with different heads compare as those do.
-pub(crate) fn head(key: &[u8]) -> u64 {
-    u64::from_be_bytes(std::array::from_fn(|place| key.get(place).copied().unwrap_or(0)))
+pub(crate) fn head(key: &[u8]) -> u32 {
+    u32::from_be_bytes(std::array::from_fn(|place| key.get(place).copied().unwrap_or(0)))
 }
 
 /// The same key in another section whose keys are a position and an id.

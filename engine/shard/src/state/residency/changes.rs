@@ -2,6 +2,7 @@
 //! reached it is captured first, so the checkpoint shows one moment.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::ops::Bound;
 
 use model::ids::SessionId;
@@ -43,20 +44,25 @@ impl Changes {
         self.dirty.has(key) || self.flushing.has(key)
     }
 
+    /// The same for an id without a session in memory. Its removal has ordered the key.
+    pub(super) fn has_removed(&self, key: &[u8]) -> bool {
+        self.dirty.has_ordered(key) || self.flushing.has_ordered(key)
+    }
+
     /// The number of records for the next flush.
     pub(crate) fn dirty(&self) -> usize {
         self.dirty.len()
     }
 
     /// The first keys of dirty records from one on: at most `most`, ascending.
-    pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<&Key> {
-        let maps =
-            [&self.dirty, &self.flushing].map(|map| map.from(Bound::Included(start)).take(most));
-        let mut keys: Vec<&Key> = maps.into_iter().flatten().map(|(key, _)| key).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        keys.truncate(most);
-        keys
+    pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<Key> {
+        let first = |start: Bound<&[u8]>| {
+            let maps = [&self.dirty, &self.flushing].into_iter();
+            maps.filter_map(|map| map.first_from(start)).map(|(key, _)| key).min()
+        };
+        successors(first(Bound::Included(start)), |key| first(Bound::Excluded(key)))
+            .take(most)
+            .collect()
     }
 
     /// Hands the dirty records to a flush.
@@ -68,8 +74,9 @@ impl Changes {
 
     /// Takes the records back from a flush that has published nothing.
     pub(crate) fn give_up_flush(&mut self) {
-        let later = std::mem::replace(&mut self.dirty, std::mem::take(&mut self.flushing));
-        self.dirty.add_all(later);
+        let (earlier, later) =
+            (std::mem::take(&mut self.flushing), std::mem::take(&mut self.dirty));
+        self.dirty = FormerFilings::joined(earlier, later);
         self.early.clear();
     }
 
@@ -96,12 +103,21 @@ impl Machine {
         self.residency.changes.dirty.add(key, filing);
     }
 
+    /// The same for a session that is about to be inserted.
+    pub(crate) fn touch_new(&mut self, id: &SessionId) {
+        let key = keys::record(self.divisions.placement, id.as_str());
+        if self.is_loaded(id, &key) {
+            self.touch(id.as_str());
+        } else {
+            self.residency.changes.dirty.add_new(key);
+        }
+    }
+
     /// The next record of the running flush: its key, its former filing, and its state.
     pub(crate) fn next_flushed(&mut self) -> Option<(Key, Filing, Captured)> {
         let changes = &mut self.residency.changes;
         let start = changes.taken.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let (key, before) = changes.flushing.from(start).next()?;
-        let (key, before) = (key.clone(), before.cloned().unwrap_or_default());
+        let (key, before) = changes.flushing.first_from(start)?;
         changes.taken = Some(key.clone());
         let early = changes.early.remove(&key);
         let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&key)));

@@ -63,7 +63,7 @@ impl Machine {
     /// Whether memory has all that exists under an id.
     pub(crate) fn is_loaded(&self, id: &SessionId, key: &[u8]) -> bool {
         self.sessions.resident(id.as_str()).is_some()
-            || self.residency.changes.has(key)
+            || self.residency.changes.has_removed(key)
             || self.receipts(id).next().is_some()
     }
 
@@ -220,8 +220,8 @@ impl Machine {
         Ok(has_found)
     }
 
-    /// Adds the forks of a base once all their pages have arrived. Each retry would otherwise decode
-    /// the earlier records again.
+    /// Adds the forks of a base once all their pages have arrived. Each retry would otherwise
+    /// decode the earlier records again.
     fn find_forks(
         &self,
         source: &mut dyn PageSource,

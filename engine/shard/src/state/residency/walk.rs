@@ -81,7 +81,7 @@ impl Machine {
         let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
         if walk.has_dirty {
             let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
-            found.extend(dirty.into_iter().filter(|key| **key < end).cloned());
+            found.extend(dirty.into_iter().filter(|key| *key < end));
             found.sort_unstable();
             found.dedup();
         }

@@ -194,6 +194,17 @@ fn a_shard_without_groups_to_list_responds_without_a_search() {
 }
 
 #[test]
+fn new_ids_that_are_deleted_or_reused_before_a_flush_are_written_once() {
+    let mut world = with_chats(1);
+    world.add_chats(1..40);
+    (1..20).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.add_chats(1..10);
+    let all = world.list(ListOrder::ById);
+    assert!(matches!(&all, Reply::Sessions { rows, .. } if rows.len() == 30), "{all:?}");
+    assert_eq!(world.restart_from_checkpoint().list(ListOrder::ById), all);
+}
+
+#[test]
 fn receipts_stay_on_disk_for_their_time() {
     let mut world = with_chats(40);
     (0..40).for_each(|number| drop(world.answer(delete(&chat(number)))));
