@@ -25,6 +25,7 @@ in_objects! {
     events_and_ids_of_every_kind_come_back
     a_restore_joins_objects_and_packs
     an_erasure_waits_for_the_packs
+    erased_sessions_make_no_pack
     a_reader_gets_its_own_history
     sessions_of_v1_are_read_and_repacked
 }
@@ -66,7 +67,7 @@ fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Po
 fn pack(client: &Client, parts: &[Part]) -> String {
     let frames = parts.iter().map(Part::encode).collect();
     match run(client, PackedJob::PutPack { frames, now: DELETED_AT }) {
-        PackedOutcome::PackWritten(key) => key,
+        PackedOutcome::PackWritten(Some(key)) => key,
         other => panic!("{other:?}"),
     }
 }
@@ -150,6 +151,14 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
     run(&client, PackedJob::RemovePack(key));
     until("the erasure is complete", || finish() == JobOutcome::Forgotten);
     check(&place.browse().events(&living.id, Seq(1)).unwrap(), 1, &events(1, 3));
+}
+
+fn erased_sessions_make_no_pack(place: &TestArchive) {
+    let (client, deleted) = (open(place), row("deleted"));
+    let frames = vec![part(&deleted, Point::default(), &events(1, 3)).encode()];
+    client.erase(life(&deleted));
+    let put = run(&client, PackedJob::PutPack { frames, now: DELETED_AT });
+    assert_eq!(put, PackedOutcome::PackWritten(None));
 }
 
 /// After the restore of a backup, one life goes on with other events.

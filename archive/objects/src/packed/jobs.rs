@@ -42,7 +42,8 @@ pub enum PackedJob {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PackedOutcome {
     Encoded(Frame),
-    PackWritten(String),
+    /// The key of the pack. There is none if all its sessions were erased meanwhile.
+    PackWritten(Option<String>),
     Stored(Name),
     IsDeleted(bool),
     Adopted(Adopted),

@@ -23,15 +23,19 @@ pub struct Pack {
     pub damage: Option<String>,
 }
 
-/// Stores parts as a pack, and returns its key.
+/// Stores parts as a pack, and returns its key. No parts make no pack, since an empty object is not
+/// a zstd file.
 pub(crate) async fn put(
     bucket: &impl Bucket,
     frames: &[Frame],
     now: Micros,
-) -> Result<String, Trouble> {
+) -> Result<Option<String>, Trouble> {
+    if frames.is_empty() {
+        return Ok(None);
+    }
     let body = frames.iter().map(|frame| &frame.bytes[..]).collect::<Vec<_>>().concat();
     let key = format!("{}{:016}-{:016x}{EXTENSION}", keys::PACKS, now.0, digest::of_bytes(&body));
-    bucket.put(&key, body.into(), &Only::Always).await.map(|_| key)
+    bucket.put(&key, body.into(), &Only::Always).await.map(|_| Some(key))
 }
 
 /// The time and the hash in a pack's key.

@@ -86,7 +86,7 @@ impl Waiting {
     /// pack is left to become an orphan.
     pub(super) fn add_pack(
         &mut self,
-        key: String,
+        key: Option<String>,
         parts: impl Iterator<Item = (NumberedLife, usize)>,
         now: Duration,
         is_urgent: bool,
@@ -97,7 +97,7 @@ impl Waiting {
         for (life, bytes) in parts {
             are_all_listed &= self.add(life, News { bytes, packs, is_urgent, ..News::at(now) });
         }
-        if are_all_listed {
+        if are_all_listed && let Some(key) = key {
             self.packs.insert(self.newest_pack, (key, now));
         }
     }
