@@ -164,7 +164,7 @@ pub(crate) struct DamagedFiles {
 }
 
 impl DamagedFiles {
-    /// Takes a node's files; `None` if they have no checkpoint.
+    /// Takes a node's files; `None` if they have no checkpoint, or a batch that a crash has torn.
     pub(crate) fn new(options: &Options, files: &Files) -> Option<DamagedFiles> {
         let mut files = files.clone();
         files.crash();
@@ -186,7 +186,9 @@ impl DamagedFiles {
             state,
         };
         let (log, cut) = damaged.recover(&BTreeMap::new()).expect("an undamaged log");
-        assert!(!cut, "an undamaged log");
+        if cut {
+            return None;
+        }
         damaged.log = log;
         damaged.note_batches();
         Some(damaged)

@@ -23,8 +23,11 @@ fn a_deed_may_fail_at_any_place() {
     assert!(30 <= report.failures, "{} failures", report.failures);
 }
 
+/// With seed 2, a node has a torn batch when the upgrade begins.
 #[test]
 fn damage_is_harmless_or_noticed() {
-    let report = check(damages(1, SHARE));
-    assert!(10_000 <= report.damages, "{} damages", report.damages);
+    for seed in [1, 2] {
+        let report = check(damages(seed, SHARE));
+        assert!(10_000 <= report.damages, "{} damages", report.damages);
+    }
 }
