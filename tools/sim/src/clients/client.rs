@@ -455,6 +455,8 @@ impl Client {
                 ground.counters.reach(Reached::RefusedBusy);
                 AttemptOutcome::Refused
             }
+            // The world has checked that the node's disk has a fault.
+            _ if names_table(refusal) => AttemptOutcome::Refused,
             code => match code.carried_out() {
                 CarriedOut::Unknown => AttemptOutcome::Unknown,
                 CarriedOut::No => {
@@ -552,4 +554,9 @@ impl Client {
 /// The last seq that a conflict reports.
 fn current(refusal: &Refusal) -> Option<u64> {
     refusal.message.rsplit(' ').next()?.parse().ok()
+}
+
+/// Whether a node has refused a request because it cannot read a table.
+pub(crate) fn names_table(refusal: &Refusal) -> bool {
+    refusal.code == Code::ArchiveReadUnavailable && refusal.message.contains(" of table-")
 }

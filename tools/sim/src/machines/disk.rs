@@ -120,6 +120,8 @@ pub(crate) struct Disk {
     pub(crate) health: Health,
     /// Microseconds spent on log writes since the counter was last reset.
     pub(crate) log_micros: u64,
+    /// Number of reads that have failed, or have returned a flipped bit.
+    pub(crate) bad_reads: u64,
     /// The fault of the next log write, if any.
     pub(crate) mishap: Option<Mishap>,
     dice: Dice,
@@ -151,6 +153,7 @@ impl Disk {
             late: Vec::new(),
             health,
             log_micros: 0,
+            bad_reads: 0,
             mishap: None,
             dice,
         }
@@ -326,11 +329,13 @@ impl Disk {
     ) -> Result<AlignedBuffer, String> {
         if self.dice.permille(self.health.read_errors) {
             counters.count(Fault::ReadError);
+            self.bad_reads += 1;
             return Err("input/output error".to_owned());
         }
         let mut buffer = self.files.read(file, offset, bytes)?;
         if self.dice.permille(self.health.read_rot) {
             counters.count(Fault::RotOnRead);
+            self.bad_reads += 1;
             flip(buffer.as_mut_slice(), &mut self.dice);
         }
         Ok(buffer)

@@ -166,4 +166,9 @@ regressions! {
          faults=wall-jump,transfer calm=500 seconds=12",
     /// A disk that lied lost all records of a group, and the checker still expected its term.
     a_disk_loses_every_trace_of_a_group "8100442 features=all packed=on drill=on upkeep=on",
+    /// All sessions of a pack were erased before it was written, and the archive got an empty
+    /// object.
+    no_pack_is_empty "8300022 features=all packed=on drill=on upkeep=on",
+    /// Three reads of a table's page failed in a row, and the checker did not know that refusal.
+    a_failing_disk_refuses_an_append "8300272 features=all packed=on drill=on upkeep=on",
 }

@@ -1,10 +1,11 @@
 //! Carries requests and tails from clients to nodes, and answers back.
 
+use histories::verdict::Kind;
 use model::api::{Reply, TailMessage, TailOpen};
 use model::ask::Ask;
 use shard::effect::{Input, TailId, Ticket, ToShard};
 
-use crate::clients::client::Move;
+use crate::clients::client::{Move, names_table};
 use crate::machines::node::Caller;
 use crate::machines::tasks::TaskReply;
 use crate::world::archiving::ARCHIVER;
@@ -13,6 +14,8 @@ use crate::world::{HARNESS, World};
 
 /// Microseconds for a message between a client and a node.
 const CLIENT_MICROS: u64 = 200;
+/// Number of bad reads after which a node may report a page of an intact table as damaged.
+const BAD_READS_MIN: u64 = 3;
 
 impl World {
     /// Handles an event between a client and a node.
@@ -137,7 +140,19 @@ impl World {
         }
     }
 
+    /// Checks that a node blames a table only if its disk has a fault.
+    fn check_table_refusal(&mut self, node: usize, reply: &Reply) {
+        let Reply::Refused(refusal) = reply else { return };
+        let this = &self.nodes[node];
+        let has_fault = this.rotten || this.disks.iter().any(|it| BAD_READS_MIN <= it.bad_reads);
+        if names_table(refusal) && !has_fault {
+            let text = format!("node {node} has intact disks, but says: {}", refusal.message);
+            self.findings.add(Kind::WrongRefusal, text);
+        }
+    }
+
     pub(crate) fn reply(&mut self, node: usize, ticket: Ticket, reply: Reply) {
+        self.check_table_refusal(node, &reply);
         let at = self.now() + CLIENT_MICROS + self.turns.below(CLIENT_MICROS);
         let Some(process) = &mut self.nodes[node].process else { return };
         let caller = process.tickets.remove(&ticket);
