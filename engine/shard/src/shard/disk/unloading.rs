@@ -24,6 +24,8 @@ const DUE_AHEAD_MICROS: u64 = 10_000_000;
 const DUE_PAUSE_MICROS: u64 = 1_000_000;
 /// The least pause after a search that could unload nothing, and between flushes for dirty records.
 const PAUSE_MICROS: u64 = 100_000;
+/// The longest pause between flushes that try to make room, and make none.
+const FRUITLESS_PAUSE_MICROS_MAX: u64 = 5_000_000;
 /// The least time between two attempts to convert the checkpoint. Each may fill the disk.
 const CONVERT_PAUSE_MICROS: u64 = 60_000_000;
 /// About the memory of a dirty record without a session.
@@ -45,6 +47,10 @@ pub(crate) struct Unloading {
     /// Whether the last search has unloaded nothing.
     is_stuck: bool,
     flush_at: u64,
+    /// The pause after the last flush of a crowded shard, and its end. It grows until a search
+    /// makes room, since no flush releases what the archiver or a reader holds.
+    fruitless_pause: u64,
+    crowded_flush_at: u64,
     /// When the next attempt to convert the checkpoint may begin.
     convert_at: u64,
 }
@@ -65,6 +71,12 @@ impl Shard {
     /// further ones in memory.
     pub fn is_crowded(&self) -> bool {
         self.options.session_bytes_max / 4 * 3 < self.machine.budgeted_bytes()
+    }
+
+    /// Bytes of the sessions if they are crowded, and likewise of the windows of contexts.
+    fn crowding_bytes(&self) -> u64 {
+        let sessions = if self.is_crowded() { self.machine.budgeted_bytes() } else { 0 };
+        sessions + if self.are_contexts_crowded() { self.machine.context_bytes } else { 0 }
     }
 
     /// The last damage that was found in a table.
@@ -88,7 +100,9 @@ impl Shard {
         }
         let average = machine.session_bytes / machine.sessions.len().max(1) as u64;
         self.cache_bytes() / 3 <= dirty * average.max(RECORD_BYTES_MIN)
-            || (self.unloading.is_stuck && (self.is_crowded() || self.are_contexts_crowded()))
+            || (self.unloading.is_stuck
+                && 0 < self.crowding_bytes()
+                && self.unloading.crowded_flush_at <= now.monotonic)
     }
 
     /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
@@ -105,6 +119,11 @@ impl Shard {
     /// Notes that a flush has begun.
     pub(crate) fn pause_record_flushes(&mut self, now: Now) {
         self.unloading.flush_at = now.monotonic + PAUSE_MICROS;
+        if 0 < self.crowding_bytes() {
+            let pause = &mut self.unloading.fruitless_pause;
+            *pause = (2 * *pause).clamp(PAUSE_MICROS, FRUITLESS_PAUSE_MICROS_MAX);
+            self.unloading.crowded_flush_at = now.monotonic + *pause;
+        }
         if self.writes_tables(now) {
             self.unloading.convert_at = now.monotonic + CONVERT_PAUSE_MICROS;
         }
@@ -199,6 +218,7 @@ impl Shard {
         if !(is_due || has_passing) || !self.machine.residency.is_converted {
             return;
         }
+        let crowding_bytes = self.crowding_bytes();
         let read = self.reads.sessions().chain(self.repairs.sessions());
         let read: BTreeSet<&SessionId> = read.chain(self.queries.pages.sessions()).collect();
         let is_needed = |id: &SessionId, key: &[u8], slot: Option<Slot>| {
@@ -227,5 +247,8 @@ impl Shard {
             self.turn.more_work |= !unloading.is_stuck;
         }
         freed.into_iter().for_each(|slot| self.tails.forget(slot));
+        if self.crowding_bytes() < crowding_bytes {
+            (self.unloading.fruitless_pause, self.unloading.crowded_flush_at) = (0, 0);
+        }
     }
 }

@@ -1,19 +1,19 @@
 //! Contexts and conversations: versions, windows and policies by the contract's examples, what
 //! survives a restart, and that the three APIs do not see each other's logs.
 
-use model::api::{EventsPage, Reply};
+use model::api::{EventsPage, Reply, Unarchived};
 use model::ask::{Ask, ContextQuery, Query};
 use model::context::{
     Action, Change, Compact, Compacted, Config, ContextReply, Kind, Message, MessagePlace,
     NewestPage, PartTypes, Policy, Put, Record, Replacement, SkipParts, ViewEntry, WindowView,
 };
 use model::error::Code;
-use model::ids::Seq;
+use model::ids::{ArchiveId, Seq};
 use model::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
 
 use crate::effect::FileName;
 use crate::state::context::Window;
-use crate::tests::world::{World, id};
+use crate::tests::world::{World, append, id};
 
 fn world() -> World {
     World::new(4, 1 << 30)
@@ -312,4 +312,22 @@ fn changed_windows_are_flushed_to_make_room_for_others() {
         assert!(appended.is_ok(), "{name}: {appended:?}");
         world.pass(200_000);
     }
+}
+
+#[test]
+fn windows_that_wait_for_the_archive_cause_few_flushes() {
+    let mut world = World::new(4, 1 << 20);
+    world.answer(Query::Unarchived(Unarchived { archive: ArchiveId(7), limit: 0 }));
+    world.create("chat");
+    for name in (0..9).map(|number| format!("context-{number}")) {
+        let mut api = Api(&mut world, Kind::Context);
+        api.change(&name, put(Some(config(1000, 700, Policy::Manual)))).expect("there is room");
+        api.change(&name, large(25_000)).expect("there is room");
+    }
+    for _ in 0..200 {
+        world.append(append("chat", None, "token")).unwrap();
+        world.pass(100_000);
+    }
+    assert!(world.shard.are_contexts_crowded());
+    assert!(world.shard.facts().checkpoints < 20, "{:?}", world.shard.facts());
 }
