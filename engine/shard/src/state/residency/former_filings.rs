@@ -34,7 +34,9 @@ impl Entries {
     }
 
     fn into_ordered(mut self) -> BTreeMap<Key, Option<Box<Filing>>> {
-        self.ordered.extend(self.waiting.into_values().flatten().map(|key| (key, None)));
+        while let Some(part) = self.waiting.keys().next().copied() {
+            self.order(part);
+        }
         self.ordered
     }
 }
