@@ -189,6 +189,8 @@ impl Machine {
                 is_through.map(|_| is_complete || pauses)
             }
         };
+        // The node may have come to lead a group whose sessions have left memory during the scan.
+        known.note_led(led);
         self.archiving = archiving;
         unfiled.iter().for_each(|id| self.touch(id.as_str()));
         outcome

@@ -3,7 +3,7 @@
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
 use model::command::{ArchivedMark, Command, MarkArchived};
-use model::ids::ArchiveId;
+use model::ids::{ArchiveId, GroupId};
 
 use super::{chat, with_chats};
 use crate::start::records::BlockingPages;
@@ -76,4 +76,26 @@ fn a_follower_keeps_its_budget_while_it_scans_for_a_new_archive() {
     world.shard.options.session_bytes_max = u64::MAX / 2;
     let reply = world.answer(Query::Unarchived(Unarchived { archive: ARCHIVE, limit: 0 }));
     assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == CHATS as u64), "{reply:?}");
+}
+
+#[test]
+fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
+    let mut world = with_chats(2_000).restart_from_checkpoint();
+    let scan = |world: &mut World, led: &[GroupId]| {
+        let mut pages = BlockingPages::new(&world.disk);
+        world.shard.machine.knows_unarchived((ARCHIVE, led), &mut pages, false) == Ok(true)
+    };
+    let mut unloaded = 0;
+    while unloaded < 200 {
+        assert!(!scan(&mut world, &[]));
+        unloaded += world.shard.machine.residency.changes.dirty();
+        world.rest();
+    }
+    let led: Vec<GroupId> = (0..world.options.placement.groups()).map(GroupId).collect();
+    while !scan(&mut world, &led) {}
+    let ask = Unarchived { archive: ARCHIVE, limit: 0 };
+    assert!(world.shard.machine.unarchived(ask, true, |_| true).sessions < 2_000);
+    assert_eq!(world.shard.machine.awaited_archive(), None, "the scan is not complete");
+    let reply = world.answer(Query::Unarchived(ask));
+    assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == 2_000), "{reply:?}");
 }
