@@ -55,9 +55,6 @@ pub struct Objects<B> {
     open: RefCell<OpenObjects>,
     identity: RefCell<Option<Identity>>,
     is_upgraded: Cell<bool>,
-    /// Whether a write has found the owner outside of the layout `v1`, which `identity` may not
-    /// know yet.
-    has_owner_moved: Cell<bool>,
     /// The listing that was used last comes first.
     folders: RefCell<VecDeque<Listing>>,
     /// The folder of the last session that was read from another version's layout.
@@ -75,7 +72,6 @@ impl<B: Bucket> Objects<B> {
             open,
             identity,
             is_upgraded,
-            has_owner_moved: Cell::new(false),
             folders,
             tenant_folder,
         }
@@ -314,14 +310,11 @@ impl<B: Bucket> Store for Objects<B> {
         found: Option<OwnerNote>,
         note: OwnerNote,
     ) -> Result<(), Trouble> {
-        let layout = identity::replace_owner(self.bucket(), found, note).await?;
-        self.has_owner_moved.set(layout != Layout::V1);
-        Ok(())
+        identity::replace_owner(self.bucket(), found, note).await
     }
 
     async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
-        let layout = self.known_layout().filter(|_| !self.has_owner_moved.get());
-        identity::owner(&self.bucket, layout).await
+        identity::owner(&self.bucket).await
     }
 
     async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {

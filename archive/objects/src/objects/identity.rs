@@ -121,29 +121,27 @@ pub(super) async fn change(
     put_if(bucket, keys::ARCHIVE, label.json().into(), &only).await.map(drop)
 }
 
-pub(super) async fn owner(
-    bucket: &impl Bucket,
-    layout: Option<Layout>,
-) -> Result<Option<OwnerNote>, Trouble> {
-    if layout != Some(Layout::V1)
-        && let Some(label) = label(bucket).await?.filter(|label| label.layout != Layout::V1)
-    {
-        return Ok(label.owner);
+/// Reads the label each time. Another node may have switched the layout, which leaves an outdated
+/// note in the object of `v1`.
+pub(super) async fn owner(bucket: &impl Bucket) -> Result<Option<OwnerNote>, Trouble> {
+    match label(bucket).await?.filter(|label| label.layout != Layout::V1) {
+        Some(label) => Ok(label.owner),
+        None => owner_in_v1(bucket).await,
     }
+}
+
+pub(super) async fn owner_in_v1(bucket: &impl Bucket) -> Result<Option<OwnerNote>, Trouble> {
     let Some(object) = bucket.get(keys::OWNER).await? else { return Ok(None) };
     let damaged = |why| Trouble::Lasting(format!("object {} is damaged: {why}", keys::OWNER));
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
-/// Returns the archive's layout.
 pub(super) async fn replace_owner(
     bucket: &impl Bucket,
     found: Option<OwnerNote>,
     note: OwnerNote,
-) -> Result<Layout, Trouble> {
-    let mut layout = Layout::V1;
+) -> Result<(), Trouble> {
     let changed = async |label: Label| {
-        layout = label.layout;
         if label.layout != Layout::V1 {
             return Ok((label.owner == found).then_some(Label { owner: Some(note), ..label }));
         }
@@ -154,8 +152,7 @@ pub(super) async fn replace_owner(
         }
         Ok(None)
     };
-    change(bucket, changed).await?;
-    Ok(layout)
+    change(bucket, changed).await
 }
 
 fn vanished() -> Trouble {

@@ -24,7 +24,7 @@ impl<B: Bucket> Objects<B> {
                 return Ok(None);
             }
             let layout = if self.has_v1().await? { Layout::Mixed } else { Layout::Packed };
-            let owner = identity::owner(self.bucket(), Some(Layout::V1)).await?;
+            let owner = identity::owner_in_v1(self.bucket()).await?;
             Ok(Some(Label { layout, owner, ..label }))
         };
         identity::change(self.bucket(), switched).await

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::ownership::{Claim, OwnerNote, Ownership};
+use super::memory::{Memory, done};
+use crate::ownership::{Claim, OwnerNote, Ownership, give_to};
+use crate::store::Store;
 
 const CHECK_MS: u64 = 5_000;
 
@@ -68,4 +70,15 @@ fn a_rejected_server_accepts_the_archive_from_an_operator() {
     archive = Some(OwnerNote { cluster: 2, check_ms: CHECK_MS, claim: 0 });
     assert_eq!(other.check(&mut archive, 4), Ownership::Owner);
     assert_eq!(owner.check(&mut archive, 5), Ownership::Rejected { owner: 2 });
+}
+
+#[test]
+fn a_node_that_has_missed_a_switch_of_the_layout_sees_the_new_owner() {
+    let bucket = Memory::default();
+    let (late, other) = (bucket.node(), bucket.node());
+    done(late.identify(None)).unwrap();
+    assert_eq!(done(give_to(&late, 1)), Ok(true));
+    done(other.switch_to_packed()).unwrap();
+    assert_eq!(done(give_to(&other, 2)), Ok(true));
+    assert_eq!(done(late.owner()).unwrap().map(|note| note.cluster), Some(2));
 }

@@ -171,4 +171,6 @@ regressions! {
     no_pack_is_empty "8300022 features=all packed=on drill=on upkeep=on",
     /// Three reads of a table's page failed in a row, and the checker did not know that refusal.
     a_failing_disk_refuses_an_append "8300272 features=all packed=on drill=on upkeep=on",
+    /// A node missed the switch to `packed`, and renewed its lease from the note of `v1`.
+    an_outdated_note_renews_no_lease "8400086 features=all packed=on drill=on upkeep=on",
 }
