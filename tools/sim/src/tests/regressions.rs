@@ -173,4 +173,7 @@ regressions! {
     a_failing_disk_refuses_an_append "8300272 features=all packed=on drill=on upkeep=on",
     /// A node missed the switch to `packed`, and renewed its lease from the note of `v1`.
     an_outdated_note_renews_no_lease "8400086 features=all packed=on drill=on upkeep=on",
+    /// An id's next life was deleted during the erasure of the first, and lost a block before a
+    /// checkpoint had that deletion. After a restart, the quorum needed a snapshot with the block.
+    a_second_deletion_waits_for_its_checkpoint "8500499 features=all packed=on drill=on upkeep=on",
 }

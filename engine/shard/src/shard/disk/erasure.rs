@@ -99,6 +99,10 @@ struct Pass {
     batch: BatchNumber,
     /// Files with a lower number were begun before the pass.
     files: u64,
+    /// The lives that had its ids when it began, and still have them.
+    living: Vec<(SessionId, u64)>,
+    /// A checkpoint with this number or a later one has the deletions of all other lives.
+    checkpoint: u64,
     /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
     waits_until: u64,
     /// Whether a chunk may still hold events of the sessions.
@@ -313,6 +317,8 @@ impl Shard {
         // The entries of a parent hold events of its children.
         let applied = self.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().1)).collect();
+        let living = sessions.iter().filter_map(|id| Some((id.clone(), self.life_of(id)?)));
+        let living = living.collect();
         let wait = self.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.erasure.pass = Some(Pass {
             up_to,
@@ -324,11 +330,18 @@ impl Shard {
             asked: BTreeSet::new(),
             batch: self.wal.newest_batch(),
             files: self.flush.next_number(),
+            living,
+            checkpoint: self.flush.next_number(),
             waits_until: now.monotonic.saturating_add(wait),
             is_incomplete: false,
             records: RecordErasure::default(),
         });
         self.turn.more_work = true;
+    }
+
+    fn life_of(&self, id: &SessionId) -> Option<u64> {
+        let sessions = &self.machine.sessions;
+        sessions.find(id.as_str()).map(|slot| sessions.get(slot).life)
     }
 
     /// The oldest deletions and redactions that no pass has covered, as many as one pass takes.
@@ -388,7 +401,14 @@ impl Shard {
         };
         // After a restart, a deletion that only the log has needs a quorum again. A member of that
         // quorum may first need a snapshot, and with it these blocks.
-        let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.files);
+        // Blocks are found by their ids, so the same holds for a life that has ended since.
+        let ended = pass.living.extract_if(.., |(id, life)| {
+            pass.sessions.contains(id) && self.life_of(id) != Some(*life)
+        });
+        if 0 < ended.count() {
+            pass.checkpoint = self.flush.next_number();
+        }
+        let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
         if !is_final && !self.no_space() {
             self.erasure.needs_flush = !self.flush.is_running();
             return;
