@@ -3,6 +3,7 @@
 
 mod cleanup;
 mod doubling;
+mod erasure;
 mod leadership;
 pub(crate) mod operators;
 mod pulses;

@@ -49,6 +49,8 @@ pub(super) struct FakeDisk {
     pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
+    /// The same for the erasure of blocks.
+    pub(super) hold_erasures: bool,
     held: Vec<Completion>,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
@@ -86,6 +88,11 @@ impl FakeArchive {
 }
 
 impl FakeDisk {
+    /// Completes the operations that were held back.
+    pub(super) fn release(&mut self) {
+        self.done.extend(self.held.drain(..));
+    }
+
     /// Completions that the shard has not got yet.
     pub(super) fn take_done(&mut self) -> Vec<Completion> {
         self.done.drain(..).collect()
@@ -222,10 +229,12 @@ impl Disk for FakeDisk {
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.get_mut(&blocks.file);
                 let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));
-                Completion::BlocksErased {
-                    file: blocks.file,
-                    erased: erased.map_err(str::to_owned),
+                let erased = erased.map_err(str::to_owned);
+                let done = Completion::BlocksErased { file: blocks.file, erased };
+                if self.hold_erasures {
+                    return self.held.push(done);
                 }
+                done
             }
             DiskOp::ArchiveForget(ask) => {
                 let is_request = |it: &&Completion| matches!(it, Completion::ArchiveForgot { .. });
@@ -389,7 +398,7 @@ impl World {
 
     /// Lets a held batch become durable.
     pub(super) fn release_log(&mut self) {
-        self.disk.done.extend(self.disk.held.drain(..));
+        self.disk.release();
     }
 
     pub(super) fn pass(&mut self, micros: u64) {
