@@ -16,12 +16,12 @@
 //! of the ways to tear a large write, if there are too many.
 
 mod crash;
-mod failing;
+pub(crate) mod failing;
 mod ledger;
 mod opening;
 mod puppet;
 mod rot;
-mod script;
+pub(crate) mod script;
 mod store;
 mod trio;
 mod truth;
@@ -46,7 +46,7 @@ const CRASH_APPENDS: u32 = 1_000;
 /// One in this many images is also run to the end of the script.
 const HEALED: u64 = 100;
 /// Number of appends in a script with failing operations. It runs once for each failure.
-const FAILING_APPENDS: u32 = 150;
+pub(crate) const FAILING_APPENDS: u32 = 150;
 /// Number of appends in a script with damaged files.
 const ROT_APPENDS: u32 = 200;
 /// Number of parts into which a script's moments, or a file's places, are divided for the workers.

@@ -478,9 +478,10 @@ impl<W: Watch> Player<W> {
             let ticket = self.trio.ask(own, Query::Events(page).into());
             self.trio.settle();
             let mut reply = self.trio.answer(own, ticket);
-            if reply.is_none() {
+            // A failure may strike during these reads, and the recovery from it takes time.
+            if !matches!(reply, Some(Reply::Events { .. })) {
                 self.trio.pass(40);
-                reply = self.trio.answer(own, ticket);
+                reply = reply.or_else(|| self.trio.answer(own, ticket));
             }
             let Some(Reply::Events { events, last_seq }) = reply else { continue };
             found.extend(events.iter().map(|event| (event.seq.0, event.json.to_vec())));

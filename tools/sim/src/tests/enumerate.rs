@@ -1,6 +1,8 @@
 //! Small versions of the enumerations. `cargo sim --enumerate` runs them completely.
 
-use crate::enumerate::{Report, Share, crashes, damages, failures};
+use crate::enumerate::failing::{Operation, Way, fail};
+use crate::enumerate::script::Script;
+use crate::enumerate::{FAILING_APPENDS, Report, Share, crashes, damages, failures};
 
 /// The steps are primes, so that they do not coincide with a rhythm of the script.
 const SHARE: Share = Share { moments: 7, places: 101, damage: 97, threads: 2 };
@@ -29,5 +31,13 @@ fn damage_is_harmless_or_noticed() {
     for seed in [1, 2] {
         let report = check(damages(seed, SHARE));
         assert!(10_000 <= report.damages, "{} damages", report.damages);
+    }
+}
+
+#[test]
+fn the_last_reads_outlast_a_failure() {
+    let (cut, full) = ((Operation::LogWrite, Way::Power), (Operation::SegmentPrepare, Way::Full));
+    for (kind, place) in [(cut, 449), (cut, 450), (cut, 451), (full, 132)] {
+        assert_eq!(fail(Script::new(2, FAILING_APPENDS), kind, place), [""; 0], "{kind:?}");
     }
 }
