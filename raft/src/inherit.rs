@@ -29,8 +29,8 @@ impl Node {
         self.check();
     }
 
-    /// Commits the log up to an entry that the driver knows to be committed, since a group exists
-    /// that this entry has made. Returns whether the log holds the entry.
+    /// Commits the log up to an entry that the driver knows to be committed: it has applied the
+    /// entry before, or a group exists that the entry has made. Returns whether the log holds it.
     pub fn commit_known(&mut self, entry: (Term, Index)) -> bool {
         let holds = self.log.term_at(entry.1) == Some(entry.0);
         if holds {

@@ -150,6 +150,7 @@ impl Wal {
             RecordKind::Entry { index, .. }
             | RecordKind::Membership { index, .. }
             | RecordKind::Snapshot { index, .. }
+            | RecordKind::Commit { index, .. }
             | RecordKind::EntryAgain { index, .. }
             | RecordKind::MembershipAgain { index, .. } => {
                 assert!(0 < index, "a group's log counts from 1");

@@ -18,7 +18,7 @@ use crate::effect::FileName;
 use crate::files::checkpoint::{GroupMark, Head, Reader};
 use crate::files::chunk;
 use crate::files::flush::Flush;
-use crate::shard::groups::dividing::Dividing;
+use crate::shard::groups::dividing::{Dividing, ParkedLog};
 use crate::shard::groups::group::Group;
 use crate::shard::{OldFiles, Options, Shard};
 use crate::state::divisions::doublings;
@@ -57,6 +57,8 @@ struct GroupLog {
     entries: BTreeMap<Index, (Term, Content)>,
     /// The terms of entries up to the floor that the log still has.
     below: BTreeMap<Index, Term>,
+    /// The last entry that the log records as committed.
+    commit: Option<(Term, Index)>,
     /// See [`GroupMark::has_later_commands`].
     has_later_commands: bool,
     /// See [`GroupMark::numbers_lives`].
@@ -204,6 +206,10 @@ impl Opening {
                     log.hard_state = hard_state;
                 }
                 log.promised(hard_state);
+                Ok(())
+            }
+            RecordKind::Commit { term, index } => {
+                log.commit = log.commit.max(Some((Term(term), Index(index))));
                 Ok(())
             }
             RecordKind::Entry { term, index, .. } => {
@@ -376,7 +382,8 @@ impl Opening {
             let exists = self.machine.divisions.exists(id);
             let mut entries = log.history(exists);
             if !exists && !entries.is_empty() {
-                dividing.park(groups.len(), std::mem::take(&mut entries));
+                let entries = std::mem::take(&mut entries);
+                dividing.park(groups.len(), ParkedLog { entries, commit: log.commit });
             }
             if let Some(file) = log.snapshot {
                 snapshot_files.insert(file, (id, log.floor.1.0));
@@ -417,6 +424,9 @@ fn open_group(
     let tail_uncertain = exists.then_some(Life(options.life));
     let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
     let mut group = Group::open(options, id, restored);
+    if let Some(entry) = log.commit {
+        group.node.commit_known(entry);
+    }
     group.has_later_commands = log.has_later_commands;
     group.numbers_lives = log.numbers_lives;
     group.is_dropped = log.is_dropped;
@@ -438,6 +448,7 @@ impl GroupLog {
             snapshot: None,
             entries: BTreeMap::new(),
             below: BTreeMap::new(),
+            commit: None,
             has_later_commands: false,
             numbers_lives: false,
             is_dropped: false,

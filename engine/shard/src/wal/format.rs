@@ -26,6 +26,9 @@
 //! state; 3 an entry with a membership; 4 an installed snapshot of another node; 5 and 6 a
 //! rewritten entry of kind 1 or 3. The payloads of 3, 4 and 6 are drawn in `membership`.
 //!
+//! Kind 2 with an index is a commit. Earlier releases ignore the index, and read a hard state
+//! without a vote. That changes nothing, since no entry is newer than its node's term.
+//!
 //! The chain value of a batch is its two checksums side by side. The header's checksum covers every
 //! field and the body's checksum, so the value identifies every bit of the batch. No length is used
 //! before the header's checksum was compared. Every version of the format keeps these 80 bytes
@@ -140,6 +143,8 @@ pub enum RecordKind<'a> {
         /// The node that this node voted for in that term.
         vote: Option<u64>,
     },
+    /// The entry with this term and index is committed. A start applies it without a leader.
+    Commit { term: u64, index: u64 },
     /// An entry that changes the group's members. It replaces others as an entry does.
     Membership {
         /// The entry's term.
@@ -184,6 +189,7 @@ impl RecordKind<'_> {
     fn payload_bytes(&self) -> usize {
         match self {
             RecordKind::HardState { .. } => size_of::<u64>(),
+            RecordKind::Commit { .. } => 0,
             RecordKind::Entry { payload, .. }
             | RecordKind::Membership { payload, .. }
             | RecordKind::Snapshot { payload, .. }
@@ -436,6 +442,7 @@ impl<'a> Records<'a> {
         let payload = &record[RECORD_HEAD_BYTES..];
         let kind = match u16_at(head, 8) {
             KIND_ENTRY => RecordKind::Entry { term, index, payload },
+            KIND_HARD_STATE if index != 0 => RecordKind::Commit { term, index },
             KIND_HARD_STATE if payload.is_empty() => RecordKind::HardState { term, vote: None },
             KIND_HARD_STATE => {
                 let vote = Some(u64::from_le_bytes(payload.try_into().ok()?));
@@ -548,6 +555,9 @@ impl Builder {
             }
             RecordKind::HardState { term, vote: Some(vote) } => {
                 self.put(KIND_HARD_STATE, group, term, 0, &vote.to_le_bytes());
+            }
+            RecordKind::Commit { term, index } => {
+                self.put(KIND_HARD_STATE, group, term, index, &[])
             }
             RecordKind::Membership { term, index, payload } => {
                 self.put(KIND_MEMBERSHIP, group, term, index, payload);

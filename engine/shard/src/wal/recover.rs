@@ -325,6 +325,7 @@ impl Recovery {
                 RecordKind::Entry { index, .. }
                 | RecordKind::Membership { index, .. }
                 | RecordKind::Snapshot { index, .. }
+                | RecordKind::Commit { index, .. }
                 | RecordKind::EntryAgain { index, .. }
                 | RecordKind::MembershipAgain { index, .. } => segment.note(record.group, index),
                 RecordKind::HardState { term, vote } => {

@@ -146,7 +146,7 @@ enum Written {
     Entry(Seen),
     Hard(Term, Option<NodeId>),
     Restart(Term, Index),
-    /// An entry that was written before.
+    /// A further record about an entry that was written before.
     Again,
 }
 
@@ -179,7 +179,9 @@ fn written(kind: &RecordKind<'_>) -> Written {
             let (term, index) = (Term(*term), Index(*index));
             Written::Entry(Seen { term, index, digest: UNKNOWN })
         }
-        RecordKind::EntryAgain { .. } | RecordKind::MembershipAgain { .. } => Written::Again,
+        RecordKind::EntryAgain { .. }
+        | RecordKind::MembershipAgain { .. }
+        | RecordKind::Commit { .. } => Written::Again,
         RecordKind::HardState { term, vote } => Written::Hard(Term(*term), vote.map(NodeId)),
         RecordKind::Snapshot { term, index, .. } => Written::Restart(Term(*term), Index(*index)),
     }

@@ -35,6 +35,10 @@ pub(crate) enum Says {
         term: u64,
         index: u64,
     },
+    Commit {
+        term: u64,
+        index: u64,
+    },
 }
 
 impl Rec {
@@ -59,6 +63,7 @@ impl Rec {
                 entry((term, index), payload, (true, true))
             }
             RecordKind::HardState { term, vote } => Says::Hard { term, vote },
+            RecordKind::Commit { term, index } => Says::Commit { term, index },
             RecordKind::Snapshot { term, index, .. } => Says::Restart { term, index },
         };
         Rec { group: record.group.0, says }
@@ -92,6 +97,7 @@ impl Fold {
                 assert!(self.hard.0 <= term, "terms never go back");
                 self.hard = (term, vote);
             }
+            Says::Commit { .. } => {}
             Says::Restart { term, index } => {
                 self.taken += 1;
                 let continues = self.entries.get(&index).is_some_and(|(own, _)| *own == term);

@@ -335,6 +335,7 @@ impl FoundLogs {
             | RecordKind::MembershipAgain { term, index, .. } => {
                 group.again(Index(index), Term(term));
             }
+            RecordKind::Commit { .. } => {}
             RecordKind::Snapshot { term, index, .. } => {
                 group.restart(Index(index), Term(term));
             }

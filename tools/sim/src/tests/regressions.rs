@@ -176,4 +176,8 @@ regressions! {
     /// An id's next life was deleted during the erasure of the first, and lost a block before a
     /// checkpoint had that deletion. After a restart, the quorum needed a snapshot with the block.
     a_second_deletion_waits_for_its_checkpoint "8500499 features=all packed=on drill=on upkeep=on",
+    /// A node with a full disk erased a block without a checkpoint, and restarted. Its quorum then
+    /// needed a snapshot with the block.
+    an_erasure_on_a_full_disk_holds_up_no_snapshot
+        "8600290 features=all packed=on drill=on upkeep=on",
 }

@@ -9,7 +9,7 @@
 //!    sessions to the disk.
 //! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
 //!    This needs no free space, and frees some. A node of a cluster first writes a checkpoint with
-//!    the deletions, unless its disk is full.
+//!    the deletions. On a full disk it records in its log that they are committed.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
 //!    not recycled, and so is the checkpoint before.
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
@@ -28,6 +28,7 @@ mod records;
 mod rewriting;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::sync::Arc;
 
 use model::cluster::PROTOCOL_4;
@@ -48,6 +49,7 @@ use crate::state::ending::deletions::Key;
 use crate::state::machine::Machine;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
+use crate::wal::RecordKind;
 
 /// Monotonic microseconds between checks of what deletions wait for.
 const LOOK_MICROS: u64 = 1_000_000;
@@ -103,6 +105,8 @@ struct Pass {
     living: Vec<(SessionId, u64)>,
     /// A checkpoint with this number or a later one has the deletions of all other lives.
     checkpoint: u64,
+    /// Whether `batch` records those deletions as committed.
+    has_commits: bool,
     /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
     waits_until: u64,
     /// Whether a chunk may still hold events of the sessions.
@@ -332,6 +336,7 @@ impl Shard {
             files: self.flush.next_number(),
             living,
             checkpoint: self.flush.next_number(),
+            has_commits: false,
             waits_until: now.monotonic.saturating_add(wait),
             is_incomplete: false,
             records: RecordErasure::default(),
@@ -406,12 +411,15 @@ impl Shard {
             pass.sessions.contains(id) && self.life_of(id) != Some(*life)
         });
         if 0 < ended.count() {
-            pass.checkpoint = self.flush.next_number();
+            (pass.checkpoint, pass.has_commits) = (self.flush.next_number(), false);
         }
         let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
         if !is_final && !self.no_space() {
             self.erasure.needs_flush = !self.flush.is_running();
             return;
+        }
+        if !is_final && !pass.has_commits {
+            return self.record_commits(pass);
         }
         if self.no_space() && !self.eviction.is_saved(&self.flush) {
             pass.postpone_redactions();
@@ -434,6 +442,22 @@ impl Shard {
             values: Vec::new(),
         }));
         pass.step = Step::Chunk(chunk);
+    }
+
+    /// Has a start apply the pass's deletions without a quorum. This takes no new file.
+    fn record_commits(&mut self, pass: &mut Pass) {
+        let (placement, divisions) = (self.options.placement, &self.machine.divisions);
+        let hash_slots = pass.sessions.iter().map(|id| placement.hash_slot(id.as_str()));
+        // A deletion may precede a division.
+        let lineage = |it| successors(Some(divisions.nearest(it)), |it| placement.parent(*it));
+        for group in hash_slots.flat_map(lineage).collect::<BTreeSet<_>>() {
+            let (term, index) = self.groups[self.slot_of(group)].applied();
+            if index != Index(0) {
+                self.wal.accept(group, RecordKind::Commit { term: term.0, index: index.0 });
+            }
+        }
+        (pass.batch, pass.has_commits) = (self.wal.newest_batch(), true);
+        self.turn.more_work = true;
     }
 
     /// Notes that a file holds nothing more of the sessions, or cannot be written.

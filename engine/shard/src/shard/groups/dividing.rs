@@ -36,7 +36,7 @@ pub(crate) struct Dividing {
     /// Messages for groups whose parents are about to divide here, the newest of each sender.
     early: BTreeMap<usize, BTreeMap<NodeId, Message>>,
     /// Entries that the log held at the start for groups that their parents have yet to make again.
-    parked: BTreeMap<usize, Vec<Entry>>,
+    parked: BTreeMap<usize, ParkedLog>,
     /// Groups that do not exist here, and whose members this process has asked what it may have
     /// lost.
     asked: BTreeSet<usize>,
@@ -46,10 +46,17 @@ pub(crate) struct Dividing {
     pub(crate) wants_checkpoint: bool,
 }
 
+#[derive(Debug)]
+pub(crate) struct ParkedLog {
+    pub(crate) entries: Vec<Entry>,
+    /// The last of them that the log records as committed.
+    pub(crate) commit: Option<(Term, Index)>,
+}
+
 impl Dividing {
     /// Keeps entries of a group until it exists again.
-    pub(crate) fn park(&mut self, slot: usize, entries: Vec<Entry>) {
-        self.parked.insert(slot, entries);
+    pub(crate) fn park(&mut self, slot: usize, log: ParkedLog) {
+        self.parked.insert(slot, log);
     }
 
     pub(crate) fn is_parked(&self, slot: usize) -> bool {
@@ -169,8 +176,8 @@ impl Shard {
         // be lost.
         let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.1);
         let (leads, parent) = (of_parent.node.status().role == Role::Leader, of_parent.id);
-        if let Some(entries) = self.dividing.parked.remove(&slot) {
-            self.unpark(slot, &start, entries);
+        if let Some(log) = self.dividing.parked.remove(&slot) {
+            self.unpark(slot, &start, log);
         } else {
             self.groups[slot].node.inherit(&start);
             if !is_first_time {
@@ -202,7 +209,7 @@ impl Shard {
     }
 
     /// Gives a group the entries that it had before the start.
-    fn unpark(&mut self, slot: usize, start: &Snapshot, entries: Vec<Entry>) {
+    fn unpark(&mut self, slot: usize, start: &Snapshot, ParkedLog { entries, commit }: ParkedLog) {
         let count = entries.len() as u64;
         (self.warm_up.entries, self.warm_up.left) =
             (self.warm_up.entries + count, self.warm_up.left + count);
@@ -214,6 +221,9 @@ impl Shard {
             tail_uncertain: Some(Life(self.options.life)),
         };
         group.node = open_node(&self.options, group.id, restored);
+        if let Some(entry) = commit {
+            group.node.commit_known(entry);
+        }
         self.log_reads.add(slot, group);
         let (placement, id) = (self.options.placement, group.id);
         for doubling in placement.made_by(id) + 1..=placement.doublings_max() {
@@ -229,7 +239,7 @@ impl Shard {
     }
 
     fn resume_division(&mut self, child: usize) {
-        let Some(first) = self.dividing.parked.get(&child).and_then(|it| it.first()) else {
+        let Some(first) = self.dividing.parked.get(&child).and_then(|it| it.entries.first()) else {
             return;
         };
         let Some(parent) = self.options.placement.parent(self.groups[child].id) else { return };

@@ -3,6 +3,7 @@
 use histories::stored_text;
 
 use crate::effect::FileName;
+use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
 use crate::tests::world::create;
@@ -13,7 +14,7 @@ const PAUSE_MS: u64 = 3_000;
 fn add_stored(net: &mut Net, name: &str, text: &str) {
     net.call(&create(name));
     net.append(name, text);
-    net.nodes.values_mut().for_each(|node| node.shard.as_mut().unwrap().flush_now());
+    net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
     net.pass(100);
 }
 
@@ -52,4 +53,30 @@ fn a_life_that_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
         assert!(has_text || before < checkpoint, "the checkpoint still needs the block");
     }
     assert!(!on_disk(&net).1);
+}
+
+#[test]
+fn a_node_that_erased_on_a_full_disk_sends_a_snapshot_without_a_quorum() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    let full = net.leaders()[&0];
+    let others: Vec<_> = founders().into_iter().filter(|node| *node != full).collect();
+    let (behind, lost) = (others[0], others[1]);
+    net.kill(behind);
+    add_stored(&mut net, "kept", "text");
+    add_stored(&mut net, "s", "<deleted>");
+    net.nodes.get_mut(&full).unwrap().disk.full_for_files = true;
+    net.call(&delete("s"));
+    net.pass(10_000);
+    let mut files = net.nodes[&full].disk.files.values();
+    assert!(files.all(|bytes| stored_text::find(bytes, "<deleted>").is_none()));
+    net.kill(lost);
+    net.kill(full);
+    net.nodes.get_mut(&full).unwrap().disk.full_for_files = false;
+    net.restart(full);
+    net.restart(behind);
+    net.pass(10_000);
+    assert_eq!(net.append("kept", "more").seq.0, 2);
+    net.pass(500);
+    assert_eq!(net.events(behind, "kept").len(), 2);
 }

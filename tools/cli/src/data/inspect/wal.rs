@@ -158,6 +158,9 @@ pub(super) fn describe(record: &Record<'_>) -> String {
         | RecordKind::MembershipAgain { term, index, payload } => {
             format!("group {group} members term {term} index {index} bytes {}", payload.len())
         }
+        RecordKind::Commit { term, index } => {
+            format!("group {group} commit term {term} index {index}")
+        }
         RecordKind::Snapshot { term, index, payload } => {
             format!("group {group} snapshot term {term} index {index} bytes {}", payload.len())
         }
