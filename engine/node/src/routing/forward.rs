@@ -8,12 +8,15 @@ use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use model::api::Reply;
 use model::cluster::{MemberId, NameTag};
-use model::limits::{CLIENT_QUEUE_BYTES, CLIENT_QUEUE_MESSAGES};
+use model::limits::{ANSWER_SECONDS, CLIENT_QUEUE_BYTES, CLIENT_QUEUE_MESSAGES};
+use runtime::rt;
 use shard::effect::{FromShard, ToShard};
 
+use crate::routing::pending::Waiters;
 use crate::routing::queue::{Message, Queue, Receiver};
 
 /// A message between two nodes about a client of one of them. Tickets and tail ids are those of the
@@ -56,6 +59,7 @@ pub struct ClientQueues(Rc<Queues>);
 #[derive(Debug, Default)]
 struct Queues {
     open: RefCell<BTreeMap<MemberId, Rc<Queue<ClientMessage>>>>,
+    connection_waiters: Waiters,
     calls: RefCell<BTreeMap<u64, Waiting>>,
     next_call: Cell<u64>,
     /// Called when a connection is lost, after its calls have ended.
@@ -106,6 +110,7 @@ impl ClientQueues {
             self.report_loss(member);
         }
         self.0.open.borrow_mut().insert(member, Rc::clone(&queue));
+        self.0.connection_waiters.wake_all();
         let queues = self.clone();
         Receiver::new(Rc::clone(&queue), move || queues.closed(member, &queue))
     }
@@ -143,6 +148,23 @@ impl ClientQueues {
         match queue {
             Some(queue) => queue.push_when_free(message).await,
             None => false,
+        }
+    }
+
+    /// Waits for a connection to a node, at most as long as that node waits for a response. Each
+    /// direction has its own connection, so a request can arrive before the way back is open.
+    pub(crate) async fn await_connection(&self, to: MemberId) {
+        let (waiters, mut place) = (&self.0.connection_waiters, None);
+        let connected = poll_fn(|cx| {
+            if self.0.open.borrow().contains_key(&to) {
+                return Poll::Ready(());
+            }
+            place = Some(waiters.keep(place, cx.waker()));
+            Poll::Pending
+        });
+        rt::timeout(Duration::from_secs(ANSWER_SECONDS), connected).await;
+        if let Some(place) = place {
+            waiters.forget(place);
         }
     }
 

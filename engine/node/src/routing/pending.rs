@@ -159,8 +159,8 @@ impl TailState {
     }
 }
 
-/// Tasks that wait for one event that is never reset. A waiter that is dropped removes its waker,
-/// so one task may wait any number of times.
+/// Tasks that wait for an event. A waiter removes its waker when it stops waiting, so one task
+/// may wait any number of times.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters(RefCell<Places>);
 

@@ -136,6 +136,7 @@ impl Gateway {
                 hub.refused_client();
                 Refusal::from(code).into()
             });
+            hub.clients.await_connection(from).await;
             hub.clients.send(from, reply_message(ticket, reply)).await;
         });
     }
@@ -156,6 +157,7 @@ impl Gateway {
         self.hub().serve_tail(from, tail, shard, served.id, &served.queue);
         let hub = Rc::clone(self.hub());
         rt::spawn_local(async move {
+            hub.clients.await_connection(from).await;
             while let Some(message) = served.next().await {
                 let bytes = message.window_bytes();
                 if 0 < bytes && !hub.owe_served(from, tail, served.id, bytes) {

@@ -83,6 +83,27 @@ fn follow(gateway: &Gateway, tail: u64, session: &str) {
 }
 
 #[test]
+fn responses_wait_for_the_connection_to_a_restarted_node() {
+    let temp = TempDir::new();
+    run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
+        gateway.call(create("s")).await;
+        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t").into() };
+        gateway.receive_client(OTHER, ClientMessage::ToShard(request));
+        follow(&gateway, 1, "s");
+        // The shard has responded to both before it completes two later commands.
+        gateway.call(create("u")).await;
+        gateway.call(create("v")).await;
+        let connection = gateway.clients().open(OTHER);
+        let mut responses = vec![said(&connection).await, said(&connection).await];
+        responses.retain(|response| *response != delivered(1, TailMessage::Opened));
+        let [ClientMessage::FromShard(FromShard::Reply { ticket, reply })] = &responses[..] else {
+            panic!("{responses:?}");
+        };
+        assert!(matches!((ticket, reply), (Ticket(7), Reply::Session(_))), "{reply:?}");
+    });
+}
+
+#[test]
 fn no_tail_outlives_the_client_of_another_node() {
     // With two cores, the shard may be on another core than the connection.
     for cores in [Some(1), None] {
