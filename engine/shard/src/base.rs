@@ -7,3 +7,5 @@ pub(crate) mod codec;
 pub(crate) mod sabotage;
 pub(crate) mod slab;
 pub(crate) mod slot_set;
+pub(crate) mod sort_key;
+pub(crate) mod sorter;

@@ -153,10 +153,11 @@ impl Tables {
         self.0.iter().map(|table| table.place_of(&range.end) - table.place_of(&range.start)).sum()
     }
 
-    /// Whether a session may be the base of forks in tables. Reads nothing.
-    pub(crate) fn may_have_forks(&self, base: &str) -> bool {
-        let hash = keys::filter_hash(&keys::fork(base, ""));
-        self.0.iter().any(|table| table.may_have(keys::Section::Forks as u8, hash))
+    /// Whether a table may have a record's key, or any fork of a key's base. Reads nothing.
+    pub(crate) fn may_have(&self, key: &[u8]) -> bool {
+        let hash = keys::filter_hash(key);
+        // Without an early exit, the cache misses of the filters overlap.
+        self.0.iter().fold(false, |found, table| found | table.may_have(key[0], hash))
     }
 
     /// Where a range continues after the damaged page that has its first key.

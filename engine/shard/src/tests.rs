@@ -2,6 +2,7 @@ mod cluster;
 mod disk;
 mod readers;
 mod redaction;
+mod sorting;
 mod state;
 mod wal;
 mod watches;

@@ -321,12 +321,6 @@ impl Machine {
         self.insert(id, Session { life: self.life, ..session })
     }
 
-    /// Adds a session that no table has.
-    pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
-        self.touch_new(&id);
-        self.admit(id, Session { dirty_until: self.residency.changes.flushes + 1, ..session })
-    }
-
     /// The number of sessions, in memory or not.
     pub(crate) fn session_count(&self) -> u64 {
         self.sessions.len() as u64 + self.residency.unloaded

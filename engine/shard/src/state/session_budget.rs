@@ -5,9 +5,9 @@
 //! only, never on capacities, so a restart counts the same.
 
 use model::command::Principal;
-use model::ids::SessionId;
 
 use crate::base::allocation::{allocated, allocated_for};
+use crate::base::sort_key::SortKey;
 use crate::state::extras::Extras;
 use crate::state::index::Name;
 use crate::state::index::activity_times::ACTIVITY_TIME_BYTES;
@@ -20,8 +20,8 @@ use crate::state::sessions::{INDEX_ENTRY_BYTES, Slot};
 pub(crate) fn fixed_bytes(id: &str) -> u64 {
     let slots = size_of::<Session>() + size_of::<Name>() + 2 * size_of::<Slot>();
     // The nodes of a tree are half full if the ids ascend.
-    let indexed = 2 * (size_of::<SessionId>() + INDEX_ENTRY_BYTES);
-    (slots + indexed + ACTIVITY_TIME_BYTES + 2 * allocated(id.len())) as u64
+    let indexed = 2 * INDEX_ENTRY_BYTES + SortKey::allocated_bytes(id.len());
+    (slots + indexed + ACTIVITY_TIME_BYTES + allocated(id.len())) as u64
 }
 
 /// Bytes of a creator that is not the default.

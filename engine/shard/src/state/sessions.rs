@@ -9,6 +9,7 @@ use model::ids::{Micros, SessionId};
 
 use crate::base::slab::Slab;
 pub(crate) use crate::base::slab::Slot;
+use crate::base::sort_key::SortKey;
 use crate::state::index::activity_times::ActivityTimes;
 use crate::state::index::list_keys::{Key, Keys, ListFilter, Shown, Wanted};
 use crate::state::index::{KeyIndex, Name};
@@ -23,11 +24,11 @@ struct Entry {
 /// Whether a lookup of an unloaded session fails. Only tests can afford to remember all such ids.
 const CHECKS_LOADS: bool = cfg!(any(test, debug_assertions));
 
-pub(crate) const INDEX_ENTRY_BYTES: usize = size_of::<Entry>();
+pub(crate) const INDEX_ENTRY_BYTES: usize = size_of::<SortKey>() + size_of::<Entry>();
 
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    index: BTreeMap<SessionId, Entry>,
+    index: BTreeMap<SortKey, Entry>,
     recent: Recent,
     /// The id that the last failed search was for. A creation looks its id up several times.
     absent: RefCell<String>,
@@ -48,9 +49,12 @@ pub(crate) struct Sessions {
 }
 
 /// The slots of sessions that were found lately, by a hash of their ids. A search of the index
-/// compares the id with others all over the memory, and each append needs several searches.
+/// misses the CPU's cache on several levels, and each append needs several searches.
+/// Each slot has its hash beside it, so a lookup of another id reads no session's name.
 #[derive(Debug)]
-struct Recent(Box<[Cell<Option<Slot>>]>);
+struct Recent(Box<[RecentPlace]>);
+
+type RecentPlace = Cell<Option<(u32, Slot)>>;
 
 impl Default for Recent {
     fn default() -> Recent {
@@ -60,11 +64,12 @@ impl Default for Recent {
 }
 
 impl Recent {
-    fn place(&self, id: &str) -> &Cell<Option<Slot>> {
+    /// The place of an id, and its hash.
+    fn place(&self, id: &str) -> (&RecentPlace, u32) {
         let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
         // Ids mostly differ at their ends. A collision only costs a search.
         let hash = id.bytes().rev().take(24).fold(0x811c_9dc5, mix);
-        &self.0[(hash ^ hash >> 16) as usize % self.0.len()]
+        (&self.0[(hash ^ hash >> 16) as usize % self.0.len()], hash)
     }
 }
 
@@ -116,11 +121,21 @@ impl Sessions {
 
     /// The session with an id, if it is in memory.
     pub(crate) fn resident(&self, id: &str) -> Option<Slot> {
-        let place = self.recent.place(id);
-        if place.get().is_none_or(|slot| self.id(slot).as_str() != id) {
-            place.set(Some(self.search(id)?));
+        let (place, hash) = self.recent.place(id);
+        if place.get().is_none_or(|(known, slot)| known != hash || self.id(slot).as_str() != id) {
+            place.set(Some((hash, self.search(id)?)));
         }
-        place.get()
+        place.get().map(|(_, slot)| slot)
+    }
+
+    /// Spares the next lookups of some sessions their searches. A slot may be free or reused by now.
+    pub(crate) fn expect_lookups(&self, slots: impl Iterator<Item = Slot>) {
+        let living = slots.filter(|slot| self.living(*slot).is_some());
+        // Two short loops wait less for the memory than one long loop.
+        for (id, slot) in living.map(|slot| (self.id(slot).as_str(), slot)).collect::<Vec<_>>() {
+            let (place, hash) = self.recent.place(id);
+            place.set(Some((hash, slot)));
+        }
     }
 
     fn search(&self, id: &str) -> Option<Slot> {
@@ -128,7 +143,7 @@ impl Sessions {
         if *absent == id {
             return None;
         }
-        let found = self.index.get(id).map(|entry| entry.slot);
+        let found = self.index.get(&SortKey::new(id)).map(|entry| entry.slot);
         if found.is_none() {
             id.clone_into(&mut absent);
         }
@@ -172,22 +187,24 @@ impl Sessions {
         let last_at = session.last_at;
         let slot = self.slab.push(session);
         self.times.insert(slot, last_at);
-        let named = self.names.push(Name { id: id.clone(), keys });
+        let (key, is_indexed) = (SortKey::new(id.as_str()), self.indexed.has(id.as_str()));
+        let named = self.names.push(Name { id, keys });
         assert!(named == slot, "both know the same sessions");
-        if self.indexed.has(id.as_str()) {
+        if is_indexed {
             for key in self.names.get(slot).keys.indexed() {
                 self.keys.insert((key, slot), &self.names);
             }
         }
-        let before = self.index.insert(id, Entry { slot, shown });
+        let before = self.index.insert(key, Entry { slot, shown });
         assert!(before.is_none(), "the id is new");
         slot
     }
 
     /// Removes a session by its id. It keeps its slot until [`Sessions::free`].
     pub(crate) fn unlink(&mut self, id: &str) -> Slot {
-        let Entry { slot, .. } = self.index.remove(id).expect("the session is there");
-        self.recent.place(id).set(None);
+        let Entry { slot, .. } =
+            self.index.remove(&SortKey::new(id)).expect("the session is there");
+        self.recent.place(id).0.set(None);
         if self.indexed.has(id) {
             let keys: Vec<Key> = self.names.get(slot).keys.indexed().collect();
             keys.into_iter().for_each(|key| self.keys.remove((key, slot), &self.names));
@@ -221,7 +238,7 @@ impl Sessions {
     /// Updates the index for a session. Must be called when a field that lists filter by has
     /// changed.
     pub(crate) fn mark(&mut self, id: &str) {
-        let entry = self.index.get_mut(id).expect("the session is there");
+        let entry = self.index.get_mut(&SortKey::new(id)).expect("the session is there");
         let (slot, session) = (entry.slot, self.slab.get(entry.slot));
         entry.shown = Shown::of(session);
         let keys = Keys::of(session);
@@ -296,8 +313,9 @@ impl Sessions {
         cursor: Option<&str>,
         mut visitor: impl FnMut(&SessionId, Slot, &mut Session) -> ControlFlow<()>,
     ) {
-        let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        for (id, entry) in self.index.range::<str, _>((start, Bound::Unbounded)) {
+        let start = cursor.map(SortKey::new).map_or(Bound::Unbounded, Bound::Excluded);
+        for (_, entry) in self.index.range((start, Bound::Unbounded)) {
+            let id = &self.names.get(entry.slot).id;
             if visitor(id, entry.slot, self.slab.get_mut(entry.slot)).is_break() {
                 return;
             }
@@ -313,8 +331,8 @@ impl Sessions {
         &'a self,
         cursor: Option<&str>,
     ) -> impl Iterator<Item = (&'a SessionId, &'a Entry)> + use<'a> {
-        let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        self.index.range::<str, _>((start, Bound::Unbounded))
+        let start = cursor.map(SortKey::new).map_or(Bound::Unbounded, Bound::Excluded);
+        self.index.range((start, Bound::Unbounded)).map(|(_, entry)| (self.id(entry.slot), entry))
     }
 
     /// The sessions that a list must check, in byte order of their ids, after `cursor` or from the

@@ -18,7 +18,8 @@ impl Filter {
     }
 
     pub(super) fn may_have(&self, hash: u64) -> bool {
-        self.bits(hash).all(|(byte, bit)| self.0[byte] & bit != 0)
+        // A branch on each bit would be mispredicted, and would wait for the memory.
+        self.bits(hash).fold(0, |missing, (byte, bit)| missing | bit & !self.0[byte]) == 0
     }
 
     fn bits(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {

@@ -81,11 +81,6 @@ pub(crate) fn record(placement: Placement, id: &str) -> Key {
     [&[Section::Records as u8][..], &position, id.as_bytes()].concat().into()
 }
 
-/// The first bytes of a key as a number. Two keys with different heads compare as those do.
-pub(crate) fn head(key: &[u8]) -> u32 {
-    u32::from_be_bytes(std::array::from_fn(|place| key.get(place).copied().unwrap_or(0)))
-}
-
 /// The same key in another section whose keys are a position and an id.
 pub(crate) fn moved(key: &[u8], section: Section) -> Key {
     [&[section as u8], &key[1..]].concat().into()
@@ -110,7 +105,8 @@ pub(crate) fn recent_prefix(list: u32) -> Key {
 }
 
 pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
-    [&recent_prefix(list)[..], &(!at.0).to_be_bytes(), id.as_bytes()].concat().into()
+    let (list, at) = (list.to_be_bytes(), (!at.0).to_be_bytes());
+    [&[Section::Recent as u8][..], &list, &at, id.as_bytes()].concat().into()
 }
 
 /// The least key that is greater.

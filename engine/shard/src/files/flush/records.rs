@@ -8,6 +8,8 @@ use model::ids::ArchiveId;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use super::{Job, Stage};
+use crate::base::sort_key::SortKey;
+use crate::base::sorter::Sorter;
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{Head, StoredIn, put_head};
 use crate::files::table_writer::TableWriter;
@@ -61,7 +63,7 @@ pub(super) struct Records {
     /// The record whose events are being written, and the place of its first block in the chunk.
     current: Option<(Key, Filing, Captured, usize)>,
     /// The other keys of the table's records, and whether each is set or removed.
-    others: BTreeMap<Key, bool>,
+    others: Sorter<(SortKey, bool)>,
 }
 
 impl Records {
@@ -87,7 +89,7 @@ impl Records {
             left,
             left_for_table: 0,
             current: None,
-            others: BTreeMap::new(),
+            others: Sorter::new(),
         }
     }
 
@@ -114,9 +116,9 @@ impl Records {
             let id = keys::id_of(key);
             let (old, new) = (before.keys(key, id.as_str()), after.keys(key, id.as_str()));
             let removed = old.iter().filter(|key| new.binary_search(key).is_err());
-            self.others.extend(removed.map(|key| (key.clone(), false)));
-            let added = new.into_iter().filter(|key| old.binary_search(key).is_err());
-            self.others.extend(added.map(|key| (key, true)));
+            removed.for_each(|key| self.others.push((SortKey::new(key), false)));
+            let added = new.iter().filter(|key| old.binary_search(key).is_err());
+            added.for_each(|key| self.others.push((SortKey::new(key), true)));
         }
         if before.archives != after.archives {
             let counts = &mut self.stored.archives;
@@ -135,7 +137,7 @@ impl Records {
     fn put_other(&mut self) {
         let writer = self.writer.as_mut().expect("a table is being written");
         match self.others.pop_first() {
-            Some((key, is_set)) => writer.put(&key, is_set.then_some(&[])),
+            Some((key, is_set)) => writer.put(&key.to_bytes(), is_set.then_some(&[])),
             None => writer.end(),
         }
     }

@@ -1,18 +1,25 @@
 //! The dirty records, and their capture for a flush. A record that changes before the flush has
 //! reached it is captured first, so the checkpoint shows one moment.
 
-use std::collections::BTreeMap;
-use std::iter::successors;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use model::ids::SessionId;
 
 use super::filing::Filing;
-use super::former_filings::FormerFilings;
+use super::former_filings::{Former, FormerFilings};
+use crate::base::sort_key::SortKey;
 use crate::state::capture::Run;
 use crate::state::encoding::{put_deletion, put_session};
 use crate::state::machine::Machine;
+use crate::state::session::Session;
+use crate::state::sessions::Slot;
 use crate::tables::keys::{self, Key};
+
+/// Records whose sessions a flush finds together, so that their cache misses overlap.
+const RECORDS_AHEAD: usize = 64;
+/// Room for the frames of most records.
+const FRAMES_BYTES: usize = 512;
 
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
@@ -23,9 +30,11 @@ pub(crate) struct Changes {
     /// The same for the records of the running flush.
     flushing: FormerFilings,
     /// The last of those that the flush has taken.
-    taken: Option<Key>,
+    taken: Option<SortKey>,
+    /// The next ones after it.
+    ahead: VecDeque<(SortKey, Former)>,
     /// Those after it that were captured since they changed.
-    early: BTreeMap<Key, Captured>,
+    early: BTreeMap<SortKey, Captured>,
 }
 
 /// A record at the moment of a checkpoint.
@@ -40,13 +49,16 @@ pub(crate) struct Captured {
 }
 
 impl Changes {
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.dirty.has(key) || self.flushing.has(key)
+    /// Whether a session is dirty because a command has created or changed it.
+    pub(super) fn has_changed(&self, session: &Session) -> bool {
+        self.flushes < session.dirty_until
+            || (self.flushes == session.dirty_until && 0 < self.flushing.len())
     }
 
-    /// The same for an id without a session in memory. Its removal has ordered the key.
-    pub(super) fn has_removed(&self, key: &[u8]) -> bool {
-        self.dirty.has_ordered(key) || self.flushing.has_ordered(key)
+    /// Whether a record is dirty for any other reason. The removal of a session is one.
+    pub(super) fn has_touched(&self, key: &[u8]) -> bool {
+        let key = SortKey::new(key);
+        self.dirty.has_touched(&key) || self.flushing.has_touched(&key)
     }
 
     /// The number of records for the next flush.
@@ -56,13 +68,10 @@ impl Changes {
 
     /// The first keys of dirty records from one on: at most `most`, ascending.
     pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<Key> {
-        let first = |start: Bound<&[u8]>| {
-            let maps = [&self.dirty, &self.flushing].into_iter();
-            maps.filter_map(|map| map.first_from(start)).map(|(key, _)| key).min()
-        };
-        successors(first(Bound::Included(start)), |key| first(Bound::Excluded(key)))
-            .take(most)
-            .collect()
+        let (start, maps) = (SortKey::new(start), [&self.dirty, &self.flushing].into_iter());
+        let entries = maps.flat_map(|map| map.first_from(Bound::Included(&start), most));
+        let keys: BTreeSet<SortKey> = entries.map(|(key, _)| key).collect();
+        keys.iter().take(most).map(SortKey::to_bytes).collect()
     }
 
     /// Hands the dirty records to a flush.
@@ -78,54 +87,64 @@ impl Changes {
             (std::mem::take(&mut self.flushing), std::mem::take(&mut self.dirty));
         self.dirty = FormerFilings::joined(earlier, later);
         self.early.clear();
+        self.ahead.clear();
     }
 
     /// Forgets some records of a flush that is durable. Returns whether those were the last.
     pub(crate) fn end_flush(&mut self, most: usize) -> bool {
-        (0..most).any(|_| !self.flushing.remove_first())
+        (0..most).any(|_| !self.flushing.remove_one())
     }
 }
 
 impl Machine {
     /// Makes a loaded record dirty. Must be called before it changes.
     pub(crate) fn touch(&mut self, id: &str) {
-        let key = keys::record(self.divisions.placement, id);
-        let changes = &self.residency.changes;
-        if changes.dirty.has(&key) {
+        let bytes = keys::record(self.divisions.placement, id);
+        let (key, changes) = (SortKey::new(&bytes), &mut self.residency.changes);
+        if changes.dirty.touch(&key) {
             return;
         }
-        let id = keys::id_of(&key);
+        let id = keys::id_of(&bytes);
         if changes.taken.as_ref().is_none_or(|it| *it < key) && changes.flushing.has(&key) {
             let captured = self.capture_record(&id);
             self.residency.changes.early.insert(key.clone(), captured);
         }
-        let filing = self.filing(&id);
-        self.residency.changes.dirty.add(key, filing);
+        let filing = Some(self.filing(&id)).filter(|filing| filing.exists).map(Box::new);
+        let slot = self.sessions.resident(id.as_str());
+        self.residency.changes.dirty.add(key, Former { filing, slot });
     }
 
-    /// The same for a session that is about to be inserted.
-    pub(crate) fn touch_new(&mut self, id: &SessionId) {
+    /// Adds a session that no table has.
+    pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
         let key = keys::record(self.divisions.placement, id.as_str());
-        if self.is_loaded(id, &key) {
+        let session = Session { dirty_until: self.residency.changes.flushes + 1, ..session };
+        if self.is_loaded(&id, &key) {
             self.touch(id.as_str());
-        } else {
-            self.residency.changes.dirty.add_new(key);
+            return self.admit(id, session);
         }
+        let slot = self.admit(id, session);
+        self.residency.changes.dirty.add_new(SortKey::new(key), slot);
+        slot
     }
 
     /// The next record of the running flush: its key, its former filing, and its state.
     pub(crate) fn next_flushed(&mut self) -> Option<(Key, Filing, Captured)> {
         let changes = &mut self.residency.changes;
-        let start = changes.taken.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let (key, before) = changes.flushing.first_from(start)?;
-        changes.taken = Some(key.clone());
-        let early = changes.early.remove(&key);
-        let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&key)));
-        Some((key, before, captured))
+        if changes.ahead.is_empty() {
+            let start = changes.taken.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+            changes.ahead = changes.flushing.first_from(start, RECORDS_AHEAD).into();
+            self.sessions.expect_lookups(changes.ahead.iter().filter_map(|(_, it)| it.slot));
+        }
+        let (key, Former { filing, .. }) = changes.ahead.pop_front()?;
+        let (bytes, early) = (key.to_bytes(), changes.early.remove(&key));
+        changes.taken = Some(key);
+        let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&bytes)));
+        Some((bytes, filing.map_or_else(Filing::default, |it| *it), captured))
     }
 
     fn capture_record(&mut self, id: &SessionId) -> Captured {
-        let (mut frames, mut run, mut is_unarchived) = (Vec::new(), None, false);
+        let mut frames = Vec::with_capacity(FRAMES_BYTES);
+        let (mut run, mut is_unarchived) = (None, false);
         if let Some(slot) = self.sessions.resident(id.as_str()) {
             is_unarchived = self.may_be_unarchived(slot);
             let session = self.sessions.get_mut(slot);

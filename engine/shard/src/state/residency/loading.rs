@@ -63,7 +63,7 @@ impl Machine {
     /// Whether memory has all that exists under an id.
     pub(crate) fn is_loaded(&self, id: &SessionId, key: &[u8]) -> bool {
         self.sessions.resident(id.as_str()).is_some()
-            || self.residency.changes.has_removed(key)
+            || self.residency.changes.has_touched(key)
             || self.receipts(id).next().is_some()
     }
 
@@ -78,7 +78,9 @@ impl Machine {
             return Ok(());
         }
         let mut found = self.sessions.resident(id);
-        if found.is_none_or(|slot| self.lacks(slot, reach)) {
+        let (tables, placement) = (&self.residency.tables, self.divisions.placement);
+        let may_be_stored = || tables.may_have(&keys::record(placement, id));
+        if found.map_or_else(may_be_stored, |slot| self.lacks(slot, reach)) {
             self.load_relatives(source, id, reach)?;
             found = self.sessions.resident(id);
         }
@@ -214,7 +216,7 @@ impl Machine {
         if let Some(slot) = self.sessions.resident(first).filter(|_| reach == Reach::Bases) {
             let root = self.sessions.root(slot);
             let (tables, id) = (&self.residency.tables, self.sessions.id(root).as_str());
-            let lacks_forks = root != slot || tables.may_have_forks(id);
+            let lacks_forks = root != slot || tables.may_have(&keys::fork(id, ""));
             self.sessions.get_mut(root).lacks_forks = lacks_forks;
         }
         Ok(has_found)

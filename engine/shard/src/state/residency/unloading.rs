@@ -85,7 +85,7 @@ impl Machine {
     fn is_idle(&mut self, slot: Slot, is_needed: IsNeeded<'_>) -> bool {
         let (id, session) = (self.sessions.id(slot), self.sessions.get(slot));
         let is_busy = session.is_used
-            || self.residency.changes.flushes < session.dirty_until
+            || self.residency.changes.has_changed(session)
             || session.hot.is_some()
             || !session.tails.is_empty()
             || self.waits_for_archiver(slot);
@@ -103,7 +103,7 @@ impl Machine {
 
     fn is_record_idle(&self, id: &SessionId, slot: Option<Slot>, is_needed: IsNeeded<'_>) -> bool {
         let key = keys::record(self.divisions.placement, id.as_str());
-        !(self.residency.changes.has(&key)
+        !(self.residency.changes.has_touched(&key)
             || self.has_duties(id, slot.map(|slot| self.sessions.get(slot)))
             || self.unerased.has(id)
             || is_needed(id, &key, slot))
