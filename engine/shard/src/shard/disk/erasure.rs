@@ -291,10 +291,7 @@ impl Shard {
         let Machine { deletions, pending_texts, leftovers, unerased, .. } = &self.machine;
         let has_pending = deletions.has_pending() || !pending_texts.is_empty();
         let has_work = has_pending || leftovers.are_due() || !unerased.is_empty();
-        // A group that has just installed a snapshot has yet to give that to the log.
-        let is_logged = self.wal.has_begun() && self.active_groups.awake.is_empty();
-        // While a snapshot replaces sessions, earlier redactions may follow later ones.
-        if !has_work || (rests && !is_urgent) || !is_logged || self.replaces_sessions() {
+        if !has_work || (rests && !is_urgent) || !self.is_state_logged() {
             return;
         }
         let Due { up_to, mut sessions, mut texts, to_forget } = self.due();
@@ -342,6 +339,13 @@ impl Shard {
             records: RecordErasure::default(),
         });
         self.turn.more_work = true;
+    }
+
+    /// Whether the log has accepted all that the sessions show.
+    fn is_state_logged(&self) -> bool {
+        // A group that has just installed a snapshot has yet to give that to the log. While a
+        // snapshot replaces sessions, earlier redactions may follow later ones.
+        self.wal.has_begun() && self.active_groups.awake.is_empty() && !self.replaces_sessions()
     }
 
     fn life_of(&self, id: &SessionId) -> Option<u64> {
@@ -446,6 +450,9 @@ impl Shard {
 
     /// Has a start apply the pass's deletions without a quorum. This takes no new file.
     fn record_commits(&mut self, pass: &mut Pass) {
+        if !self.is_state_logged() {
+            return;
+        }
         let (placement, divisions) = (self.options.placement, &self.machine.divisions);
         let hash_slots = pass.sessions.iter().map(|id| placement.hash_slot(id.as_str()));
         // A deletion may precede a division.

@@ -10,7 +10,7 @@ use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT, UNFLUSHED_JSON_BYTES}
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::files::flush::covered;
 use crate::shard::Shard;
-use crate::wal::{LogFloor, Wal};
+use crate::wal::{LogFloor, RecordKind, Wal};
 
 /// Monotonic microseconds for which unapplied entries may keep an old segment before they are
 /// rewritten. Most are applied within the time of an election.
@@ -173,8 +173,14 @@ impl Shard {
             return;
         }
         let mut batch = None;
+        let committed = self.groups[slot].node.status().committed;
         for entry in &entries {
             batch = Some(self.accept(group, entry, true));
+            // An erasure may rely on a commit record in the old segment.
+            if entry.index == committed {
+                let commit = RecordKind::Commit { term: entry.term.0, index: entry.index.0 };
+                batch = Some(self.wal.accept(group, commit));
+            }
         }
         match batch {
             Some(batch) => self.recycling.rewriting.push((group, batch, from)),
