@@ -156,8 +156,10 @@ impl Tables {
     /// Whether a table may have a record's key, or any fork of a key's base. Reads nothing.
     pub(crate) fn may_have(&self, key: &[u8]) -> bool {
         let hash = keys::filter_hash(key);
-        // Without an early exit, the cache misses of the filters overlap.
-        self.0.iter().fold(false, |found, table| found | table.may_have(key[0], hash))
+        if let Some(hash) = hash {
+            self.0.iter().for_each(|table| table.filter.prefetch(hash));
+        }
+        self.0.iter().any(|table| table.may_have(key[0], hash))
     }
 
     /// Where a range continues after the damaged page that has its first key.

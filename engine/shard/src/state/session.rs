@@ -67,6 +67,7 @@ pub struct Session {
     /// The last checkpoint that has captured its state; see `flush`.
     pub(crate) captured: u64,
     /// It is dirty at least until so many flushes of records have begun. Spares a change a search.
+    /// Nothing else keeps a new session in memory until its flush.
     pub(crate) dirty_until: u64,
     /// Whether a request has used it since the search for idle sessions last came by.
     pub(crate) is_used: bool,

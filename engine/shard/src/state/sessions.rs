@@ -121,6 +121,9 @@ impl Sessions {
 
     /// The session with an id, if it is in memory.
     pub(crate) fn resident(&self, id: &str) -> Option<Slot> {
+        if *self.absent.borrow() == id {
+            return None;
+        }
         let (place, hash) = self.recent.place(id);
         if place.get().is_none_or(|(known, slot)| known != hash || self.id(slot).as_str() != id) {
             place.set(Some((hash, self.search(id)?)));
@@ -128,7 +131,7 @@ impl Sessions {
         place.get().map(|(_, slot)| slot)
     }
 
-    /// Spares the next lookups of some sessions their searches. A slot may be free or reused by now.
+    /// Spares the next lookups of some sessions their searches. A slot may be free by now.
     pub(crate) fn expect_lookups(&self, slots: impl Iterator<Item = Slot>) {
         let living = slots.filter(|slot| self.living(*slot).is_some());
         // Two short loops wait less for the memory than one long loop.
@@ -139,13 +142,9 @@ impl Sessions {
     }
 
     fn search(&self, id: &str) -> Option<Slot> {
-        let mut absent = self.absent.borrow_mut();
-        if *absent == id {
-            return None;
-        }
         let found = self.index.get(&SortKey::new(id)).map(|entry| entry.slot);
         if found.is_none() {
-            id.clone_into(&mut absent);
+            id.clone_into(&mut self.absent.borrow_mut());
         }
         found
     }

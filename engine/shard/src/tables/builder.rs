@@ -20,6 +20,8 @@ pub(crate) struct Builder {
     keys: Vec<u8>,
     values: Vec<u8>,
     last_key: Vec<u8>,
+    /// Its hashes for the filter. They are added together, so that their cache misses overlap.
+    hashes: Vec<u64>,
     /// The pages and the bytes of the filter that the frames after the pages have so far.
     indexed: usize,
     filter_written: usize,
@@ -36,8 +38,18 @@ impl Builder {
         let mark = TableMark { number, pages: 0, index: 0..0, filtered: 0, sections: 0 };
         let filter = Filter::for_keys(filtered);
         let table = Table { mark, ends: Vec::new(), separators: Vec::new(), filter };
-        let (keys, values, last_key, indexed, filter_written) = Default::default();
-        Builder { identity, page_bytes, table, keys, values, last_key, indexed, filter_written }
+        let (keys, values, last_key, hashes, indexed, filter_written) = Default::default();
+        Builder {
+            identity,
+            page_bytes,
+            table,
+            keys,
+            values,
+            last_key,
+            hashes,
+            indexed,
+            filter_written,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -62,7 +74,7 @@ impl Builder {
         key.clone_into(&mut self.last_key);
         self.table.mark.sections |= 1 << key[0];
         if let Some(hash) = filter_hash(key) {
-            self.table.filter.insert(hash);
+            self.hashes.push(hash);
             self.table.mark.filtered += 1;
         }
     }
@@ -71,6 +83,8 @@ impl Builder {
         if self.keys.is_empty() {
             return;
         }
+        self.hashes.iter().for_each(|hash| self.table.filter.prefetch(*hash));
+        self.hashes.drain(..).for_each(|hash| self.table.filter.insert(hash));
         let (Table { mark, ends, separators, .. }, before) = (&mut self.table, out.len());
         put_frame(out, |out| {
             out.put_u64(mark.number);

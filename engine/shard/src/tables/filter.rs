@@ -18,13 +18,23 @@ impl Filter {
     }
 
     pub(super) fn may_have(&self, hash: u64) -> bool {
-        // A branch on each bit would be mispredicted, and would wait for the memory.
+        // A branch on each bit would often be mispredicted.
         self.bits(hash).fold(0, |missing, (byte, bit)| missing | bit & !self.0[byte]) == 0
     }
 
-    fn bits(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {
+    /// Brings a hash's block into the CPU's cache. Nothing waits for it, so the misses of several
+    /// calls overlap.
+    pub(super) fn prefetch(&self, hash: u64) {
+        std::hint::black_box(self.0[self.block(hash) * FILTER_BLOCK_BYTES]);
+    }
+
+    fn block(&self, hash: u64) -> usize {
         let blocks = (self.0.len() / FILTER_BLOCK_BYTES) as u64;
-        let block = usize::try_from(((hash >> 32) * blocks) >> 32).expect("it is below a length");
+        usize::try_from(((hash >> 32) * blocks) >> 32).expect("it is below a length")
+    }
+
+    fn bits(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {
+        let block = self.block(hash);
         let spread = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         (0..PROBES).map(move |probe| {
             let bit = (spread >> (1 + 9 * probe) & 511) as usize;

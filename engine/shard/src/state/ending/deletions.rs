@@ -4,7 +4,7 @@
 //! Nothing that a command does to a session depends on this table. So a checkpoint may have it as
 //! of a later moment than the sessions, and replicas may forget a deletion at different times.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound;
 
 use model::command::Principal;
@@ -121,6 +121,9 @@ impl Deletions {
         group: GroupId,
         session: &SessionId,
     ) -> impl DoubleEndedIterator<Item = (&Key, &Record)> {
+        if self.records.is_empty() {
+            return btree_map::Range::default();
+        }
         self.records.range((group, session.clone(), 0)..=(group, session.clone(), u64::MAX))
     }
 
