@@ -87,7 +87,7 @@ fn responses_wait_for_the_connection_to_a_restarted_node() {
     let temp = TempDir::new();
     run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
         gateway.call(create("s")).await;
-        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t").into() };
+        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t") };
         gateway.receive_client(OTHER, ClientMessage::ToShard(request));
         follow(&gateway, 1, "s");
         // The shard has responded to both before it completes two later commands.
