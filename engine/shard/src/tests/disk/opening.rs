@@ -180,3 +180,16 @@ fn a_checkpoint_newer_than_the_log_keeps_its_promises() {
         assert_eq!(shard.groups[0].node.hard_state(), kept, "{name}");
     }
 }
+
+#[test]
+fn a_commit_record_counts_only_for_its_own_entry() {
+    let entry = |index| RecordKind::Entry { term: 4, index, payload: &[] };
+    let promise = HardState { term: Term(5), vote: Some(NodeId(2)) };
+    for (term, index, committed) in [(4, 11, 11), (4, 12, 12), (5, 12, 10), (4, 13, 10), (3, 9, 10)]
+    {
+        let records = [entry(11), entry(12), RecordKind::Commit { term, index }];
+        let shard = opened((3, 10), members_of(2), promise, &records);
+        let node = &shard.groups[0].node;
+        assert_eq!((node.status().committed, node.hard_state()), (Index(committed), promise));
+    }
+}
