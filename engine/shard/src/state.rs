@@ -10,6 +10,7 @@ pub(crate) mod encoding;
 pub(crate) mod ending;
 pub mod extras;
 pub(crate) mod forks;
+pub(crate) mod group_lists;
 pub(crate) mod hot;
 mod import;
 pub(crate) mod index;

@@ -24,8 +24,8 @@ impl Shard {
             put_session(frames.entry(id.clone()).or_default(), id.as_str(), session, &[]);
         };
         let sessions = &machine.sessions;
-        for slot in machine.of_group(group).iter().filter(|slot| !sessions.is_gone(**slot)) {
-            add(sessions.id(*slot), sessions.get(*slot));
+        for slot in machine.of_group(group).filter(|slot| !sessions.is_gone(*slot)) {
+            add(sessions.id(slot), sessions.get(slot));
         }
         let placement = self.options.placement;
         let range = KeyRange::records(placement, machine.divisions.range(group));

@@ -147,7 +147,7 @@ impl Machine {
             self.take_from(ancestor, group);
         }
         // The snapshot lacks the sessions that went to the children of these doublings.
-        let had_state = !self.of_group(group).is_empty() || self.deletions.has_group(group);
+        let had_state = 0 < self.by_group.len(group) || self.deletions.has_group(group);
         for doublings in (before + 1..=self.divisions.range(group).doublings).filter(|_| had_state)
         {
             self.leftovers.add(HashRange { group: placement.child(group, doublings), doublings });
@@ -159,12 +159,13 @@ impl Machine {
         assert!(self.frames.values().all(|it| it.group() != ancestor), "no snapshot lists them");
         let range = HashRange { group, doublings: placement.made_by(group) };
         let moves = |id: &str| placement.contains(range, placement.hash_slot(id));
-        let slots = self.by_group.remove(&ancestor).unwrap_or_default();
-        let (moved, kept): (Vec<Slot>, Vec<Slot>) =
-            slots.into_iter().partition(|slot| moves(self.sessions.id(*slot).as_str()));
+        let slots = self.of_group(ancestor);
+        let moved: Vec<Slot> = slots.filter(|it| moves(self.sessions.id(*it).as_str())).collect();
         // A running flush need not capture them: a checkpoint's lineages say where its sessions
         // belong.
         for slot in &moved {
+            self.by_group.remove(ancestor, *slot);
+            self.by_group.push(group, *slot);
             self.pending_texts.remove(*slot, self.sessions.get(*slot));
             self.sessions.get_mut(*slot).group = group;
             if !self.sessions.is_gone(*slot) {
@@ -175,7 +176,6 @@ impl Machine {
             }
         }
         self.archiving.iter_mut().for_each(|archiving| archiving.divide(ancestor, group));
-        self.by_group.extend([(ancestor, kept), (group, moved)]);
         self.deletions.move_some(ancestor, group, moves);
     }
 }

@@ -20,7 +20,6 @@ use crate::state::context::Context;
 use crate::state::ending::deletions::{InArchive, Key, Record};
 use crate::state::forks::Role;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::Session;
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::Slot;
 
@@ -159,12 +158,8 @@ impl Machine {
 
     /// Frees the memory of a session that is out of the index.
     pub(crate) fn free(&mut self, slot: Slot) {
-        let Session { group, born, .. } = *self.sessions.get(slot);
-        if let Some(slots) = self.by_group.get_mut(&group) {
-            let place = slots.binary_search_by_key(&born, |slot| self.sessions.get(*slot).born);
-            slots.remove(place.expect("a group has the slots of its sessions"));
-        }
         let (id, session) = self.sessions.free(slot);
+        self.by_group.remove(session.group, slot);
         self.hot_bytes.release(&session);
         self.context_bytes -= session.context().map_or(0, Context::bytes);
         self.session_bytes -= fixed_bytes(id.as_str());
@@ -174,8 +169,8 @@ impl Machine {
     /// The sessions of a group, with the lives of their ids.
     pub(crate) fn lives_of(&self, group: GroupId) -> BTreeMap<SessionId, u64> {
         let sessions = &self.sessions;
-        let slots = self.of_group(group).iter().filter(|slot| !sessions.is_gone(**slot));
-        slots.map(|slot| (sessions.id(*slot).clone(), sessions.get(*slot).life)).collect()
+        let slots = self.of_group(group).filter(|slot| !sessions.is_gone(*slot));
+        slots.map(|slot| (sessions.id(slot).clone(), sessions.get(slot).life)).collect()
     }
 
     /// The receipt of the newest deletion of an id, or of the session that was created then.

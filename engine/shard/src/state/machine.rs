@@ -31,6 +31,7 @@ use crate::state::ending::leftovers::Leftovers;
 use crate::state::ending::unerased::Unerased;
 use crate::state::forks::Forks;
 use crate::state::forks::keepers::id_is_not_free;
+use crate::state::group_lists::GroupLists;
 use crate::state::hot::HotBytes;
 use crate::state::redaction::pending::PendingTexts;
 use crate::state::residency::Residency;
@@ -45,8 +46,7 @@ use crate::state::unarchived::Archiving;
 #[derive(Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) sessions: Sessions,
-    /// The sessions of each group, in the order of their creation.
-    pub(crate) by_group: BTreeMap<GroupId, Vec<Slot>>,
+    pub(crate) by_group: GroupLists,
     pub(crate) divisions: Divisions,
     /// Whether other nodes may ask what became of an append.
     pub(crate) is_shared: bool,
@@ -296,7 +296,7 @@ impl Machine {
         let frames = Frames::begin(
             at,
             self.divisions.lineage(at.group),
-            self.of_group(at.group),
+            self.by_group.ends(at.group),
             &self.sessions,
         );
         let before = self.frames.insert(number, frames);
@@ -307,8 +307,7 @@ impl Machine {
     /// The next of these frames; empty after the last. `None` if the state of that moment is lost.
     pub(crate) fn next_frames(&mut self, number: u64) -> Option<Vec<u8>> {
         let frames = self.frames.get_mut(&number)?;
-        let group = self.by_group.get(&frames.group()).map_or(&[][..], Vec::as_slice);
-        frames.next(group, &self.sessions, &self.deletions)
+        frames.next(&self.by_group, &self.sessions, &self.deletions)
     }
 
     /// Ends the encoding: no more frames are needed.
@@ -336,12 +335,12 @@ impl Machine {
         self.index_sharing(slot);
         self.recount(slot);
         self.note_times(slot);
-        self.by_group.entry(group).or_default().push(slot);
+        self.by_group.push(group, slot);
         slot
     }
 
-    pub(crate) fn of_group(&self, group: GroupId) -> &[Slot] {
-        self.by_group.get(&group).map_or(&[], Vec::as_slice)
+    pub(crate) fn of_group(&self, group: GroupId) -> impl Iterator<Item = Slot> {
+        self.by_group.after(group, None)
     }
 
     /// Installs a session from another replica's snapshot, in place of an earlier state of the same

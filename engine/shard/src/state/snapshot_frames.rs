@@ -10,6 +10,7 @@ use raft::{Index, Term};
 
 use crate::state::encoding::{put_deletion, put_lineage_frame, put_numbers_lives, put_session};
 use crate::state::ending::deletions::{Deletions, Key};
+use crate::state::group_lists::GroupLists;
 use crate::state::machine::Place;
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
@@ -18,10 +19,9 @@ use crate::state::sessions::{Sessions, Slot};
 pub(crate) struct Frames {
     /// The last entry that was applied at that moment.
     at: Place,
-    /// The position of the next session in the group's list, and where the sessions of that moment
-    /// end. The list keeps the slots of deleted sessions as long as there are frames.
-    place: usize,
-    end: usize,
+    /// The next and the last slot of that moment in the group's list. The list keeps the slots of
+    /// deleted sessions as long as there are frames.
+    slots: Option<(Slot, Slot)>,
     /// When the first and the last session were born that are not encoded yet.
     rest: Option<(u64, u64)>,
     /// Of those, sessions that were encoded early since they changed.
@@ -43,10 +43,9 @@ impl Frames {
     pub(crate) fn begin(
         at: Place,
         lineage: &[(Term, Index)],
-        slots: &[Slot],
+        slots: Option<(Slot, Slot)>,
         sessions: &Sessions,
     ) -> Frames {
-        let born = |slot: &Slot| sessions.get(*slot).born;
         let mut ahead = Vec::new();
         if !lineage.is_empty() {
             put_lineage_frame(&mut ahead, lineage);
@@ -56,9 +55,8 @@ impl Frames {
         }
         Frames {
             at,
-            place: 0,
-            end: slots.len(),
-            rest: slots.first().map(born).zip(slots.last().map(born)),
+            slots,
+            rest: slots.map(|slots| births(slots, sessions)),
             early: BTreeSet::new(),
             ahead,
             is_lost: false,
@@ -90,27 +88,25 @@ impl Frames {
     /// many sessions changed before their frames were fetched.
     pub(crate) fn next(
         &mut self,
-        group: &[Slot],
+        lists: &GroupLists,
         sessions: &Sessions,
         deletions: &Deletions,
     ) -> Option<Vec<u8>> {
         if self.is_lost {
             return None;
         }
-        while self.place < self.end && self.ahead.len() < SNAPSHOT_PART_BYTES {
-            let slot = group[self.place];
+        while let Some((slot, last)) = self.slots
+            && self.ahead.len() < SNAPSHOT_PART_BYTES
+        {
             // A session that was deleted since was encoded before that.
             if !self.early.remove(&slot) && !sessions.is_gone(slot) {
                 self.put(sessions.id(slot).as_str(), sessions.get(slot));
             }
-            self.place += 1;
+            let next = || lists.next(slot).expect("the last slot is still in the list");
+            self.slots = (slot != last).then(|| (next(), last));
         }
-        self.rest = self.rest.filter(|_| self.place < self.end);
-        if let Some((first, last)) = &mut self.rest {
-            *first = sessions.get(group[self.place]).born;
-            assert!(first <= last, "a group's sessions are in the order of their birth");
-        }
-        if self.place == self.end {
+        self.rest = self.slots.map(|slots| births(slots, sessions));
+        if self.slots.is_none() {
             self.put_deletions(deletions);
         }
         Some(std::mem::take(&mut self.ahead))
@@ -140,4 +136,10 @@ impl Frames {
         }
         put_session(&mut self.ahead, id, session, &session.archived_places());
     }
+}
+
+fn births((first, last): (Slot, Slot), sessions: &Sessions) -> (u64, u64) {
+    let (first, last) = (sessions.get(first).born, sessions.get(last).born);
+    assert!(first <= last, "a group's sessions are in the order of their birth");
+    (first, last)
 }

@@ -8,6 +8,7 @@ mod durable_streams;
 pub(crate) mod ending;
 mod expiry;
 mod forks;
+mod group_lists;
 mod packed_marks;
 pub(crate) mod records;
 pub(crate) mod restore;

@@ -90,7 +90,7 @@ impl Shard {
         let (applied, status) = (group.applied().1, group.node.status());
         let has_state = || {
             applied < status.last
-                || !self.machine.of_group(group.id).is_empty()
+                || 0 < self.machine.by_group.len(group.id)
                 || self.machine.deletions.has_group(group.id)
                 || (self.machine.residency.is_converted && !group.is_dropped && Index(0) < applied)
         };
@@ -146,9 +146,9 @@ impl Shard {
     pub(crate) fn work_on_cleanup(&mut self) {
         let Some(slot) = self.cleanup.dropping.last() else { return };
         let sessions = &self.machine.sessions;
-        let slots = self.machine.of_group(self.groups[*slot].id).iter().rev();
-        let present = slots.filter(|slot| !sessions.is_gone(**slot)).take(SESSIONS_PER_TURN);
-        let ids: Vec<SessionId> = present.map(|slot| sessions.id(*slot).clone()).collect();
+        let slots = self.machine.by_group.newest_first(self.groups[*slot].id);
+        let present = slots.filter(|slot| !sessions.is_gone(*slot)).take(SESSIONS_PER_TURN);
+        let ids: Vec<SessionId> = present.map(|slot| sessions.id(slot).clone()).collect();
         if ids.len() < SESSIONS_PER_TURN {
             self.cleanup.dropping.pop();
         }

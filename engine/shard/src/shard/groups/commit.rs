@@ -294,7 +294,7 @@ impl Shard {
         let texts = match &outcome {
             Some(Applied::Session(place)) => self.machine.searched_bytes(*place),
             // It has hashed the id of each session.
-            Some(Applied::Divided(Divided::Made(child))) => self.machine.of_group(*child).len(),
+            Some(Applied::Divided(Divided::Made(child))) => self.machine.by_group.len(*child),
             _ => 0,
         };
         // A new leader's first entry has no outcome, so the replaced request waits for a command.

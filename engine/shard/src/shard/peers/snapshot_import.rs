@@ -35,6 +35,7 @@ use crate::state::divisions::{Lineage, doublings};
 use crate::state::encoding::{Contents, take_contents};
 use crate::state::ending::deletions::{Key, Record};
 use crate::state::session::{Extent, Session};
+use crate::state::sessions::Slot;
 
 const SESSIONS_PER_TURN: usize = 1024;
 
@@ -87,9 +88,9 @@ pub(crate) struct Import {
     lineage: Lineage,
     /// Sessions that still have to replace their earlier state, once that has begun.
     left: VecDeque<(SessionId, Session)>,
-    /// How many of the group's present sessions were compared with the snapshot, once all are
+    /// The last of the group's present sessions that was compared with the snapshot, once all are
     /// replaced.
-    looked_at: usize,
+    looked_at: Option<Slot>,
     /// The ranges that the sender holds in archives alone, for the session whose events are being
     /// fetched.
     archived: Vec<Extent>,
@@ -198,7 +199,7 @@ impl Import {
             deletions: Vec::new(),
             numbers_lives: false,
             lineage: Lineage::new(),
-            looked_at: 0,
+            looked_at: None,
             left: VecDeque::new(),
             archived: Vec::new(),
             stage: Stage::Loading,

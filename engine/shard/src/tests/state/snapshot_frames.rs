@@ -44,12 +44,12 @@ impl Replica {
 
     /// A group's sessions as they are, each as a frame, by id.
     fn frames_of(&self, group: u32) -> Vec<(SessionId, Vec<u8>)> {
-        let sessions = self.machine.of_group(GroupId(group)).iter();
+        let sessions = self.machine.of_group(GroupId(group));
         let mut frames: Vec<_> = sessions
             .map(|slot| {
-                let id = self.machine.sessions.id(*slot);
+                let id = self.machine.sessions.id(slot);
                 let mut frame = Vec::new();
-                put_session(&mut frame, id.as_str(), self.machine.sessions.get(*slot), &[]);
+                put_session(&mut frame, id.as_str(), self.machine.sessions.get(slot), &[]);
                 (id.clone(), frame)
             })
             .collect();

@@ -193,16 +193,16 @@ impl Shard {
     /// or went to another group. Returns whether those were all. A session of the snapshot is
     /// marked with the number of its file.
     fn drop_missing(&mut self, import: &mut Import) -> bool {
-        let slots = self.machine.of_group(import.group);
-        let end = slots.len().min(import.looked_at + SESSIONS_PER_TURN);
+        let rest = self.machine.by_group.after(import.group, import.looked_at);
+        let slots: Vec<Slot> = rest.take(SESSIONS_PER_TURN).collect();
+        let is_last = slots.len() < SESSIONS_PER_TURN;
         let sessions = &self.machine.sessions;
         let is_missing = |slot: &&Slot| {
             !sessions.is_gone(**slot) && sessions.get(**slot).captured != import.file
         };
-        let missing = slots[import.looked_at..end].iter().filter(is_missing);
+        let missing = slots.iter().filter(is_missing);
         let missing: Vec<SessionId> = missing.map(|slot| sessions.id(*slot).clone()).collect();
-        import.looked_at = end;
-        let is_last = end == slots.len();
+        import.looked_at = slots.last().copied();
         missing.iter().for_each(|id| self.drop_session(id));
         is_last
     }
