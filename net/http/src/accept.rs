@@ -327,11 +327,7 @@ async fn serve_one<H: Handler>(
     };
     let early = match ended {
         Ended::Done(early) => early,
-        Ended::Late(overdue) => {
-            server.meters.timed_out(overdue);
-            return;
-        }
-        Ended::Broken => return,
+        Ended::Late | Ended::Broken => return,
         Ended::Unused => {
             let _ = poll_fn(|cx| socket.poll_end(cx)).await;
             return;
@@ -373,7 +369,7 @@ async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: 
         if link.take_poke()
             && let Some(late @ (Overdue::Idle | Overdue::Head | Overdue::Write)) = link.overdue()
         {
-            return Poll::Ready(Err(Ended::Late(late)));
+            return Poll::Ready(Err(connection.timed_out(late)));
         }
         let mut polls = 0;
         loop {

@@ -59,6 +59,13 @@ impl Connection {
     pub fn compressed(&self, request: &Request<RequestBody>, reply: Reply) -> Reply {
         compress::compressed(request, reply, &self.server.compressors, &self.link)
     }
+
+    /// Counts a missed deadline. This comes before the client sees the connection end, so the
+    /// metrics that it reads next on another core include the timeout.
+    pub(crate) fn timed_out(&self, overdue: Overdue) -> Ended {
+        self.server.meters.timed_out(overdue);
+        Ended::Late
+    }
 }
 
 /// Spawns the task that takes a connection over.
@@ -77,8 +84,8 @@ pub(crate) struct Upgraded {
 pub(crate) enum Ended {
     /// Nothing more follows in HTTP. Holds the bytes that the client sent after its last request.
     Done(Bytes),
-    /// A deadline passed.
-    Late(Overdue),
+    /// A deadline passed. See [`Connection::timed_out`].
+    Late,
     /// The socket failed.
     Broken,
     /// The server stops while the client has no request in progress.

@@ -61,12 +61,13 @@ pub(crate) async fn serve(
         if link.take_poke()
             && let Some(late) = link.overdue()
         {
+            let ended = connection.timed_out(late);
             if late == Overdue::Idle {
                 // The client learns that a request under way was not carried out.
                 protocol.abrupt_shutdown(Reason::NO_ERROR);
                 let _ = protocol.poll_closed(cx);
             }
-            return Poll::Ready(Ended::Late(late));
+            return Poll::Ready(ended);
         }
         if connection.must_end() && !std::mem::replace(&mut is_told, true) {
             protocol.graceful_shutdown();
@@ -117,7 +118,7 @@ async fn begin(
         if link.take_poke()
             && let Some(late) = link.overdue()
         {
-            return Poll::Ready(Err(Ended::Late(late)));
+            return Poll::Ready(Err(connection.timed_out(late)));
         }
         if connection.server.ends_unused.get() {
             return Poll::Ready(Err(Ended::Unused));
