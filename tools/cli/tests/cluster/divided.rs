@@ -16,7 +16,7 @@ fn start_alone(cluster: &mut Cluster, nodes: &[usize]) {
         let listed = server.replace_environment("CLUSTER_NODES", "");
         let write = server.replace_environment("STARCITE_WRITE_NODE_IDS", "");
         server.run();
-        assert!(server.log().contains("CLUSTER_NODES names no other node"), "{}", server.log());
+        until("the log warns", || server.log().contains("CLUSTER_NODES names no other node"));
         let api = Api::new(server.address());
         api.post("/v1/sessions", &json!({"id": "same"})).expect(201);
         api.post("/v1/sessions/same/append", &numbered(&format!("writer-{node}"), 1)).expect(201);

@@ -212,7 +212,7 @@ fn a_certificate_that_expires_soon_is_reported() {
         run(&server, &["ops", "wait-ready"]).0 == 0
             && problems(&overview(&server)) == [format!("starcite {words}")]
     });
-    assert!(server.log().contains(&words), "{}", server.log());
+    until("the log warns", || server.log().contains(&words));
     let mut check = serve(server.data(), 4321);
     let output = check.arg("--check").envs(files).output().expect("the binary runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::harness::directory::Directory;
 use crate::harness::server::{Server, starcite};
+use crate::harness::wait::until;
 
 /// The exit status for an invalid configuration.
 const CONFIGURATION: i32 = 64;
@@ -115,8 +116,10 @@ fn an_implausible_size_is_reported_as_it_was_parsed() {
     let mut server = stopped();
     server.set_environment(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2147483648")]);
     server.run();
-    let log = server.log();
-    assert!(log.contains("STARCITE_EVENT_STORE_MAX_SIZE") && log.contains("means 2 PiB"), "{log}");
+    until("the log has the size", || {
+        let log = server.log();
+        log.contains("STARCITE_EVENT_STORE_MAX_SIZE") && log.contains("means 2 PiB")
+    });
 }
 
 #[test]

@@ -179,6 +179,7 @@ fn falters(relay: &Relay, through: &[(&str, &str)], direct: &[(&str, &str)], way
             });
             assert_eq!(marks[0], marks[1], "what was not written is not acknowledged");
             others += 2;
+            until("it is logged", || outages <= logged("archive is unavailable"));
             assert_eq!(logged("archive is unavailable"), outages, "logged once: {}", server.log());
         }
         relay.set(Way::Open);
@@ -258,7 +259,7 @@ fn an_emptied_archive_gets_all_that_is_on_the_nodes() {
     // Without appends the server must notice too that the archive was replaced.
     until("all is there again", || archived(&environment, &id).len() == 600);
     assert!(archived(&environment, &id) == api.events(&id));
-    assert!(server.log().contains("the archive was emptied or replaced"));
+    until("it is logged", || server.log().contains("the archive was emptied or replaced"));
 }
 
 #[test]

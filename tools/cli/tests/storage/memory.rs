@@ -8,6 +8,7 @@ use crate::harness::operator::metric;
 use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::loose;
+use crate::harness::wait::until;
 
 /// A session whose metadata has three million characters.
 fn large(n: usize) -> Value {
@@ -37,8 +38,7 @@ fn sessions_in_use_have_a_budget_of_their_own() {
     let api = server.api();
     api.append("large-0", &loose("and after a start with less")).expect(201);
     api.post("/v1/sessions", &json!({"id": "small"})).refused(429, "session_store_backpressure");
-    let log = server.log();
-    assert!(log.contains("STARCITE_SESSION_STORE_MAX_SIZE allows"), "the log warns:\n{log}");
+    until("the log warns", || server.log().contains("STARCITE_SESSION_STORE_MAX_SIZE allows"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::harness::issuer::Issuer;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::tokens::{event, start, with};
+use crate::harness::wait::until;
 
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
 
@@ -162,7 +163,7 @@ fn a_token_is_worth_nothing_elsewhere() {
         assert_eq!(list(&first, &bad), 401, "{bad}");
     }
     let weak = start(&issuer, &[("SECRET_KEY_BASE", "less than thirty-two bytes")]);
-    assert!(weak.log().contains("/v1/auth/issue is off"), "{}", weak.log());
+    until("the log warns", || weak.log().contains("/v1/auth/issue is off"));
     for without in [weak, start(&issuer, &[])] {
         issue(&without.api(), &service, &body).refused(404, "not_found");
         assert_eq!(list(&without, &good), 401);

@@ -9,6 +9,7 @@ use crate::harness::issuer::Issuer;
 use crate::harness::operator::run;
 use crate::harness::phoenix::Phoenix;
 use crate::harness::server::starcite;
+use crate::harness::wait::until;
 
 const USERS: (&str, &str) = ("STARCITE_AUTH_JWT_PRINCIPAL", "user");
 
@@ -56,6 +57,8 @@ fn operators_are_warned_until_they_choose_a_reach() {
         let (_, status) = run(&server, &["status"]);
         // The warning does not make the cluster degraded.
         assert!(status.contains("healthy"), "{status}");
+        // The warning would be before this line.
+        until("the log has the start", || server.log().contains("server started"));
         for text in [format!("{check:?}"), status, server.log()] {
             assert_eq!(
                 text.contains(&format!("{REACH} is not set")),

@@ -100,7 +100,7 @@ fn the_demo_serves_at_the_address_of_its_container() {
         until("the demo prints its address", || {
             container.log().contains("Open http://127.0.0.1:4000/demo")
         });
-        assert!(container.log().contains("has full access"), "the log warns of the open port");
+        until("the log warns of the open port", || container.log().contains("has full access"));
 
         let mut other = image.start(&options(&volume, &[]), &["demo", "--bind", "192.0.2.2"]);
         assert!(!other.wait().success());
