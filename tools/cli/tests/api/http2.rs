@@ -27,6 +27,7 @@ use crate::harness::TIMEOUT;
 use crate::harness::authority::Authority;
 use crate::harness::browser::Browser;
 use crate::harness::server::{Server, free_port, starcite};
+use crate::harness::wait::until;
 
 /// Streams that a client may have open on one connection.
 const STREAMS_MAX: usize = 256;
@@ -258,9 +259,8 @@ fn ten_tails_share_a_connection_with_requests() {
             client.session(&format!("s{n}")).await;
             tails.push(client.follow(&format!("s{n}")).await);
         }
-        let connections = secured.metric("starcite_connections{");
         // The connection, its ten streams, and the one that asks for metrics.
-        assert_eq!(connections, 12.0);
+        until("only these are open", || secured.metric("starcite_connections{") == 12.0);
         for round in 1..=3 {
             for (n, tail) in tails.iter_mut().enumerate() {
                 client.append(&format!("s{n}"), 10 * round + n).await;

@@ -86,8 +86,10 @@ fn a_majority_continues_and_reports_the_foreign_node() {
         let api = Api::new(cluster.nodes[node].address());
         let event = numbered(&format!("later-{node}"), 1);
         api.post("/v1/sessions/same/append", &event).expect(201);
-        let metrics = api.get("/metrics").text();
-        assert!(metrics.contains("starcite_nodes_of_other_clusters 1\n"), "it is counted");
+        // A node learns of the stranger only when the stranger connects to it.
+        until("it is counted", || {
+            api.get("/metrics").text().contains("starcite_nodes_of_other_clusters 1\n")
+        });
         let text = run(&cluster.nodes[node], &["ops", "status"]).1;
         assert!(text.contains("nodes_of_other_clusters"), "{text}");
         let text = run(&cluster.nodes[node], &["status"]).1;

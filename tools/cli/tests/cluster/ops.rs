@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
 use crate::harness::load::{Ends, load};
-use crate::harness::operator::{json_of, ready, run, says};
+use crate::harness::operator::{ask, json_of, ready, run, says};
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -112,7 +112,9 @@ fn only_operators_get_the_status() {
     let status: Value = serde_json::from_str(&run(server, &["ops", "status"]).1).expect("JSON");
     assert_eq!(status["node"], "b");
     assert_eq!(status["local_groups"].as_array().map(Vec::len), Some(16));
-    assert_eq!(status["observer"]["node_statuses"]["c"], "ready");
+    until("it has heard of c", || {
+        ask(server, "/ops/status")["observer"]["node_statuses"]["c"] == "ready"
+    });
     // A repeated command succeeds, and the node that runs it does not matter.
     for _ in 0..2 {
         assert_eq!(rpc(server, r#"drain_node("c")"#), (0, ":ok".to_owned()));

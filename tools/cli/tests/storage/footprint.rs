@@ -64,6 +64,7 @@ fn check_tokens(answer: fn(usize, usize) -> Vec<Value>, memory_max: f64, chunks_
     let texts = |api: &Api| ids.iter().map(|id| text(api, id)).collect::<Vec<String>>();
     let written = texts(&api);
     until("all are counted", || TOKENS <= metric(&api, "starcite_event_store_writes_total"));
+    until("their memory is shown", || 0.0 < metric(&api, MEMORY));
     let memory = metric(&api, MEMORY) / TOKENS;
     server.kill();
     let logged = inspected(&server, &ids[3], "in the log:");
