@@ -198,6 +198,7 @@ fn an_issuer_may_be_unavailable() {
         server.api().call(&with(token, Request::get("/v1/sessions")))
     };
 
+    until("the keys are stored", || server.data().join("issuer-keys").exists());
     issuer.serve(Serve::Failure);
     server.kill();
     server.run();
