@@ -9,7 +9,7 @@
 //!    sessions to the disk.
 //! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
 //!    This needs no free space, and frees some. A node of a cluster first writes a checkpoint with
-//!    the deletions. On a full disk it records in its log that they are committed.
+//!    the deletions. On a full disk it records that they are committed, if its log has room.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
 //!    not recycled, and so is the checkpoint before.
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
@@ -105,8 +105,8 @@ struct Pass {
     living: Vec<(SessionId, u64)>,
     /// A checkpoint with this number or a later one has the deletions of all other lives.
     checkpoint: u64,
-    /// Whether `batch` records those deletions as committed.
-    has_commits: bool,
+    /// The batch that records those deletions as committed.
+    commits: Option<BatchNumber>,
     /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
     waits_until: u64,
     /// Whether a chunk may still hold events of the sessions.
@@ -333,7 +333,7 @@ impl Shard {
             files: self.flush.next_number(),
             living,
             checkpoint: self.flush.next_number(),
-            has_commits: false,
+            commits: None,
             waits_until: now.monotonic.saturating_add(wait),
             is_incomplete: false,
             records: RecordErasure::default(),
@@ -415,27 +415,32 @@ impl Shard {
             pass.sessions.contains(id) && self.life_of(id) != Some(*life)
         });
         if 0 < ended.count() {
-            (pass.checkpoint, pass.has_commits) = (self.flush.next_number(), false);
+            (pass.checkpoint, pass.commits) = (self.flush.next_number(), None);
         }
         let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
         if !is_final && !self.no_space() {
             self.erasure.needs_flush = !self.flush.is_running();
             return;
         }
-        if !is_final && !pass.has_commits {
-            return self.record_commits(pass);
+        if !is_final {
+            let Some(commits) = pass.commits else { return self.record_commits(pass) };
+            // Only this pass may be able to free the space that a full log needs.
+            if self.wal.durable_batch() < commits && !self.log_writes.is_full() {
+                return;
+            }
         }
         if self.no_space() && !self.eviction.is_saved(&self.flush) {
             pass.postpone_redactions();
         }
         pass.leave_removed(&self.machine);
         let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
+        let found: Vec<Slot> = found.collect();
         // The durable checkpoint may still refer to blocks that an eviction has moved since.
-        if found.clone().next().is_some() && !self.eviction.is_saved(&self.flush) {
+        if !found.is_empty() && !self.eviction.is_saved(&self.flush) {
             self.erasure.needs_flush = !self.flush.is_running();
             return;
         }
-        let extents = found.flat_map(|slot| &self.machine.sessions.get(slot).extents);
+        let extents = found.iter().flat_map(|slot| &self.machine.sessions.get(*slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
         self.turn.ops.push(DiskOp::EraseBlocks(EraseBlocks {
             file: FileName::Chunk(chunk),
@@ -463,7 +468,7 @@ impl Shard {
                 self.wal.accept(group, RecordKind::Commit { term: term.0, index: index.0 });
             }
         }
-        (pass.batch, pass.has_commits) = (self.wal.newest_batch(), true);
+        pass.commits = Some(self.wal.newest_batch());
         self.turn.more_work = true;
     }
 

@@ -28,6 +28,13 @@ pub(crate) struct LogWrites {
     pub(crate) lacks_room: bool,
 }
 
+impl LogWrites {
+    /// Whether records wait for a segment that the disk has no room for.
+    pub(crate) fn is_full(&self) -> bool {
+        self.stuck_since.is_some() && self.segment_retry_at.is_some()
+    }
+}
+
 /// What follows once a batch is durable: a receipt for the group's Raft node, and the messages that
 /// it may send then.
 #[derive(Debug)]

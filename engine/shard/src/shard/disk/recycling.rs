@@ -176,11 +176,11 @@ impl Shard {
         let committed = self.groups[slot].node.status().committed;
         for entry in &entries {
             batch = Some(self.accept(group, entry, true));
-            // An erasure may rely on a commit record in the old segment.
-            if entry.index == committed {
-                let commit = RecordKind::Commit { term: entry.term.0, index: entry.index.0 };
-                batch = Some(self.wal.accept(group, commit));
-            }
+        }
+        // An erasure may rely on a commit record in the old segment.
+        if let Some(entry) = entries.iter().rfind(|entry| entry.index <= committed) {
+            let commit = RecordKind::Commit { term: entry.term.0, index: entry.index.0 };
+            batch = Some(self.wal.accept(group, commit));
         }
         match batch {
             Some(batch) => self.recycling.rewriting.push((group, batch, from)),

@@ -1,8 +1,10 @@
 //! The order of checkpoints and erasure on a node of a cluster.
 
+use std::collections::BTreeMap;
+
 use histories::stored_text;
 
-use crate::effect::FileName;
+use crate::effect::{FileName, SegmentNumber};
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
@@ -79,4 +81,31 @@ fn a_node_that_erased_on_a_full_disk_sends_a_snapshot_without_a_quorum() {
     assert_eq!(net.append("kept", "more").seq.0, 2);
     net.pass(500);
     assert_eq!(net.events(behind, "kept").len(), 2);
+}
+
+#[test]
+fn a_log_without_room_for_a_commit_record_stops_no_erasure() {
+    let count = |segments: &BTreeMap<SegmentNumber, Vec<u8>>| -> usize {
+        let found = |bytes: &Vec<u8>| bytes.windows(6).filter(|it| *it == b"doomed").count();
+        segments.values().map(found).sum()
+    };
+    // Each append takes one block of the log. In the last round, the deletion takes the last one.
+    for appends in 0.. {
+        let mut net = Net::new(1, 1 << 20);
+        net.pass(2_000);
+        let leader = net.leaders()[&0];
+        let full = founders().into_iter().find(|node| *node != leader).unwrap();
+        add_stored(&mut net, "kept", "text");
+        add_stored(&mut net, "doomed", "<deleted>");
+        net.nodes.get_mut(&full).unwrap().disk.full = true;
+        (0..appends).for_each(|_| drop(net.append("kept", "more")));
+        let before = count(&net.nodes[&full].disk.segments);
+        net.call(&delete("doomed"));
+        if count(&net.nodes[&full].disk.segments) == before {
+            return assert!(16 < appends, "the log is full");
+        }
+        net.pass(10_000);
+        let mut files = net.nodes[&full].disk.files.values();
+        assert!(files.all(|bytes| stored_text::find(bytes, "<deleted>").is_none()), "{appends}");
+    }
 }
