@@ -151,12 +151,21 @@ impl ClientQueues {
         }
     }
 
+    pub(crate) fn is_open(&self, to: MemberId) -> bool {
+        self.0.open.borrow().contains_key(&to)
+    }
+
+    /// The number of tasks in [`ClientQueues::await_connection`].
+    pub(crate) fn awaiting_connections(&self) -> usize {
+        self.0.connection_waiters.len()
+    }
+
     /// Waits for a connection to a node, at most as long as that node waits for a response. Each
     /// direction has its own connection, so a request can arrive before the way back is open.
     pub(crate) async fn await_connection(&self, to: MemberId) {
         let (waiters, mut place) = (&self.0.connection_waiters, None);
         let connected = poll_fn(|cx| {
-            if self.0.open.borrow().contains_key(&to) {
+            if self.is_open(to) {
                 return Poll::Ready(());
             }
             place = Some(waiters.keep(place, cx.waker()));

@@ -189,6 +189,11 @@ impl Waiters {
         free.push(place);
     }
 
+    pub(crate) fn len(&self) -> usize {
+        let Places { wakers, free } = &*self.0.borrow();
+        wakers.len() - free.len()
+    }
+
     pub(crate) fn wake_all(&self) {
         for waker in self.0.borrow_mut().wakers.iter_mut().filter_map(Option::take) {
             waker.wake();

@@ -30,7 +30,8 @@ pub(crate) struct Served {
 impl Hub {
     /// Whether this core serves the maximum number of tails for other nodes.
     pub(crate) fn is_full_of_tails(&self) -> bool {
-        CLIENT_TAILS_MAX <= self.served.borrow().len()
+        // The task of a closed tail may still wait for a connection.
+        CLIENT_TAILS_MAX <= self.served.borrow().len().max(self.clients.awaiting_connections())
     }
 
     /// Registers a tail that is served for another node.
@@ -122,7 +123,9 @@ impl Gateway {
             hub.refused_client();
             return;
         };
-        let gateway = self.clone();
+        // If the way back closes later, the other node has given the request up or has died.
+        // Responses that waited then would use up the quota of its next requests.
+        let (gateway, is_early) = (self.clone(), !hub.clients.is_open(from));
         rt::spawn_local(async move {
             let is_read = ask.is_read();
             let found = match gateway.report_for(&ask) {
@@ -136,7 +139,9 @@ impl Gateway {
                 hub.refused_client();
                 Refusal::from(code).into()
             });
-            hub.clients.await_connection(from).await;
+            if is_early {
+                hub.clients.await_connection(from).await;
+            }
             hub.clients.send(from, reply_message(ticket, reply)).await;
         });
     }

@@ -104,6 +104,20 @@ fn responses_wait_for_the_connection_to_a_restarted_node() {
 }
 
 #[test]
+fn responses_to_a_lost_node_release_their_quota() {
+    let temp = TempDir::new();
+    run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
+        let connection = gateway.clients().open(OTHER);
+        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t").into() };
+        gateway.receive_client(OTHER, ClientMessage::ToShard(request));
+        drop(connection);
+        gateway.call(create("u")).await;
+        gateway.call(create("v")).await;
+        assert_eq!(gateway.hub().reply_quota.owed(OTHER), (0, 0));
+    });
+}
+
+#[test]
 fn no_tail_outlives_the_client_of_another_node() {
     // With two cores, the shard may be on another core than the connection.
     for cores in [Some(1), None] {
