@@ -144,9 +144,11 @@ impl Exports {
         heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
     }
 
-    /// The groups whose sessions must all be in memory.
+    /// The groups whose sessions must all be in memory. An offer holds none: it may expire while
+    /// its receiver installs another snapshot.
     pub(crate) fn slots(&self) -> impl Iterator<Item = usize> {
-        self.running.values().map(|export| export.slot)
+        let requested = |export: &&Export| export.waits_for_load || export.head.is_some();
+        self.running.values().filter(requested).map(|export| export.slot)
     }
 
     /// Whether a follower has just installed a snapshot of a group.

@@ -37,7 +37,9 @@ impl Shard {
             return Stage::Idle;
         }
         merging.survey_at = Some(now.monotonic + pause);
-        if merging.settled_at == Some(self.flush.next_number())
+        // Each snapshot adds a chunk, so a node that joins would survey again and again.
+        if self.imports.running.is_some()
+            || merging.settled_at == Some(self.flush.next_number())
             || self.flush.chunks().len() < MERGED_CHUNKS_MIN
             || !self.may_rewrite_chunks(now)
         {
