@@ -5,6 +5,8 @@
 pub(crate) mod activity_times;
 pub(crate) mod list_keys;
 
+use std::array::from_fn;
+use std::hint::black_box;
 use std::iter::Peekable;
 
 use model::ids::SessionId;
@@ -141,16 +143,40 @@ impl KeyIndex {
 
     /// The position after a key's sessions up to an id.
     fn behind(&self, key: Key, id: &str, names: &Slab<Name>) -> PairPosition {
-        self.place(|(other, slot)| {
+        let run = self.run_of(|(other, slot)| {
             *other < key || (*other == key && names.get(*slot).id.as_str() <= id)
-        })
+        });
+        let pairs = self.runs.get(run).map_or(&[][..], Vec::as_slice);
+        let first = pairs.partition_point(|(other, _)| *other < key);
+        let end = pairs.partition_point(|(other, _)| *other <= key);
+        PairPosition { run, at: first + count_up_to(&pairs[first..end], id, names) }
     }
 
     fn place(&self, is_before: impl Fn(&Pair) -> bool) -> PairPosition {
-        let run = self.runs.partition_point(|run| is_before(&run[0])).saturating_sub(1);
+        let run = self.run_of(&is_before);
         let at = self.runs.get(run).map_or(0, |run| run.partition_point(is_before));
         PairPosition { run, at }
     }
+
+    fn run_of(&self, is_before: impl Fn(&Pair) -> bool) -> usize {
+        self.runs.partition_point(|run| is_before(&run[0])).saturating_sub(1)
+    }
+}
+
+/// The number of one key's pairs whose ids are not greater than an id. Reading an id misses the
+/// CPU's cache twice, so each step of the search reads several, and their misses overlap.
+fn count_up_to(pairs: &[Pair], id: &str, names: &Slab<Name>) -> usize {
+    const PROBES: usize = 7;
+    let (mut first, mut end) = (0, pairs.len());
+    while first < end {
+        let places: [usize; PROBES] = from_fn(|n| first + (end - first) * (n + 1) / (PROBES + 1));
+        let ids = places.map(|place| names.get(pairs[place].1).id.as_str());
+        black_box(ids.map(|other| other.as_bytes()[0]));
+        let before = ids.partition_point(|other| *other <= id);
+        first = before.checked_sub(1).map_or(first, |last| places[last] + 1);
+        end = places.get(before).copied().unwrap_or(end);
+    }
+    first
 }
 
 /// Merges two sorted runs. Among pairs with the same key, those of `run` come first.
