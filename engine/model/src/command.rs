@@ -28,9 +28,18 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// The tenant, the id and the kind of [`Principal::service`].
+    pub const SERVICE: &str = "service";
+
     /// The principal of every request if authentication is off.
     pub fn service() -> Principal {
-        Principal { tenant_id: "service".into(), id: "service".into(), kind: "service".into() }
+        let [tenant_id, id, kind] = [Principal::SERVICE; 3].map(Box::from);
+        Principal { tenant_id, id, kind }
+    }
+
+    /// Whether it is that principal.
+    pub fn is_default(&self) -> bool {
+        [&*self.tenant_id, &self.id, &self.kind] == [Principal::SERVICE; 3]
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::base::allocation::allocated;
 
 const WORDS: usize = 5;
-/// Enough for a UUID. The last byte of the words is the number of bytes in use.
+/// Enough for an id that is a UUID. The last byte of the words is the number of bytes in use.
 const INLINE_BYTES: usize = 8 * WORDS - 1;
 
 /// Compares as its bytes do.
@@ -29,10 +29,20 @@ impl SortKey {
     }
 
     pub(crate) fn to_bytes(&self) -> Box<[u8]> {
+        let mut bytes = Vec::new();
+        self.put(&mut bytes);
+        bytes.into()
+    }
+
+    /// Appends its bytes.
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let words = self.words.map(u64::to_be_bytes);
         let inline = words.as_flattened();
         let first = &inline[..usize::from(inline[INLINE_BYTES])];
-        [first, self.rest.as_deref().unwrap_or_default()].concat().into()
+        let rest = self.rest.as_deref().unwrap_or_default();
+        out.reserve(first.len() + rest.len());
+        out.extend_from_slice(first);
+        out.extend_from_slice(rest);
     }
 
     /// The first four bytes as a number. Two keys with different heads compare as those do.

@@ -5,8 +5,8 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::vec::IntoIter;
 
-/// Values in one run. Sorting them takes a fraction of a millisecond.
-const RUN: usize = 2_048;
+/// Bytes of the values in one run. Sorting them takes a fraction of a millisecond.
+const RUN_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Sorter<T> {
@@ -14,22 +14,18 @@ pub(crate) struct Sorter<T> {
     runs: Vec<IntoIter<T>>,
     /// The least value of each run that has any left, with the run's place.
     heads: BinaryHeap<Reverse<(T, usize)>>,
-    len: usize,
+}
+
+impl<T: Ord> Default for Sorter<T> {
+    fn default() -> Sorter<T> {
+        Sorter { unsorted: Vec::new(), runs: Vec::new(), heads: BinaryHeap::new() }
+    }
 }
 
 impl<T: Ord> Sorter<T> {
-    pub(crate) fn new() -> Sorter<T> {
-        Sorter { unsorted: Vec::new(), runs: Vec::new(), heads: BinaryHeap::new(), len: 0 }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.len
-    }
-
     pub(crate) fn push(&mut self, value: T) {
         self.unsorted.push(value);
-        self.len += 1;
-        if self.unsorted.len() == RUN {
+        if RUN_BYTES <= size_of_val(&*self.unsorted) {
             self.end_run();
         }
     }
@@ -43,7 +39,6 @@ impl<T: Ord> Sorter<T> {
             self.runs.clear();
             return None;
         };
-        self.len -= 1;
         Some(match self.runs[head.0.1].next() {
             Some(next) => std::mem::replace(&mut head.0.0, next),
             None => PeekMut::pop(head).0.0,

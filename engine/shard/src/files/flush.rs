@@ -15,6 +15,7 @@
 //! Once all nodes speak protocol 5, a flush writes only the dirty [records], to tables. Those are
 //! published before the checkpoint, which names them.
 
+pub(crate) mod other_keys;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};

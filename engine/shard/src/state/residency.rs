@@ -7,7 +7,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod filing;
-mod former_filings;
+pub(crate) mod former_filings;
 pub(crate) mod loading;
 pub(crate) mod stored_record;
 mod unloading;

@@ -265,7 +265,7 @@ impl Session {
     pub(crate) fn is_of(&self, tenant: &str) -> bool {
         match &self.creator {
             Some(creator) => *creator.tenant_id == *tenant,
-            None => *Principal::service().tenant_id == *tenant,
+            None => tenant == Principal::SERVICE,
         }
     }
 
@@ -282,7 +282,7 @@ impl Session {
 
     /// Sets the principal that created it.
     pub fn set_creator(&mut self, creator: Principal) {
-        self.creator = (creator != Principal::service()).then(|| Box::new(creator));
+        self.creator = (!creator.is_default()).then(|| Box::new(creator));
     }
 
     /// Whether one of these principals made it.

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hint::black_box;
 use std::ops::{Bound, ControlFlow, Range, RangeInclusive};
 
 use model::ids::{Micros, SessionId};
@@ -131,13 +132,12 @@ impl Sessions {
         place.get().map(|(_, slot)| slot)
     }
 
-    /// Spares the next lookups of some sessions their searches. A slot may be free by now.
-    pub(crate) fn expect_lookups(&self, slots: impl Iterator<Item = Slot>) {
-        let living = slots.filter(|slot| self.living(*slot).is_some());
-        // Two short loops wait less for the memory than one long loop.
-        for (id, slot) in living.map(|slot| (self.id(slot).as_str(), slot)).collect::<Vec<_>>() {
-            let (place, hash) = self.recent.place(id);
-            place.set(Some((hash, slot)));
+    /// Brings a session into the CPU's cache. Nothing waits for it, so the misses of several calls
+    /// overlap. The slot may be free by now.
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        if let Some(session) = self.slab.get_if(slot) {
+            black_box((session.extents.len(), session.title.is_some(), session.extras.is_some()));
+            black_box((session.last_seq, session.last_at, session.hidden));
         }
     }
 

@@ -69,6 +69,49 @@ impl KeyRange {
     }
 }
 
+/// The bytes of a key before its id, as the first bytes of a number. Numbers sort many times faster
+/// than keys. The last three bytes are zero. The head of a fork's key is only its section.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Head(pub(crate) u128);
+
+impl Head {
+    pub(crate) const FORK: Head = Head::of(Section::Forks, 0, 0);
+
+    const fn of(section: Section, first: u32, rest: u64) -> Head {
+        Head((section as u128) << 120 | (first as u128) << 88 | (rest as u128) << 24)
+    }
+
+    /// That of a record's key in another section whose keys are a position and an id.
+    pub(crate) fn moved(record: &[u8], section: Section) -> Head {
+        Head::of(section, u32::from_be_bytes([record[1], record[2], record[3], record[4]]), 0)
+    }
+
+    pub(crate) fn due(at: Micros) -> Head {
+        Head(Head::of(Section::Due, 0, 0).0 | u128::from(at.0) << 56)
+    }
+
+    pub(crate) fn by_id(list: u32) -> Head {
+        Head::of(Section::ById, list, 0)
+    }
+
+    pub(crate) fn recent(list: u32, at: Micros) -> Head {
+        Head::of(Section::Recent, list, !at.0)
+    }
+
+    /// Appends its key with an id.
+    pub(crate) fn put_key(self, id: &[u8], out: &mut Vec<u8>) {
+        let bytes = self.0.to_be_bytes();
+        out.extend_from_slice(&bytes[..head_bytes(&bytes)]);
+        out.extend_from_slice(id);
+    }
+
+    fn key(self, id: &str) -> Key {
+        let mut key = Vec::new();
+        self.put_key(id.as_bytes(), &mut key);
+        key.into()
+    }
+}
+
 /// Orders hash slots so that a group is one range, and so is each half of it.
 fn position(placement: Placement, hash_slot: u32) -> u32 {
     let bits = u32::from(placement.doublings_max());
@@ -81,22 +124,17 @@ pub(crate) fn record(placement: Placement, id: &str) -> Key {
     [&[Section::Records as u8][..], &position, id.as_bytes()].concat().into()
 }
 
-/// The same key in another section whose keys are a position and an id.
-pub(crate) fn moved(key: &[u8], section: Section) -> Key {
-    [&[section as u8], &key[1..]].concat().into()
-}
-
 pub(crate) fn fork(base: &str, fork: &str) -> Key {
     let length = u32::try_from(base.len()).expect("an id is short").to_be_bytes();
     [&[Section::Forks as u8][..], &length, base.as_bytes(), fork.as_bytes()].concat().into()
 }
 
 pub(crate) fn due(at: Micros, id: &str) -> Key {
-    [&[Section::Due as u8][..], &at.0.to_be_bytes(), id.as_bytes()].concat().into()
+    Head::due(at).key(id)
 }
 
 pub(crate) fn by_id(list: u32, id: &str) -> Key {
-    [&[Section::ById as u8][..], &list.to_be_bytes(), id.as_bytes()].concat().into()
+    Head::by_id(list).key(id)
 }
 
 /// The common beginning of a list's keys by activity.
@@ -105,8 +143,7 @@ pub(crate) fn recent_prefix(list: u32) -> Key {
 }
 
 pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
-    let (list, at) = (list.to_be_bytes(), (!at.0).to_be_bytes());
-    [&[Section::Recent as u8][..], &list, &at, id.as_bytes()].concat().into()
+    Head::recent(list, at).key(id)
 }
 
 /// The least key that is greater.

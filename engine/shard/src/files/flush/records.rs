@@ -7,24 +7,22 @@ use std::sync::Arc;
 use model::ids::ArchiveId;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
+use super::other_keys::{self, OtherKeys, Step};
 use super::{Job, Stage};
-use crate::base::sort_key::SortKey;
-use crate::base::sorter::Sorter;
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{Head, StoredIn, put_head};
 use crate::files::table_writer::TableWriter;
 use crate::state::machine::Machine;
-use crate::state::residency::changes::Captured;
-use crate::state::residency::filing::Filing;
+use crate::state::residency::changes::Flushed;
 use crate::state::residency::stored_record::put_record;
 use crate::tables::builder::Builder;
-use crate::tables::keys::{self, Key};
 use crate::tables::table::Table;
 use crate::wal::LogIdentity;
 
 /// A table ends after this many records, or other keys. Those are sorted in memory.
 const RECORDS_PER_TABLE: usize = 32 * 1024;
 const KEYS_PER_TABLE: usize = 256 * 1024;
+const _: () = assert!(RECORDS_PER_TABLE <= other_keys::RANKS);
 /// The work of a key, in bytes.
 const KEY_WORK: usize = 64;
 
@@ -61,9 +59,8 @@ pub(super) struct Records {
     left: usize,
     left_for_table: usize,
     /// The record whose events are being written, and the place of its first block in the chunk.
-    current: Option<(Key, Filing, Captured, usize)>,
-    /// The other keys of the table's records, and whether each is set or removed.
-    others: Sorter<(SortKey, bool)>,
+    current: Option<(Flushed, usize)>,
+    others: OtherKeys,
 }
 
 impl Records {
@@ -89,7 +86,7 @@ impl Records {
             left,
             left_for_table: 0,
             current: None,
-            others: Sorter::new(),
+            others: OtherKeys::default(),
         }
     }
 
@@ -107,18 +104,14 @@ impl Records {
     }
 
     /// Adds a record whose events are in the chunk.
-    fn put(&mut self, key: &[u8], before: &Filing, after: &Filing, value: &[u8]) {
+    fn put(&mut self, record: &Flushed, value: &[u8]) {
+        let (key, before, after) = (&record.key, &record.before, &record.captured.filing);
         let writer = self.writer.as_mut().expect("a table is being written");
         if before.exists || after.exists {
             writer.put(key, after.exists.then_some(value));
         }
         if before != after {
-            let id = keys::id_of(key);
-            let (old, new) = (before.keys(key, id.as_str()), after.keys(key, id.as_str()));
-            let removed = old.iter().filter(|key| new.binary_search(key).is_err());
-            removed.for_each(|key| self.others.push((SortKey::new(key), false)));
-            let added = new.iter().filter(|key| old.binary_search(key).is_err());
-            added.for_each(|key| self.others.push((SortKey::new(key), true)));
+            self.others.add(key, &record.id, before, after);
         }
         if before.archives != after.archives {
             let counts = &mut self.stored.archives;
@@ -133,13 +126,15 @@ impl Records {
         self.left_for_table = if is_full { 0 } else { self.left_for_table - 1 };
     }
 
-    /// Writes the next key after the table's records, or ends the table.
-    fn put_other(&mut self) {
+    /// Takes a step towards the end of the table, after its records. Returns the work in bytes.
+    fn put_other(&mut self) -> usize {
         let writer = self.writer.as_mut().expect("a table is being written");
-        match self.others.pop_first() {
-            Some((key, is_set)) => writer.put(&key.to_bytes(), is_set.then_some(&[])),
-            None => writer.end(),
+        match self.others.step() {
+            Step::Ranked(keys) => return keys * size_of::<u128>(),
+            Step::Key(key, is_set) => writer.put(key, is_set.then_some(&[])),
+            Step::End => writer.end(),
         }
+        0
     }
 }
 
@@ -165,8 +160,7 @@ impl Job {
         let mut room = CHECKPOINT_BYTES_PER_TURN;
         while 0 < room && !self.is_full() && records.writer.iter().any(TableWriter::has_room) {
             let work = if records.left_for_table == 0 {
-                records.put_other();
-                0
+                records.put_other()
             } else {
                 self.put_record(&mut records, machine)
             };
@@ -185,20 +179,20 @@ impl Job {
 
     /// Writes a record's next block, or the record after its last. Returns the work in bytes.
     fn put_record(&mut self, records: &mut Records, machine: &mut Machine) -> usize {
-        let (key, before, mut captured, first) = records.current.take().unwrap_or_else(|| {
-            let (key, before, captured) = machine.next_flushed().expect("records are left");
-            (key, before, captured, self.slots.len())
+        let (mut record, first) = records.current.take().unwrap_or_else(|| {
+            (machine.next_flushed().expect("records are left"), self.slots.len())
         });
+        let captured = &mut record.captured;
         if let Some(run) = captured.run.as_mut().filter(|run| run.first <= run.last) {
             let work = self.put_block(run, machine.sessions.get(run.slot));
-            records.current = Some((key, before, captured, first));
+            records.current = Some((record, first));
             return work;
         }
         let entries = self.chunk.iter().flat_map(|chunk| &chunk.entries[first..]);
         let extents: Vec<_> = entries.map(|entry| entry.extent).collect();
         self.scratch.clear();
         put_record(&mut self.scratch, captured.is_unarchived, &extents, &captured.frames);
-        records.put(&key, &before, &captured.filing, &self.scratch);
+        records.put(&record, &self.scratch);
         self.scratch.len()
     }
 

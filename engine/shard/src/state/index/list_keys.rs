@@ -126,7 +126,7 @@ impl Keys {
 }
 
 fn is_default(tenant: &str) -> bool {
-    *tenant == *Principal::service().tenant_id
+    tenant == Principal::SERVICE
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -217,7 +217,7 @@ impl ListFilter {
         all.extend(list.creators.as_ref().and_then(|creators| {
             let ids = || creators.others.iter().chain([&creators.id]);
             // What a server without tokens makes has no key for that.
-            let has_default = ids().any(|id| **id == *Principal::service().id);
+            let has_default = ids().any(|id| &**id == Principal::SERVICE);
             let made_by = || ids().flat_map(|id| keys(Property::Creator(id))).collect();
             (!has_default).then(|| Wanted {
                 keys: made_by(),

@@ -16,7 +16,7 @@ use crate::state::session::Session;
 use crate::state::sessions::Slot;
 use crate::tables::keys::{self, Key};
 
-/// Records whose sessions a flush finds together, so that their cache misses overlap.
+/// Records whose sessions a flush fetches together, so that their cache misses overlap.
 const RECORDS_AHEAD: usize = 64;
 /// Room for the frames of most records.
 const FRAMES_BYTES: usize = 512;
@@ -46,6 +46,16 @@ pub(crate) struct Captured {
     /// Its events that are in memory.
     pub(crate) run: Option<Run>,
     pub(crate) filing: Filing,
+}
+
+/// A record as a flush takes it.
+#[derive(Debug)]
+pub(crate) struct Flushed {
+    pub(crate) key: Key,
+    pub(crate) id: SessionId,
+    /// The filing that the tables have.
+    pub(crate) before: Filing,
+    pub(crate) captured: Captured,
 }
 
 impl Changes {
@@ -92,7 +102,7 @@ impl Changes {
 
     /// Forgets some records of a flush that is durable. Returns whether those were the last.
     pub(crate) fn end_flush(&mut self, most: usize) -> bool {
-        (0..most).any(|_| !self.flushing.remove_one())
+        self.flushing.remove_some(most)
     }
 }
 
@@ -105,13 +115,13 @@ impl Machine {
             return;
         }
         let id = keys::id_of(&bytes);
+        let slot = self.sessions.resident(id.as_str());
         if changes.taken.as_ref().is_none_or(|it| *it < key) && changes.flushing.has(&key) {
-            let captured = self.capture_record(&id);
+            let captured = self.capture_record(&id, slot);
             self.residency.changes.early.insert(key.clone(), captured);
         }
-        let filing = Some(self.filing(&id)).filter(|filing| filing.exists).map(Box::new);
-        let slot = self.sessions.resident(id.as_str());
-        self.residency.changes.dirty.add(key, Former { filing, slot });
+        let filing = Some(self.filing(&id, slot)).filter(|filing| filing.exists).map(Box::new);
+        self.residency.changes.dirty.add(key, filing);
     }
 
     /// Adds a session that no table has.
@@ -127,25 +137,45 @@ impl Machine {
         slot
     }
 
-    /// The next record of the running flush: its key, its former filing, and its state.
-    pub(crate) fn next_flushed(&mut self) -> Option<(Key, Filing, Captured)> {
+    /// The next record of the running flush.
+    pub(crate) fn next_flushed(&mut self) -> Option<Flushed> {
         let changes = &mut self.residency.changes;
         if changes.ahead.is_empty() {
             let start = changes.taken.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             changes.ahead = changes.flushing.first_from(start, RECORDS_AHEAD).into();
-            self.sessions.expect_lookups(changes.ahead.iter().filter_map(|(_, it)| it.slot));
+            for (_, former) in &changes.ahead {
+                if let Former::New(slot) = former {
+                    self.sessions.prefetch(*slot);
+                }
+            }
         }
-        let (key, Former { filing, .. }) = changes.ahead.pop_front()?;
-        let (bytes, early) = (key.to_bytes(), changes.early.remove(&key));
-        changes.taken = Some(key);
-        let captured = early.unwrap_or_else(|| self.capture_record(&keys::id_of(&bytes)));
-        Some((bytes, filing.map_or_else(Filing::default, |it| *it), captured))
+        let (sort_key, former) = changes.ahead.pop_front()?;
+        let (key, early) = (sort_key.to_bytes(), changes.early.remove(&sort_key));
+        changes.taken = Some(sort_key);
+        let (id, flushes) = (keys::id_of(&key), changes.flushes);
+        let captured = early.unwrap_or_else(|| {
+            let slot = match former {
+                Former::New(slot) => {
+                    let is_own = self.sessions.get(slot).dirty_until == flushes;
+                    assert!(is_own, "a change or a removal captures a record early");
+                    Some(slot)
+                }
+                Former::Touched(_) => self.sessions.resident(id.as_str()),
+            };
+            debug_assert_eq!(slot, self.sessions.resident(id.as_str()));
+            self.capture_record(&id, slot)
+        });
+        let before = match former {
+            Former::Touched(Some(filing)) => *filing,
+            Former::Touched(None) | Former::New(_) => Filing::default(),
+        };
+        Some(Flushed { key, id, before, captured })
     }
 
-    fn capture_record(&mut self, id: &SessionId) -> Captured {
+    fn capture_record(&mut self, id: &SessionId, slot: Option<Slot>) -> Captured {
         let mut frames = Vec::with_capacity(FRAMES_BYTES);
         let (mut run, mut is_unarchived) = (None, false);
-        if let Some(slot) = self.sessions.resident(id.as_str()) {
+        if let Some(slot) = slot {
             is_unarchived = self.may_be_unarchived(slot);
             let session = self.sessions.get_mut(slot);
             session.is_filed_unarchived = is_unarchived;
@@ -157,6 +187,6 @@ impl Machine {
             }
         }
         self.receipts(id).for_each(|(key, receipt)| put_deletion(&mut frames, key, receipt));
-        Captured { frames, is_unarchived, run, filing: self.filing(id) }
+        Captured { frames, is_unarchived, run, filing: self.filing(id, slot) }
     }
 }

@@ -9,32 +9,32 @@ use crate::state::forks::Role;
 use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
-use crate::tables::keys::{self, Key, Section};
+use crate::state::sessions::Slot;
+use crate::tables::keys::{Head, Section};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filing {
     /// Whether the id has a session or a receipt.
     pub(crate) exists: bool,
-    is_pinned: bool,
-    is_unarchived: bool,
-    due: Option<Micros>,
-    base: Option<SessionId>,
-    lists: Box<[u32]>,
-    last_at: Micros,
+    pub(crate) is_pinned: bool,
+    pub(crate) is_unarchived: bool,
+    pub(crate) due: Option<Micros>,
+    pub(crate) base: Option<SessionId>,
+    pub(crate) lists: Box<[u32]>,
+    pub(crate) last_at: Micros,
     /// The archives that alone hold some of its events.
     pub(crate) archives: Box<[ArchiveId]>,
 }
 
 impl Filing {
-    /// The keys of a record, ascending.
-    pub(crate) fn keys(&self, record: &[u8], id: &str) -> Vec<Key> {
-        let mut all = Vec::with_capacity(2 * self.lists.len() + 1);
-        all.extend(self.is_pinned.then(|| keys::moved(record, Section::Pinned)));
-        all.extend(self.is_unarchived.then(|| keys::moved(record, Section::Unarchived)));
-        all.extend(self.base.as_ref().map(|base| keys::fork(base.as_str(), id)));
-        all.extend(self.due.map(|at| keys::due(at, id)));
-        all.extend(self.lists.iter().map(|list| keys::by_id(*list, id)));
-        all.extend(self.lists.iter().map(|list| keys::recent(*list, self.last_at, id)));
+    /// The heads of a record's keys, ascending, without the key under its base.
+    pub(crate) fn heads(&self, record: &[u8]) -> Vec<Head> {
+        let mut all = Vec::with_capacity(2 * self.lists.len() + usize::from(self.is_unarchived));
+        all.extend(self.is_pinned.then(|| Head::moved(record, Section::Pinned)));
+        all.extend(self.is_unarchived.then(|| Head::moved(record, Section::Unarchived)));
+        all.extend(self.due.map(Head::due));
+        all.extend(self.lists.iter().map(|list| Head::by_id(*list)));
+        all.extend(self.lists.iter().map(|list| Head::recent(*list, self.last_at)));
         all
     }
 }
@@ -84,9 +84,9 @@ impl Machine {
         is_pinned || due.is_some_and(|due| due < self.residency.horizon)
     }
 
-    /// The filing of a resident record.
-    pub(super) fn filing(&self, id: &SessionId) -> Filing {
-        let session = self.sessions.resident(id.as_str()).map(|slot| self.sessions.get(slot));
+    /// The filing of a resident record, whose session has a slot if it exists.
+    pub(super) fn filing(&self, id: &SessionId, slot: Option<Slot>) -> Filing {
+        let session = slot.map(|slot| self.sessions.get(slot));
         let (is_pinned, due) = self.duties(id, session);
         let extents = session.iter().flat_map(|session| &session.extents);
         let archives: BTreeSet<ArchiveId> = extents.filter_map(Extent::archive).collect();
