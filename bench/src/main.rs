@@ -52,7 +52,7 @@ mod workload;
 
 /// The server's allocator, which the threads of `cores` share.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: runtime::allocator::Allocator = runtime::allocator::Allocator;
 
 fn main() -> ExitCode {
     let options = Options::parse();

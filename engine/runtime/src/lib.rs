@@ -7,7 +7,7 @@
 //! `socket_batch` serves many at once. A [`channel`] connects two cores. [`log_writer`] waits for
 //! the batches that [`log_io`] writes through a `ring` or a `log_thread`. [`direct`] writes other
 //! files, as fast as [`write_priority`] allows. The [`watchdog`] ends a process whose core hangs,
-//! and [`fatal`] one whose disk fails. [`allocator`] returns freed memory to the kernel.
+//! and [`fatal`] one whose disk fails. [`allocator`] provides the memory.
 
 pub mod allocator;
 pub mod channel;

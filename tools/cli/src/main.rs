@@ -26,7 +26,7 @@ mod tests;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use mimalloc::MiMalloc;
+use runtime::allocator::Allocator;
 
 use crate::base::failure::Failure;
 use crate::client::{delete, redact, remote, run, tail};
@@ -34,9 +34,8 @@ use crate::data::{archive, backup, deletions, export, import, inspect, redaction
 use crate::operate::{ops, status};
 use crate::server::{demo, doctor, serve};
 
-/// Requests and replies allocate many small blocks, for which this allocator is optimized.
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 /// A session event log: ordered, durable, tailed from a cursor.
 #[derive(Debug, Parser)]
