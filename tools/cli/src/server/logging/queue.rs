@@ -191,7 +191,9 @@ impl<'a> Line<'a> {
 
 impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.is_json {
+        // Without an early exit, the compiler checks many bytes at once.
+        let is_plain = |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~' | b'\n');
+        if self.is_json && !line.iter().fold(true, is_plain) {
             // JSON allows characters in strings that some readers take for the end of a line.
             self.queue.push(for_terminal(&String::from_utf8_lossy(line)).as_bytes(), self.class);
         } else {
