@@ -405,6 +405,9 @@ pub(crate) struct Create {
     /// The number of sessions created in each round.
     #[arg(long, default_value = "20000")]
     pub(crate) sessions: NonZeroU32,
+    /// Give each session a title, two strings of metadata and an owner, as in `idle-chats`.
+    #[arg(long)]
+    pub(crate) chats: bool,
     /// Another binary of Starcite, measured in turns with the first one.
     #[arg(long, value_name = "PATH")]
     pub(crate) versus: Option<PathBuf>,

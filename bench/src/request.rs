@@ -62,6 +62,17 @@ impl Target {
         self.request("POST /v1/sessions", &body)
     }
 
+    /// The request that creates a chat as an application does.
+    pub(crate) fn create_chat(&self, number: usize) -> Vec<u8> {
+        let (id, user) = (self.session(number), user_of_chat(number));
+        let body = format!(
+            "{{\"id\":\"{id}\",\"title\":\"How do I plan a trip to Oslo in {number}?\",\
+             \"metadata\":{{\"model\":\"gpt-4o\",\"user\":\"{user}\"}},\
+             \"owner\":{{\"id\":\"{user}\",\"type\":\"user\"}}}}"
+        );
+        self.request("POST /v1/sessions", &body)
+    }
+
     /// The request that lists sessions.
     pub(crate) fn list(&self, query: &str) -> Vec<u8> {
         let mut text = format!("GET /v1/sessions?limit={LISTED}&{query} HTTP/1.1\r\n");
@@ -100,6 +111,11 @@ impl Target {
         .expect("a string takes everything");
         text.into_bytes()
     }
+}
+
+pub(crate) fn user_of_chat(chat: usize) -> String {
+    const USERS: usize = 5_000;
+    format!("user_{:024}", chat % USERS)
 }
 
 /// A request with fields to patch.

@@ -1,6 +1,6 @@
 //! The `create` scenario: the rate at which a server creates sessions.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::hog::Hogs;
 use crate::options::{Common, Create};
@@ -9,41 +9,73 @@ use crate::scenario::disk::per_second;
 use crate::scenario::{binaries, cpu_per_request, rounds, target};
 use crate::scratch::Scratch;
 use crate::server::Server;
-use crate::workload::create_sessions;
+use crate::workload::{create_chats, create_sessions};
 
-/// Runs the scenario. The servers keep the sessions of all rounds.
+/// What a server has taken for some creations.
+#[derive(Debug, Default, Clone, Copy)]
+struct Cost {
+    sessions: u64,
+    time: Duration,
+    cpu: Duration,
+}
+
+/// Runs the scenario. The servers keep the sessions of all rounds. A server is suspended between
+/// its turns, so its flushes and merges count towards its own figures.
 ///
 /// # Errors
 /// If it cannot be completed.
 pub(crate) fn run(options: &Create, common: &Common) -> Result<Report, String> {
     let mut report = Report::new("create");
     let sessions = options.sessions.get();
+    let create = if options.chats { create_chats } else { create_sessions };
     report.set("dir", common.dir.display().to_string());
     report.set("sessions_a_round", sessions);
     let scratch = Scratch::new(&common.dir)?;
     let mut servers = Vec::new();
     for (name, program) in binaries(common, options.versus.as_deref())? {
-        let dir = scratch.path().join(servers.len().to_string());
-        servers.push((name, Server::start(&program, &dir)?));
+        let server = Server::start(&program, &scratch.path().join(servers.len().to_string()))?;
+        server.process.pause()?;
+        servers.push((name, server, Cost::default()));
     }
     rounds(common, |run, background| {
-        let _hogs = Hogs::start(background.hogs);
-        let mut times = Vec::new();
-        for (name, server) in &servers {
+        let (_hogs, mut first) = (Hogs::start(background.hogs), None);
+        for (name, server, sum) in &mut servers {
             let (cpu, began) = (server.process.cpu()?, Instant::now());
-            create_sessions(&target(server.address().into(), None, run), sessions as usize)?;
+            server.process.resume()?;
+            create(&target(server.address().into(), None, run), sessions as usize)?;
+            server.process.pause()?;
             let (time, cpu) = (began.elapsed(), server.process.cpu()?.saturating_sub(cpu));
-            let mut figures = vec![
-                per_second("creates", sessions.into(), time),
-                cpu_per_request("server cpu/create", cpu, sessions.into()),
-            ];
-            let ratio = times.first().map(|first| time.div_duration_f64(*first));
-            figures.extend(ratio.map(|it| Figure::new("Starcite's rate / this", Unit::Ratio, it)));
-            report.add(&format!("{}, {name}", background.name), figures);
-            times.push(time);
+            let cost = Cost { sessions: sessions.into(), time, cpu };
+            report.add(&format!("{}, {name}", background.name), cost.figures(&mut first));
+            sum.add(cost);
         }
         Ok(())
     })?;
-    servers.into_iter().try_for_each(|(_, server)| server.process.stop())?;
+    let mut first = None;
+    for (name, server, sum) in servers {
+        report.add(&format!("all rounds together, {name}"), sum.figures(&mut first));
+        server.process.resume()?;
+        server.process.stop()?;
+    }
     Ok(report.conclude())
+}
+
+impl Cost {
+    fn add(&mut self, other: Cost) {
+        self.sessions += other.sessions;
+        self.time += other.time;
+        self.cpu += other.cpu;
+    }
+
+    /// `first` is the time of the first server, with which the others are compared.
+    fn figures(self, first: &mut Option<Duration>) -> Vec<Figure> {
+        let mut figures = vec![
+            per_second("creates", self.sessions, self.time),
+            cpu_per_request("server cpu/create", self.cpu, self.sessions),
+        ];
+        let ratio = first.map(|first| self.time.div_duration_f64(first));
+        figures.extend(ratio.map(|it| Figure::new("Starcite's rate / this", Unit::Ratio, it)));
+        first.get_or_insert(self.time);
+        figures
+    }
 }

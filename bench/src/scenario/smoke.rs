@@ -46,7 +46,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     run(pipes(&common))?;
     run(some_chats(&common))?;
     run(footprint::run(&footprint_options(), &common))?;
-    run(create::run(&Create { sessions: number(500), versus: None }, &common))?;
+    run(create::run(&Create { sessions: number(500), chats: true, versus: None }, &common))?;
     run(restarts(&common))?;
     run(archives(&common))?;
     Ok(sound)

@@ -12,7 +12,6 @@ use crate::scenario::model_output::Answer;
 use crate::workload::{exhaust, refusals};
 
 const CLIENTS: usize = 128;
-const USERS: usize = 5_000;
 const TOKENS: usize = 3;
 /// The chats of one load, which has a timeout.
 const CHATS_AT_ONCE: usize = 500_000;
@@ -31,10 +30,6 @@ pub(super) fn fill(target: &Target, chats: Range<usize>) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-pub(super) fn user(chat: usize) -> String {
-    format!("user_{:024}", chat % USERS)
 }
 
 pub(super) fn message(target: &Target, chat: usize, key: &str) -> Vec<u8> {
@@ -73,15 +68,7 @@ impl Workload for Chats<'_> {
         let post =
             |rest: &str, body| target.request(&format!("POST /v1/sessions/{id}/{rest}"), body);
         *request = match step {
-            0 => {
-                let body = serde_json::json!({
-                    "id": id,
-                    "title": format!("How do I plan a trip to Oslo in {chat}?"),
-                    "metadata": {"user": user(*chat), "model": "gpt-4o"},
-                    "owner": {"type": "user", "id": user(*chat)},
-                });
-                target.request("POST /v1/sessions", &body.to_string())
-            }
+            0 => target.create_chat(*chat),
             1 => message(target, *chat, "question"),
             2 => post("runs", r#"{"worker":"agent-1","ttl_seconds":3600}"#),
             3 => {

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use model::metric::Metric;
 
 use super::Node;
-use super::chats::{message, user};
+use super::chats::message;
 use crate::client::blocking::Client;
 use crate::report::{Figure, Unit};
+use crate::request::user_of_chat;
 use crate::scenario::stored::{METRICS_DELAY, file_bytes, flush};
 use crate::scenario::{mebibytes, quotient, until};
 
@@ -104,7 +105,7 @@ pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Fig
     let mut client = Client::connect(target.address)?;
     let recent = "/v1/sessions?order=recent&limit=20";
     for (name, path) in [
-        ("a user's newest", format!("{recent}&metadata.user={}", user(round))),
+        ("a user's newest", format!("{recent}&metadata.user={}", user_of_chat(round))),
         ("newest of all", recent.to_owned()),
     ] {
         let request = target.request(&format!("GET {path}"), "");
