@@ -30,7 +30,7 @@ pub(crate) struct Served {
 impl Hub {
     /// Whether this core serves the maximum number of tails for other nodes.
     pub(crate) fn is_full_of_tails(&self) -> bool {
-        // The task of a closed tail may still wait for a connection.
+        // The tasks that wait for a connection include those of tails that have closed since.
         CLIENT_TAILS_MAX <= self.served.borrow().len().max(self.clients.awaiting_connections())
     }
 
@@ -123,8 +123,8 @@ impl Gateway {
             hub.refused_client();
             return;
         };
-        // If the way back closes later, the other node has given the request up or has died.
-        // Responses that waited then would use up the quota of its next requests.
+        // A request is lost with a way back that closes later. The responses to a node that has
+        // died would otherwise use up the quota of its first requests after the restart.
         let (gateway, is_early) = (self.clone(), !hub.clients.is_open(from));
         rt::spawn_local(async move {
             let is_read = ask.is_read();

@@ -82,7 +82,10 @@ fn keys_of(filing: &Filing, record: &[u8], id: &str) -> Vec<Vec<u8>> {
     let key = |section: u8, head: &[u8]| [&[section], head, id.as_bytes()].concat();
     let mut all = Vec::from_iter(filing.is_pinned.then(|| key(2, &record[1..5])));
     all.extend(filing.is_unarchived.then(|| key(3, &record[1..5])));
-    all.extend(filing.base.as_ref().map(|base| keys::fork(base.as_str(), id).into_vec()));
+    all.extend(filing.base.as_ref().map(|base| {
+        let length = u32::try_from(base.as_str().len()).unwrap().to_be_bytes();
+        key(4, &[&length, base.as_str().as_bytes()].concat())
+    }));
     all.extend(filing.due.map(|at| key(5, &at.0.to_be_bytes())));
     for list in filing.lists.iter().map(|list| list.to_be_bytes()) {
         all.push(key(6, &list));

@@ -416,6 +416,10 @@ impl Shard {
         });
         if 0 < ended.count() {
             (pass.checkpoint, pass.commits) = (self.flush.next_number(), None);
+            // A follower may apply a deletion before its own log has it.
+            pass.batch = self.wal.newest_batch();
+            self.turn.more_work = true;
+            return;
         }
         let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
         if !is_final && !self.no_space() {

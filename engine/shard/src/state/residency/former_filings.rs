@@ -26,7 +26,7 @@ pub(crate) struct FormerFilings {
 
 #[derive(Debug)]
 pub(crate) enum Former {
-    /// A session that no table has, and that had this slot when the map last changed.
+    /// A session that no table has, with the slot in which it was created.
     New(Slot),
     /// Any other record. One that no table has is without a filing.
     Touched(Option<Box<Filing>>),

@@ -98,7 +98,7 @@ fn a_log_without_room_for_a_commit_record_stops_no_erasure() {
         add_stored(&mut net, "kept", "text");
         add_stored(&mut net, "doomed", "<deleted>");
         net.nodes.get_mut(&full).unwrap().disk.full = true;
-        (0..appends).for_each(|_| drop(net.append("kept", "more")));
+        (0..appends).for_each(|_| _ = net.append("kept", "more"));
         let before = count(&net.nodes[&full].disk.segments);
         net.call(&delete("doomed"));
         if count(&net.nodes[&full].disk.segments) == before {
