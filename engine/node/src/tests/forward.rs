@@ -108,7 +108,7 @@ fn responses_to_a_lost_node_release_their_quota() {
     let temp = TempDir::new();
     run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
         let connection = gateway.clients().open(OTHER);
-        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t").into() };
+        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t") };
         gateway.receive_client(OTHER, ClientMessage::ToShard(request));
         drop(connection);
         gateway.call(create("u")).await;
