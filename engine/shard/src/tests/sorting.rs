@@ -112,7 +112,6 @@ proptest! {
                     }
                 }
             }
-            prop_assert_eq!(others.len(), expected.len());
             let mut found = Vec::new();
             loop {
                 match others.step() {

@@ -16,12 +16,14 @@ use crate::tables::keys::{self, Head};
 const RANK_AND_FLAG: u128 = (1 << 24) - 1;
 /// The records of one table at most.
 pub(super) const RANKS: usize = 1 << 23;
+/// Bytes of memory for an id beside its text.
+const ID_BYTES: usize = size_of::<(SortKey, Box<[u128]>)>() + size_of::<Range<usize>>();
 
 #[derive(Debug, Default)]
 pub(crate) struct OtherKeys {
-    /// The numbers of all keys without their ranks, and each id with the places of its numbers.
-    unranked: Vec<u128>,
-    ids: Sorter<(SortKey, (usize, usize))>,
+    /// Each id with the numbers of its keys, which lack the rank.
+    ids: Sorter<(SortKey, Box<[u128]>)>,
+    bytes: usize,
     /// The ids that have a rank, and the place of each.
     ranked_ids: Vec<u8>,
     places: Vec<Range<usize>>,
@@ -41,37 +43,40 @@ pub(crate) enum Step<'a> {
 }
 
 impl OtherKeys {
-    /// The number of keys that were added.
-    pub(crate) fn len(&self) -> usize {
-        self.unranked.len()
+    /// About the most memory that the keys take until the end.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Adds the keys in which two filings of a record differ. No step may have been taken.
     pub(crate) fn add(&mut self, record: &[u8], id: &SessionId, before: &Filing, after: &Filing) {
-        let (old, new, first) = (before.heads(record), after.heads(record), self.len());
+        let (old, new) = (before.heads(record), after.heads(record));
+        let mut numbers = Vec::with_capacity(new.len());
         for (own, other, is_set) in [(&old, &new, false), (&new, &old, true)] {
             let differing = own.iter().filter(|head| other.binary_search(head).is_err());
-            self.unranked.extend(differing.map(|head| head.0 | u128::from(is_set)));
+            numbers.extend(differing.map(|head| head.0 | u128::from(is_set)));
         }
         for (base, is_set) in [(&before.base, false), (&after.base, true)] {
             if let Some(base) = base.as_ref().filter(|_| before.base != after.base) {
                 self.forks.push((SortKey::new(keys::fork(base.as_str(), id.as_str())), is_set));
-                self.unranked.push(Head::FORK.0);
+                numbers.push(Head::FORK.0);
+                self.bytes += ID_BYTES + base.as_str().len() + id.as_str().len();
             }
         }
-        if first < self.len() {
-            self.ids.push((SortKey::new(id.as_str()), (first, self.len())));
+        if !numbers.is_empty() {
+            self.bytes += ID_BYTES + id.as_str().len() + size_of_val(&*numbers);
+            self.ids.push((SortKey::new(id.as_str()), numbers.into()));
         }
     }
 
     /// After the end, it takes the keys of the next table.
     pub(crate) fn step(&mut self) -> Step<'_> {
-        if let Some((id, (first, end))) = self.ids.pop_first() {
+        if let Some((id, numbers)) = self.ids.pop_first() {
             let (rank, start) = (self.places.len() as u128, self.ranked_ids.len());
             id.put(&mut self.ranked_ids);
             self.places.push(start..self.ranked_ids.len());
-            self.unranked[first..end].iter().for_each(|key| self.ranked.push(key | rank << 1));
-            return Step::Ranked(end - first);
+            numbers.iter().for_each(|key| self.ranked.push(key | rank << 1));
+            return Step::Ranked(numbers.len());
         }
         let Some(number) = self.ranked.pop_first() else {
             *self = OtherKeys::default();

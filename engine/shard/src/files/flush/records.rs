@@ -19,10 +19,8 @@ use crate::tables::builder::Builder;
 use crate::tables::table::Table;
 use crate::wal::LogIdentity;
 
-/// A table ends after this many records, or other keys. Those are sorted in memory.
-const RECORDS_PER_TABLE: usize = 32 * 1024;
-const KEYS_PER_TABLE: usize = 256 * 1024;
-const _: () = assert!(RECORDS_PER_TABLE <= other_keys::RANKS);
+/// About the least memory for the other keys of a new record. A table's filter is sized by it.
+const RECORD_KEY_BYTES: usize = 128;
 /// The work of a key, in bytes.
 const KEY_WORK: usize = 64;
 
@@ -32,6 +30,9 @@ pub(crate) struct TablePlan {
     /// The tables that the checkpoint names before the new ones.
     pub(crate) earlier: Vec<Arc<Table>>,
     pub(crate) page_bytes: usize,
+    /// A table ends once its other keys take this much memory. Most flushes should write one table:
+    /// several would soon be merged, which writes them all again.
+    pub(crate) key_bytes_max: usize,
 }
 
 /// The tables of a durable checkpoint.
@@ -51,6 +52,7 @@ pub(super) struct Records {
     head: Head,
     stored: StoredIn,
     page_bytes: usize,
+    key_bytes_max: usize,
     /// The tables that the checkpoint names. Those from `first_new` on are this flush's.
     tables: Vec<Arc<Table>>,
     first_new: usize,
@@ -80,6 +82,7 @@ impl Records {
             head,
             stored: StoredIn { tables: Vec::new(), sessions, archives, awaited },
             page_bytes: plan.page_bytes,
+            key_bytes_max: plan.key_bytes_max,
             first_new: plan.earlier.len(),
             tables: plan.earlier,
             writer: None,
@@ -122,7 +125,7 @@ impl Records {
             counts.retain(|_, count| 0 < *count);
         }
         self.left -= 1;
-        let is_full = KEYS_PER_TABLE <= self.others.len();
+        let is_full = self.key_bytes_max <= self.others.held_bytes();
         self.left_for_table = if is_full { 0 } else { self.left_for_table - 1 };
     }
 
@@ -151,7 +154,8 @@ impl Job {
             records.tables.extend(writer.into_table().map(Arc::new));
         }
         if records.writer.is_none() && 0 < records.left {
-            records.left_for_table = records.left.min(RECORDS_PER_TABLE);
+            let most = records.key_bytes_max.div_ceil(RECORD_KEY_BYTES).min(other_keys::RANKS);
+            records.left_for_table = records.left.min(most);
             let (number, filtered) = (*next_number, records.left_for_table as u64);
             *next_number += 1;
             let builder = Builder::new(records.identity, number, filtered, records.page_bytes);

@@ -122,7 +122,8 @@ impl Shard {
         if let Some((places, output)) = merges.merged.clone() {
             earlier.splice(places, output);
         }
-        self.writes_tables(now).then(|| TablePlan { earlier, page_bytes: self.page_bytes() })
+        let (page_bytes, key_bytes_max) = (self.page_bytes(), self.flush_key_bytes());
+        self.writes_tables(now).then_some(TablePlan { earlier, page_bytes, key_bytes_max })
     }
 
     /// Takes the tables of a checkpoint that has become durable, and removes the others.

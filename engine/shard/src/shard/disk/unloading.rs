@@ -67,6 +67,12 @@ impl Shard {
         usize::try_from((self.cache_bytes() / 16).clamp(256, 16 * 1024)).expect("it is small")
     }
 
+    /// The memory for the keys of a table that a flush writes. Those of a chat take about a
+    /// quarter of its own memory, and a flush begins at a third of the cache.
+    pub(crate) fn flush_key_bytes(&self) -> usize {
+        usize::try_from((self.cache_bytes() / 12).clamp(1 << 10, 1 << 27)).expect("it is small")
+    }
+
     /// Whether sessions take most of their budget. Background work must then wait before it keeps
     /// further ones in memory.
     pub fn is_crowded(&self) -> bool {
