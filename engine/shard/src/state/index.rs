@@ -5,9 +5,8 @@
 pub(crate) mod activity_times;
 pub(crate) mod list_keys;
 
-use std::array::from_fn;
-use std::hint::black_box;
 use std::iter::Peekable;
+use std::ops::Range;
 
 use model::ids::SessionId;
 
@@ -88,9 +87,9 @@ impl KeyIndex {
 
     /// Removes an existing pair.
     pub(crate) fn remove(&mut self, (key, slot): Pair, names: &Slab<Name>) {
-        let PairPosition { run, at } = self.behind(key, names.get(slot).id.as_str(), names);
-        let removed = self.runs[run].remove(at - 1);
-        assert!(removed == (key, slot), "the index has every key of every session");
+        let (run, places) = self.places_of(key, names.get(slot).id.as_str(), names);
+        let at = self.runs[run][places.clone()].iter().position(|(_, other)| *other == slot);
+        self.runs[run].remove(places.start + at.expect("the index has every key of every session"));
         if self.runs[run].is_empty() {
             self.runs.remove(run);
         } else if let Some([run_left, next]) = self.runs.get_mut(run..run + 2)
@@ -143,13 +142,24 @@ impl KeyIndex {
 
     /// The position after a key's sessions up to an id.
     fn behind(&self, key: Key, id: &str, names: &Slab<Name>) -> PairPosition {
+        let (run, places) = self.places_of(key, id, names);
+        let pairs = self.runs.get(run).map_or(&[][..], |run| &run[places.clone()]);
+        let is_before = |(_, slot): &Pair| names.get(*slot).id.as_str() <= id;
+        // Reading an id misses the CPU's cache twice, and ids that begin with a time ascend.
+        if pairs.last().is_none_or(is_before) {
+            return PairPosition { run, at: places.end };
+        }
+        PairPosition { run, at: places.start + pairs.partition_point(is_before) }
+    }
+
+    /// The run that has the place of a key with an id, and the places of the key's pairs in it.
+    fn places_of(&self, key: Key, id: &str, names: &Slab<Name>) -> (usize, Range<usize>) {
         let run = self.run_of(|(other, slot)| {
             *other < key || (*other == key && names.get(*slot).id.as_str() <= id)
         });
         let pairs = self.runs.get(run).map_or(&[][..], Vec::as_slice);
         let first = pairs.partition_point(|(other, _)| *other < key);
-        let end = pairs.partition_point(|(other, _)| *other <= key);
-        PairPosition { run, at: first + count_up_to(&pairs[first..end], id, names) }
+        (run, first..pairs.partition_point(|(other, _)| *other <= key))
     }
 
     fn place(&self, is_before: impl Fn(&Pair) -> bool) -> PairPosition {
@@ -161,22 +171,6 @@ impl KeyIndex {
     fn run_of(&self, is_before: impl Fn(&Pair) -> bool) -> usize {
         self.runs.partition_point(|run| is_before(&run[0])).saturating_sub(1)
     }
-}
-
-/// The number of one key's pairs whose ids are not greater than an id. Reading an id misses the
-/// CPU's cache twice, so each step of the search reads several, and their misses overlap.
-fn count_up_to(pairs: &[Pair], id: &str, names: &Slab<Name>) -> usize {
-    const PROBES: usize = 7;
-    let (mut first, mut end) = (0, pairs.len());
-    while first < end {
-        let places: [usize; PROBES] = from_fn(|n| first + (end - first) * (n + 1) / (PROBES + 1));
-        let ids = places.map(|place| names.get(pairs[place].1).id.as_str());
-        black_box(ids.map(|other| other.as_bytes()[0]));
-        let before = ids.partition_point(|other| *other <= id);
-        first = before.checked_sub(1).map_or(first, |last| places[last] + 1);
-        end = places.get(before).copied().unwrap_or(end);
-    }
-    first
 }
 
 /// Merges two sorted runs. Among pairs with the same key, those of `run` come first.
