@@ -132,12 +132,17 @@ impl Sessions {
         place.get().map(|(_, slot)| slot)
     }
 
-    /// Brings a session into the CPU's cache. Nothing waits for it, so the misses of several calls
-    /// overlap. The slot may be free by now.
-    pub(crate) fn prefetch(&self, slot: Slot) {
-        if let Some(session) = self.slab.get_if(slot) {
-            black_box((session.extents.len(), session.title.is_some(), session.extras.is_some()));
-            black_box((session.last_seq, session.last_at, session.hidden));
+    /// Brings sessions and their texts into the CPU's cache. Nothing waits for a read of these
+    /// loops, so their misses overlap. A slot may be free by now.
+    pub(crate) fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
+        let sessions: Vec<&Session> = slots.filter_map(|slot| self.slab.get_if(slot)).collect();
+        let ends = |text: &str| black_box((text.bytes().next(), text.bytes().next_back()));
+        for session in &sessions {
+            black_box((session.extents.len(), session.last_seq, session.hidden));
+            black_box((session.title.as_deref().map(ends), ends(&session.metadata)));
+        }
+        for creator in sessions.iter().filter_map(|session| session.creator.as_deref()) {
+            black_box([&creator.tenant_id, &creator.id, &creator.kind].map(|text| ends(text)));
         }
     }
 

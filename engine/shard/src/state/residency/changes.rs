@@ -143,11 +143,10 @@ impl Machine {
         if changes.ahead.is_empty() {
             let start = changes.taken.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             changes.ahead = changes.flushing.first_from(start, RECORDS_AHEAD).into();
-            for (_, former) in &changes.ahead {
-                if let Former::New(slot) = former {
-                    self.sessions.prefetch(*slot);
-                }
-            }
+            self.sessions.prefetch(changes.ahead.iter().filter_map(|(_, former)| match former {
+                Former::New(slot) => Some(*slot),
+                Former::Touched(_) => None,
+            }));
         }
         let (sort_key, former) = changes.ahead.pop_front()?;
         let (key, early) = (sort_key.to_bytes(), changes.early.remove(&sort_key));

@@ -98,6 +98,22 @@ fn refused(code: Code) -> Reply {
 }
 
 #[test]
+fn a_flush_writes_one_table_unless_its_keys_exceed_their_memory() {
+    for (cache_bytes, tables) in [(1 << 20, 1..=1), (CACHE_BYTES, 2..=3)] {
+        let mut world = World::new(4, 1 << 20);
+        world.add_chats(0..14);
+        world.options.session_cache_bytes = Some(cache_bytes);
+        let mut world = world.restart();
+        world.rest();
+        assert!(tables.contains(&world.tables().len()), "{:?}", world.tables());
+        let Reply::Sessions { rows, .. } = world.restart().list(ListOrder::ById) else {
+            panic!("a list")
+        };
+        assert_eq!(rows.len(), 14);
+    }
+}
+
+#[test]
 fn idle_sessions_leave_memory_and_a_start_loads_none() {
     let world = with_chats(300);
     let gauges = world.shard.gauges();
