@@ -31,6 +31,9 @@ pub(crate) struct Name {
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
     runs: Vec<Vec<Pair>>,
+    /// The first pair of each run. A search through the runs would miss the CPU's cache at each
+    /// step.
+    firsts: Vec<Pair>,
 }
 
 /// A position between two pairs: a run, and the number of pairs before the position in it.
@@ -68,20 +71,23 @@ impl KeyIndex {
             }
         }
         runs.extend(rest.chunks(RUN_BUILT).map(<[Pair]>::to_vec));
+        self.firsts = runs.iter().map(|run| run[0]).collect();
         self.runs = runs;
     }
 
     /// Adds a new pair.
     pub(crate) fn insert(&mut self, (key, slot): Pair, names: &Slab<Name>) {
         let place = self.behind(key, names.get(slot).id.as_str(), names);
-        if self.runs.is_empty() {
-            self.runs.push(Vec::new());
-        }
-        let run = &mut self.runs[place.run];
+        let Some(run) = self.runs.get_mut(place.run) else {
+            return self.insert_run(0, vec![(key, slot)]);
+        };
         run.insert(place.at, (key, slot));
+        if place.at == 0 {
+            self.firsts[place.run] = (key, slot);
+        }
         if run.len() == RUN {
             let rest = run.split_off(RUN / 2);
-            self.runs.insert(place.run + 1, rest);
+            self.insert_run(place.run + 1, rest);
         }
     }
 
@@ -90,14 +96,24 @@ impl KeyIndex {
         let (run, places) = self.places_of(key, names.get(slot).id.as_str(), names);
         let at = self.runs[run][places.clone()].iter().position(|(_, other)| *other == slot);
         self.runs[run].remove(places.start + at.expect("the index has every key of every session"));
-        if self.runs[run].is_empty() {
-            self.runs.remove(run);
-        } else if let Some([run_left, next]) = self.runs.get_mut(run..run + 2)
+        let Some(first) = self.runs[run].first() else { return self.remove_run(run) };
+        self.firsts[run] = *first;
+        if let Some([run_left, next]) = self.runs.get_mut(run..run + 2)
             && run_left.len() + next.len() <= RUN / 2
         {
             run_left.append(next);
-            self.runs.remove(run + 1);
+            self.remove_run(run + 1);
         }
+    }
+
+    fn insert_run(&mut self, at: usize, run: Vec<Pair>) {
+        self.firsts.insert(at, run[0]);
+        self.runs.insert(at, run);
+    }
+
+    fn remove_run(&mut self, at: usize) {
+        self.firsts.remove(at);
+        self.runs.remove(at);
     }
 
     /// About how many sessions have a key.
@@ -169,7 +185,7 @@ impl KeyIndex {
     }
 
     fn run_of(&self, is_before: impl Fn(&Pair) -> bool) -> usize {
-        self.runs.partition_point(|run| is_before(&run[0])).saturating_sub(1)
+        self.firsts.partition_point(is_before).saturating_sub(1)
     }
 }
 
