@@ -411,14 +411,17 @@ impl Shard {
         // After a restart, a deletion that only the log has needs a quorum again. A member of that
         // quorum may first need a snapshot, and with it these blocks.
         // Blocks are found by their ids, so the same holds for a life that has ended since.
-        let ended = pass.living.extract_if(.., |(id, life)| {
+        let has_ended = |(id, life): &(SessionId, u64)| {
             pass.sessions.contains(id) && self.life_of(id) != Some(*life)
-        });
-        if 0 < ended.count() {
-            (pass.checkpoint, pass.commits) = (self.flush.next_number(), None);
-            // A follower may apply a deletion before its own log has it.
-            pass.batch = self.wal.newest_batch();
-            self.turn.more_work = true;
+        };
+        if pass.living.iter().any(has_ended) {
+            // A follower may apply a deletion or a snapshot before its own log has it.
+            if self.is_state_logged() {
+                pass.living.retain(|life| !has_ended(life));
+                (pass.checkpoint, pass.commits) = (self.flush.next_number(), None);
+                pass.batch = self.wal.newest_batch();
+                self.turn.more_work = true;
+            }
             return;
         }
         let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
