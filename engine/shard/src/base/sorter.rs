@@ -39,10 +39,13 @@ impl<T: Ord> Sorter<T> {
             self.runs.clear();
             return None;
         };
-        Some(match self.runs[head.0.1].next() {
-            Some(next) => std::mem::replace(&mut head.0.0, next),
-            None => PeekMut::pop(head).0.0,
-        })
+        let run = &mut self.runs[head.0.1];
+        if let Some(next) = run.next() {
+            return Some(std::mem::replace(&mut head.0.0, next));
+        }
+        // Otherwise one step would free the memory of all runs.
+        *run = Default::default();
+        Some(PeekMut::pop(head).0.0)
     }
 
     fn end_run(&mut self) {
