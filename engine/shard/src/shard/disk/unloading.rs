@@ -68,9 +68,11 @@ impl Shard {
     }
 
     /// The memory for the keys of a table that a flush writes. Those of a chat take about a
-    /// quarter of its own memory, and a flush begins at a third of the cache.
+    /// quarter of its own memory, and a flush begins at a third of the cache. The sessions of a
+    /// conversion can far exceed the budget, and would otherwise take thousands of tables.
     pub(crate) fn flush_key_bytes(&self) -> usize {
-        usize::try_from((self.cache_bytes() / 12).clamp(1 << 10, 1 << 27)).expect("it is small")
+        let bytes = self.cache_bytes().max(self.machine.budgeted_bytes() / 2) / 12;
+        usize::try_from(bytes.clamp(1 << 10, 1 << 27)).expect("it is small")
     }
 
     /// Whether sessions take most of their budget. Background work must then wait before it keeps

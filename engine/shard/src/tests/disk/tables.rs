@@ -114,6 +114,19 @@ fn a_flush_writes_one_table_unless_its_keys_exceed_their_memory() {
 }
 
 #[test]
+fn sessions_far_above_the_budget_take_few_tables() {
+    let mut world = World::new(4, 1 << 20);
+    world.add_chats(0..600);
+    let mut world = world.unloading();
+    world.rest();
+    // Merges have replaced tables by now, but each file has taken a number. The keys of seven chats
+    // would fill the memory that follows from the cache alone.
+    let tables = world.tables();
+    assert!(matches!(tables.last(), Some(FileName::Table(..50))), "{tables:?}");
+    assert_eq!(world.restart().shard.gauges().sessions, 600);
+}
+
+#[test]
 fn idle_sessions_leave_memory_and_a_start_loads_none() {
     let world = with_chats(300);
     let gauges = world.shard.gauges();
