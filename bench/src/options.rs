@@ -439,6 +439,12 @@ pub(crate) struct IdleChats {
     /// doubling and two new nodes.
     #[arg(long)]
     pub(crate) operations: bool,
+    /// Measure only those operations, in turns with this other binary of the server.
+    #[arg(long, value_name = "BINARY", requires = "operations")]
+    pub(crate) versus: Option<PathBuf>,
+    /// The other binary's memory for sessions. A binary without tables needs room for all chats.
+    #[arg(long, default_value = "1365MB", value_name = "SIZE")]
+    pub(crate) versus_session_memory: String,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -2,6 +2,7 @@
 //! at its start and in lists.
 
 mod chats;
+mod comparison;
 mod costs;
 mod operations;
 
@@ -39,12 +40,21 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     if !options.chats.is_sorted_by(|one, next| one < next) {
         return Err("the numbers of --chats must ascend".to_owned());
     }
+    if options.versus.is_some() && options.chats.len() != 1 {
+        return Err("--versus needs --chats with one number".to_owned());
+    }
     let mut report = Report::new("idle-chats");
     report.set("session_memory", options.session_memory.clone());
     let scratch = Scratch::new(&common.dir)?;
-    let program = server::program(common.server.as_deref())?;
-    let node = Node::start(program, scratch.path().to_owned(), options)?;
-    if let Err(reason) = measure(node, options, common, &mut report) {
+    let outcome = if options.versus.is_some() {
+        report.set("versus_session_memory", options.versus_session_memory.clone());
+        comparison::measure(scratch.path(), options, common, &mut report)
+    } else {
+        let program = server::program(common.server.as_deref())?;
+        let node = Node::start(program, scratch.path().to_owned(), &options.session_memory)?;
+        measure(node, options, common, &mut report)
+    };
+    if let Err(reason) = outcome {
         report.doubt(format!("the scenario is incomplete: {reason}"));
     }
     Ok(report.conclude())
@@ -74,18 +84,22 @@ fn measure(
             report.add(&format!("{chats} chats, started"), costs::started(&node, empty, round)?);
         }
     }
-    if options.operations { operations::measure(node, report) } else { node.server.process.stop() }
+    if !options.operations {
+        return node.server.process.stop();
+    }
+    let case = format!("{} chats", node.chats);
+    operations::measure(node, &case, report)
 }
 
 impl Node {
-    fn start(program: PathBuf, parent: PathBuf, options: &IdleChats) -> Result<Node, String> {
+    fn start(program: PathBuf, parent: PathBuf, session_memory: &str) -> Result<Node, String> {
         let environment = [
             // One deletion flushes only its own shard.
             (config::SHARDS.name, "1"),
             (config::CORES.name, "1"),
             (config::ERASE_WITHIN.name, "24s"),
             (config::EVENT_STORE_MAX_SIZE.name, "1GB"),
-            (config::SESSION_STORE_MAX_SIZE.name, &options.session_memory),
+            (config::SESSION_STORE_MAX_SIZE.name, session_memory),
             (config::NODE_NAME.name, server::FIRST_NODE),
         ];
         let environment = environment.map(|(name, value)| (name, value.to_owned())).to_vec();

@@ -176,7 +176,9 @@ fn more_idle_chats_than_the_memory_holds_are_measured() {
         return;
     };
     let (chats, session_memory) = (vec![NonZeroU32::new(2_000).unwrap()], "1MB".to_owned());
-    let options = IdleChats { chats, session_memory, operations: false };
+    let (versus, versus_session_memory) = (None, String::new());
+    let options =
+        IdleChats { chats, session_memory, operations: false, versus, versus_session_memory };
     let report = idle_chats::run(&options, &common(Some(server))).unwrap();
     has(&report, "2000 chats, started", &["memory/chat", "newest of all, first"]);
     let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();

@@ -26,21 +26,23 @@ use crate::workload::delete_sessions;
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long the appends are measured by themselves.
 const ALONE: Duration = Duration::from_secs(2);
+/// The least time for which lists are repeated. A quick list would meet too few appends.
+const LISTING: Duration = Duration::from_secs(10);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
 const WAIT: &str = "86400000";
 
-pub(super) fn measure(mut node: Node, report: &mut Report) -> Result<(), String> {
+pub(super) fn measure(mut node: Node, case: &str, report: &mut Report) -> Result<(), String> {
     let copy = node.parent.join("backup");
     let copy_name = copy.to_string_lossy().into_owned();
     let mut add = |name: &str, node: &Node, work: &dyn Fn() -> Result<Vec<Figure>, String>| {
-        report.add(&format!("{} chats, {name}", node.chats), beside_appends(node, work)?);
+        report.add(&format!("{case}, {name}"), beside_appends(node, work)?);
         Ok::<_, String>(())
     };
     add("no operation", &node, &|| {
         thread::sleep(ALONE);
         Ok(Vec::new())
     })?;
-    add("a list of all", &node, &|| list_all(&node).map(|()| Vec::new()))?;
+    add("a list of all", &node, &|| lists(&node))?;
     add("a backup", &node, &|| command(&node, &["backup", &copy_name]))?;
     add("its export", &node, &|| command(&node, &["export", &copy_name]))?;
     fs::remove_dir_all(&copy).map_err(|error| format!("{copy_name}: {error}"))?;
@@ -91,6 +93,15 @@ fn beside_appends(
     figures.extend(latencies.figures("append "));
     figures.push(Figure::count("failed appends", failed));
     Ok(figures)
+}
+
+fn lists(node: &Node) -> Result<Vec<Figure>, String> {
+    let (began, mut lists) = (Instant::now(), 0);
+    while lists == 0 || began.elapsed() < LISTING {
+        list_all(node)?;
+        lists += 1;
+    }
+    Ok(vec![millis("time of one list", began.elapsed() / lists)])
 }
 
 fn list_all(node: &Node) -> Result<(), String> {
