@@ -12,14 +12,18 @@ use model::ending::{Deletion, Holder};
 use model::error::Refusal;
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
-use model::limits::PAGE_BYTES_MAX;
+use model::limits::{LIST_LIMIT_DEFAULT, PAGE_BYTES_MAX};
 use model::run::{LinesReply, RunRecord};
+use runtime::{reactor, rt};
 
 use crate::events_page::Page;
 use crate::session::write_place;
 
 /// Room for a row's names and short values.
 const ROW_BYTES: usize = 512;
+/// Rows of a long page after which the core's other tasks run. An append takes several polls, and
+/// waits for these rows before each.
+const ROWS_PER_POLL: usize = 32;
 
 pub fn session(row: &SessionRow) -> Bytes {
     let mut out = Vec::with_capacity(ROW_BYTES + row.metadata.len());
@@ -29,7 +33,7 @@ pub fn session(row: &SessionRow) -> Bytes {
 
 /// A page of rows. Rows beyond [`PAGE_BYTES_MAX`] are left for the next page; the first is always
 /// shown.
-pub fn sessions(
+pub async fn sessions(
     rows: &[SessionRow],
     last_events: &[Option<Bytes>],
     more: bool,
@@ -38,7 +42,12 @@ pub fn sessions(
     let mut out = Vec::with_capacity(ROW_BYTES * (rows.len() + 1));
     out.extend_from_slice(b"{\"sessions\":[");
     let (mut passed, mut is_first) = (0, true);
+    let is_long = (LIST_LIMIT_DEFAULT as usize) < rows.len();
     for row in rows {
+        if is_long && passed % ROWS_PER_POLL == 0 {
+            reactor::look();
+            rt::yield_now().await;
+        }
         // The page continues after a session that no client sees.
         if is_private(row.id.as_str()) || row.is_unfinished_copy() {
             passed += 1;

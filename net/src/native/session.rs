@@ -94,7 +94,7 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
         api::Reply::Sessions { rows, more, .. } => {
             let events =
                 if includes_event { last_events::read(client, &rows).await } else { Vec::new() };
-            Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order)))
+            Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order).await))
         }
         _ => Err(unexpected()),
     }

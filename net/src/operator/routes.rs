@@ -193,7 +193,7 @@ async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let order = list.order.clone();
     let listed = shared.list_turns.take(shared.gateway.ask(Query::List(list).into())).await?;
     let api::Reply::Sessions { rows, more, .. } = listed else { return Err(unexpected()) };
-    let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order));
+    let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await);
     reply::end_connection(&mut reply);
     Ok(reply)
 }

@@ -1,7 +1,10 @@
 //! Tests responses byte for byte.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use expect_test::{Expect, expect};
+use futures_lite::future::{block_on, poll_once};
 use http::problem;
 use model::api::{Appended, Event, ListOrder, SessionRow};
 use model::command::Principal;
@@ -66,11 +69,12 @@ fn a_row_has_every_member() {
 fn a_page_names_the_next_cursor_only_if_more_follows() {
     let next = |rows: &[SessionRow], more| {
         let json: serde_json::Value =
-            serde_json::from_slice(&render::sessions(rows, &[], more, &ListOrder::ById)).unwrap();
+            serde_json::from_slice(&block_on(render::sessions(rows, &[], more, &ListOrder::ById)))
+                .unwrap();
         (json["sessions"].as_array().unwrap().len(), json["next_cursor"].clone())
     };
     check(
-        &render::sessions(&[], &[], false, &ListOrder::ById),
+        &block_on(render::sessions(&[], &[], false, &ListOrder::ById)),
         expect![[r#"{"sessions":[],"next_cursor":null}"#]],
     );
     assert_eq!(next(&[row("a"), row("b")], false), (2, serde_json::Value::Null));
@@ -78,6 +82,19 @@ fn a_page_names_the_next_cursor_only_if_more_follows() {
     let metadata = format!("{{\"a\":\"{}\"}}", "x".repeat(PAGE_BYTES_MAX)).into_boxed_str();
     let large = |id| SessionRow { metadata: metadata.clone(), ..row(id) };
     assert_eq!(next(&[large("a"), large("b")], false), (1, "a".into()));
+}
+
+#[test]
+fn only_a_long_page_lets_other_requests_run() {
+    for (count, yields) in [(100, false), (1_000, true)] {
+        let rows = vec![row("a"); count];
+        let mut page = pin!(render::sessions(&rows, &[], false, &ListOrder::ById));
+        let at_once = block_on(poll_once(&mut page));
+        assert_eq!(at_once.is_none(), yields);
+        let page = at_once.unwrap_or_else(|| block_on(page));
+        let json: serde_json::Value = serde_json::from_slice(&page).unwrap();
+        assert_eq!(json["sessions"].as_array().unwrap().len(), count);
+    }
 }
 
 #[test]
