@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
+use model::limits::BLOCK_BYTES;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
@@ -15,6 +16,8 @@ use crate::storage::layout::{ShardDir, create, sync_dir};
 
 /// Zeros that are written at once.
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
+/// Parts that one sync writes. A sync of the log waits for the other writes that the device has.
+const PARTS_PER_SYNC: usize = 128;
 
 /// Overwrites the blocks with zeros, and frees their space once that is durable. Returns their
 /// bytes. Nothing is done if the chunk is gone.
@@ -85,16 +88,22 @@ fn overwrite_copy(
 }
 
 fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
-    for part in parts {
-        let mut at = part.start;
-        while at < part.end {
-            let bytes = (part.end - at).min(ZEROS.len() as u64);
-            file.write_all_at(&ZEROS[..usize::try_from(bytes).expect("a small part")], at)?;
-            at += bytes;
+    let adjacent = parts.chunk_by(|one, next| one.end == next.start);
+    let parts: Vec<_> = adjacent.map(|run| run[0].start..run[run.len() - 1].end).collect();
+    for some in parts.chunks(PARTS_PER_SYNC) {
+        for part in some {
+            let mut at = part.start;
+            while at < part.end {
+                let bytes = (part.end - at).min(ZEROS.len() as u64);
+                file.write_all_at(&ZEROS[..usize::try_from(bytes).expect("a small part")], at)?;
+                at += bytes;
+            }
         }
+        file.sync_data()?;
     }
-    file.sync_data()?;
-    for part in parts {
+    // A hole that is smaller than a block frees nothing, and the kernel writes that block again.
+    let block_bytes = file.metadata()?.blksize().min(BLOCK_BYTES as u64);
+    for part in parts.iter().filter(|part| block_bytes <= part.end - part.start) {
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match fallocate(file, hole, part.start, part.end - part.start) {
             Ok(()) => {}
