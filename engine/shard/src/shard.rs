@@ -339,9 +339,10 @@ impl Shard {
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
         self.resume_loads(now);
+        self.check_erasing_groups(now);
         self.ask_rounds(now);
         self.drain_groups(now);
-        self.work_on_lists();
+        self.work_on_lists(now);
         self.answer_archivers(now);
         self.work_on_import(now);
         self.resume_exports(now);
@@ -371,7 +372,10 @@ impl Shard {
 
     /// Whether the next turn should follow at once: background work can continue without an input.
     pub fn has_work(&self) -> bool {
-        self.turn.more_work || !self.active_groups.behind.is_empty() || self.queries.have_work()
+        self.turn.more_work
+            || !self.active_groups.behind.is_empty()
+            || self.queries.have_work()
+            || self.erasure.is_checking()
     }
 
     /// Whether the shard waits for time to pass, so that ticks should come every few milliseconds.
@@ -382,6 +386,7 @@ impl Shard {
             || self.wal.in_flight().is_some()
             || self.wal.wants_mark()
             || self.tails.has_stalled()
+            || self.queries.lists.has_paused()
             || self.no_space()
             || !self.log_reads.is_over()
             || !self.is_ready()

@@ -1,9 +1,10 @@
 //! Lists of sessions. A list takes more than one turn if it must check many sessions.
 
+mod pace;
 mod stored;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
 use model::api::{List, ListOrder, Reply, SessionRow};
@@ -16,19 +17,20 @@ use model::limits::{
     LIST_SCAN_PER_TURN, LIST_TIMES_PER_TURN, LISTS_PER_SHARD, PAGE_BYTES_MAX,
 };
 
+use self::pace::Pace;
 use self::stored::Stored;
 use crate::effect::Ticket;
 use crate::state::index::list_keys::{ListFilter, Shown};
 use crate::state::machine::Machine;
 use crate::state::session::Session;
-use crate::state::sessions::{Candidate, Sessions, Slot};
+use crate::state::sessions::{Candidate, Sessions};
 use crate::tables::{PageSource, Unread};
 
 /// Lists in progress. Each checks some sessions a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Lists {
     scans: VecDeque<Scan>,
-    /// Those that wait for pages of tables.
+    /// Those that wait for pages of tables, or pause.
     waiting: Vec<Scan>,
 }
 
@@ -41,7 +43,8 @@ struct Scan {
     rows: Vec<SessionRow>,
     bytes: usize,
     /// The first ones of the sessions that were looked at: one more than the page has.
-    recent: BTreeSet<(Reverse<Micros>, SessionId, Slot)>,
+    /// One that was read from a table may have its row already.
+    recent: BTreeMap<Rank, Option<Box<Row>>>,
     /// If the list searches the times of activity, the number of slots that it has yet to pass. If
     /// not, the list follows the ids, and its cursor is the last id that it has passed.
     slots_left: Option<usize>,
@@ -49,6 +52,34 @@ struct Scan {
     first_cursor: Option<Box<str>>,
     /// Set once memory is searched.
     stored: Option<Stored>,
+    pace: Pace,
+    /// In monotonic microseconds.
+    paused_until: Option<u64>,
+}
+
+/// A session's place in a list. The time is zero in a list by id.
+type Rank = (Reverse<Micros>, SessionId);
+
+#[derive(Debug)]
+struct Row {
+    row: SessionRow,
+    bytes: usize,
+}
+
+impl Row {
+    fn of(id: &SessionId, session: &Session) -> Row {
+        Row { row: session.row(id.as_str()), bytes: size(id, session) }
+    }
+}
+
+/// The shard's writes, to which lists give way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    None,
+    /// A long page [pauses](pace) between its reads.
+    Recent,
+    /// A list also checks fewer sessions in a turn.
+    InFlight,
 }
 
 /// What a list may still do in this turn.
@@ -89,7 +120,17 @@ impl Lists {
 
     /// Lets the lists continue that have waited for pages.
     pub(crate) fn resume(&mut self) {
-        self.scans.extend(self.waiting.drain(..));
+        self.scans.extend(self.waiting.extract_if(.., |scan| scan.paused_until.is_none()));
+    }
+
+    pub(crate) fn has_paused(&self) -> bool {
+        self.waiting.iter().any(|scan| scan.paused_until.is_some())
+    }
+
+    /// Lets the lists continue whose pauses are over.
+    pub(crate) fn end_pauses(&mut self, now: u64) {
+        let is_over = |scan: &mut Scan| scan.paused_until.take_if(|at| *at <= now).is_some();
+        self.scans.extend(self.waiting.extract_if(.., is_over));
     }
 
     /// Begins a list of the sessions of some groups, unless too many lists are in progress.
@@ -116,11 +157,13 @@ impl Lists {
             ticket,
             first_cursor: list.cursor.clone(),
             stored: None,
+            pace: Pace::default(),
+            paused_until: None,
             list,
             groups,
             rows: Vec::new(),
             bytes: 0,
-            recent: BTreeSet::new(),
+            recent: BTreeMap::new(),
             slots_left: is_by_time.then(|| sessions.slots()),
         });
         None
@@ -135,13 +178,31 @@ impl Lists {
         }
     }
 
-    /// Continues the list that has waited longest. It checks fewer sessions while writes are in
-    /// flight.
+    /// Shows all lists the sessions that they would have found in the tables, and that have
+    /// changed. A flush may move their keys to a range that a list has passed.
+    pub(crate) fn rank_changed(&mut self, machine: &mut Machine) {
+        let next = (0 < self.scans.len() + self.waiting.len()).then(Vec::new);
+        let changed = std::mem::replace(&mut machine.residency.newly_indexed, next);
+        for id in changed.into_iter().flatten() {
+            let Some(slot) = machine.sessions.resident(id.as_str()) else { continue };
+            let session = machine.sessions.get(slot);
+            for scan in self.scans.iter_mut().chain(&mut self.waiting) {
+                if scan.first_cursor.as_deref() < Some(id.as_str())
+                    && scan.wants(&id, session)
+                    && scan.stored.as_mut().is_none_or(|stored| stored.admits(&id))
+                {
+                    scan.rank(&id, session, None);
+                }
+            }
+        }
+    }
+
+    /// Continues the list that has waited longest.
     pub(crate) fn work(
         &mut self,
         machine: &mut Machine,
         source: &mut dyn PageSource,
-        has_writes: bool,
+        writes: Writes,
     ) -> Option<(Ticket, Result<Listed, Refusal>)> {
         let mut scan = self.scans.pop_front()?;
         let progress = match scan.stored.take() {
@@ -150,7 +211,7 @@ impl Lists {
                 scan.stored = Some(stored);
                 progress
             }
-            None => Ok(scan.pass_memory(machine, has_writes)),
+            None => Ok(scan.pass_memory(machine, writes == Writes::InFlight)),
         };
         let more = match progress {
             Ok(Progress::Unfinished) => {
@@ -163,6 +224,9 @@ impl Lists {
                 return None;
             }
             Err(Unread::Pending) => {
+                let (found, now) = (scan.stored.as_ref().map_or(0, Stored::found), machine.clock);
+                let until = scan.pace.pause_until(found, now);
+                scan.paused_until = until.filter(|at| writes != Writes::None && now < *at);
                 self.waiting.push(scan);
                 return None;
             }
@@ -224,9 +288,9 @@ impl Scan {
         for Candidate { id, slot, may_be } in sessions.candidates(query, cursor.as_deref()) {
             let session = may_be.then(|| sessions.get(slot));
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
-                self.rank(id, slot, session);
-                let is_full = (self.list.limit as usize) < self.recent.len();
-                if is_full && matches!(self.list.order, ListOrder::ById) {
+                self.rank(id, session, None);
+                let is_beyond = self.last_rank().is_some_and(|(_, last)| last <= id);
+                if is_beyond && matches!(self.list.order, ListOrder::ById) {
                     return Progress::AllPassed;
                 }
             }
@@ -253,7 +317,7 @@ impl Scan {
             let Candidate { id, slot, may_be } = candidate;
             let session = may_be.then(|| sessions.get(slot));
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
-                self.rank(id, slot, session);
+                self.rank(id, session, None);
             }
             slots.end = slot.index();
             if allowance.spend(session.map(|session| size(id, session))) {
@@ -267,16 +331,21 @@ impl Scan {
 
     /// The times of activity with which a further session can still get on the page.
     fn times(&self) -> RangeInclusive<Micros> {
-        let is_full = (self.list.limit as usize) < self.recent.len();
-        let earliest = self.recent.last().filter(|_| is_full).map_or(Micros(0), |last| last.0.0);
+        let earliest = self.last_rank().map_or(Micros(0), |(Reverse(at), _)| *at);
         match &self.list.order {
             ListOrder::Recent(Some(place)) => earliest..=place.active_at,
             ListOrder::Recent(None) | ListOrder::ById => earliest..=Micros(u64::MAX),
         }
     }
 
+    /// The rank from which on no further session gets on the page, once that is full.
+    fn last_rank(&self) -> Option<&Rank> {
+        let is_full = (self.list.limit as usize) < self.recent.len();
+        self.recent.keys().next_back().filter(|_| is_full)
+    }
+
     /// Keeps a session if it is among the first ones of the list.
-    fn rank(&mut self, id: &SessionId, slot: Slot, session: &Session) {
+    fn rank(&mut self, id: &SessionId, session: &Session, row: Option<Box<Row>>) {
         if let ListOrder::Recent(Some(place)) = &self.list.order
             && !place.is_before(session.last_at, id.as_str())
         {
@@ -284,7 +353,7 @@ impl Scan {
         }
         let at =
             if matches!(self.list.order, ListOrder::ById) { Micros(0) } else { session.last_at };
-        self.recent.insert((Reverse(at), id.clone(), slot));
+        self.recent.insert((Reverse(at), id.clone()), row);
         if self.list.limit as usize + 1 < self.recent.len() {
             self.recent.pop_last();
         }
@@ -313,12 +382,15 @@ impl Scan {
     fn take_recent(&mut self, sessions: &Sessions) -> Progress {
         let limit = self.list.limit as usize;
         let is_longer = limit < self.recent.len();
-        for (_, id, slot) in std::mem::take(&mut self.recent).into_iter().take(limit) {
+        // A session that has changed meanwhile can have two ranks.
+        let mut taken = BTreeSet::new();
+        for (_, id) in std::mem::take(&mut self.recent).into_keys().take(limit) {
             // It may have been deleted since the list looked at it.
-            if sessions.find(id.as_str()) != Some(slot) || !self.wants(&id, sessions.get(slot)) {
-                continue;
-            }
-            if !self.add_row(&id, sessions.get(slot)) {
+            let session = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
+            if let Some(row) = session.and_then(|session| self.row_of(&id, session))
+                && taken.insert(id)
+                && !self.add_row(row)
+            {
                 return Progress::PageFull;
             }
         }
@@ -334,14 +406,18 @@ impl Scan {
         }
     }
 
+    fn row_of(&self, id: &SessionId, session: &Session) -> Option<Row> {
+        self.wants(id, session).then(|| Row::of(id, session))
+    }
+
     /// Adds a row, or returns `false` if it belongs to the next page. A page has at least one.
-    fn add_row(&mut self, id: &SessionId, session: &Session) -> bool {
-        let bytes = self.bytes + size(id, session);
+    fn add_row(&mut self, Row { row, bytes }: Row) -> bool {
+        let bytes = self.bytes + bytes;
         let is_full = self.rows.len() == self.list.limit as usize
             || (!self.rows.is_empty() && PAGE_BYTES_MAX < bytes);
         if !is_full {
             self.bytes = bytes;
-            self.rows.push(session.row(id.as_str()));
+            self.rows.push(row);
         }
         !is_full
     }

@@ -33,6 +33,7 @@ use crate::state::forks::Forks;
 use crate::state::forks::keepers::id_is_not_free;
 use crate::state::group_lists::GroupLists;
 use crate::state::hot::HotBytes;
+use crate::state::index::list_keys::Keys;
 use crate::state::redaction::pending::PendingTexts;
 use crate::state::residency::Residency;
 use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session};
@@ -326,11 +327,12 @@ impl Machine {
     }
 
     /// Adds a session to memory.
-    pub(crate) fn admit(&mut self, id: SessionId, session: Session) -> Slot {
+    pub(crate) fn admit(&mut self, id: SessionId, session: Session, keys: Keys) -> Slot {
+        self.unerased.note_session(&id);
         let group = session.group;
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());
-        let slot = self.sessions.insert(id, session);
+        let slot = self.sessions.insert(id, session, keys);
         self.pending_texts.add(slot, self.sessions.get(slot));
         self.index_sharing(slot);
         self.recount(slot);

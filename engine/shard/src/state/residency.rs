@@ -38,6 +38,8 @@ pub(crate) struct Residency {
     pub(crate) horizon: Micros,
     /// Records that a walk has loaded. They leave first, so that they displace none in use.
     pub(crate) passing: VecDeque<SessionId>,
+    /// While lists run, the sessions that have entered their index since the last turn.
+    pub(crate) newly_indexed: Option<Vec<SessionId>>,
     /// The roots of the trees of forks that this turn has found to be needed whole.
     pub(crate) whole_trees: BTreeSet<Slot>,
     /// Where the search for sessions and for receipts to unload continues.

@@ -181,14 +181,13 @@ impl Sessions {
         self.indexed = next.map_or(Indexed::All, |last| Indexed::UpTo(Some(last)));
     }
 
-    /// Adds a session with a new id.
-    pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) -> Slot {
+    /// Adds a session with a new id. Lists find it in memory by `keys`.
+    pub(crate) fn insert(&mut self, id: SessionId, mut session: Session, keys: Keys) -> Slot {
         self.unloaded.remove(&id);
         self.absent.get_mut().clear();
         self.born += 1;
         session.born = self.born;
-        let (shown, keys) = (Shown::of(&session), Keys::of(&session));
-        let last_at = session.last_at;
+        let (shown, last_at) = (Shown::of(&session), session.last_at);
         let slot = self.slab.push(session);
         self.times.insert(slot, last_at);
         let (key, is_indexed) = (SortKey::new(id.as_str()), self.indexed.has(id.as_str()));
@@ -284,6 +283,11 @@ impl Sessions {
     /// Records a session's time of activity after a change.
     pub(crate) fn note_time(&mut self, slot: Slot) {
         self.times.update(slot, Some(self.slab.get(slot).last_at));
+    }
+
+    /// The number of sessions that have ever entered memory.
+    pub(crate) fn inserted(&self) -> u64 {
+        self.born
     }
 
     /// The number of slots, including the free ones.

@@ -1,30 +1,54 @@
 //! The part of a list that searches the tables. It follows the search of memory: a session that has
-//! left memory meanwhile is in the tables by then. Each candidate is loaded and checked.
+//! left memory meanwhile is in the tables by then. Each candidate is read and checked.
+//!
+//! Only a first page loads its sessions, since clients request it again and again. A list of all
+//! sessions would otherwise displace those in use.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use model::api::ListOrder;
 use model::ids::SessionId;
+use model::limits::LIST_SCAN_BYTES_PER_TURN;
 
-use super::{Progress, Scan};
+use super::{Progress, Row, Scan, size};
 use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
 use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Unread};
 
-/// Candidates or rows that one turn takes.
-const SESSIONS_PER_TURN: usize = 32;
+/// Records that a list reads at a time, and decodes in one turn. The reads of requests queue
+/// behind them.
+const RECORDS_AT_ONCE: usize = 8;
+/// Keys that one turn takes from each table, and rows that it adds to the page.
+const KEYS_PER_TURN: usize = 64;
+const ROWS_PER_TURN: usize = 64;
+/// Bytes of text in the rows that a list keeps with their ranks. It reads further records again.
+const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Stored {
     /// The keys that are left, in one range for each key of the list.
     ranges: Vec<(Key, KeyRange)>,
+    /// The ids before the last range that are yet to be checked, with their keys.
+    candidates: VecDeque<(keys::Key, SessionId)>,
+    kept_bytes: usize,
     /// The ids that were ranked, or are on the page.
     seen: BTreeSet<SessionId>,
     /// Whether more sessions match than the page has; `None` until the rows are made.
     is_longer: Option<bool>,
+}
+
+impl Stored {
+    pub(super) fn found(&self) -> usize {
+        self.seen.len()
+    }
+
+    /// Whether an id may get a rank now. It counts as seen then.
+    pub(super) fn admits(&mut self, id: &SessionId) -> bool {
+        self.is_longer.is_none() && self.seen.insert(id.clone())
+    }
 }
 
 impl Scan {
@@ -37,7 +61,9 @@ impl Scan {
         let lists = query.choices().into_iter().min_by_key(pages).expect("every list has one");
         Stored {
             ranges: lists.into_iter().map(|list| (list, self.range_of(list))).collect(),
-            seen: self.recent.iter().map(|(_, id, _)| id.clone()).collect(),
+            seen: self.recent.keys().map(|(_, id)| id.clone()).collect(),
+            candidates: VecDeque::new(),
+            kept_bytes: 0,
             is_longer: None,
         }
     }
@@ -50,7 +76,8 @@ impl Scan {
                 (keys::by_id(list, ""), self.first_cursor.as_deref().map(after))
             }
             ListOrder::Recent(place) => {
-                let start = place.as_ref().map(|place| keys::recent(list, place.active_at, ""));
+                let start =
+                    place.as_ref().map(|place| keys::recent(list, place.active_at, &place.session));
                 (keys::recent_prefix(list), start)
             }
         };
@@ -68,67 +95,102 @@ impl Scan {
         let Some((list, range)) = stored.ranges.last_mut() else {
             return self.take_stored(stored, machine, source);
         };
-        let wanted = self.list.limit as usize + 1;
         // A later session cannot get on a full page.
-        if let Some((Reverse(at), id, _)) =
-            self.recent.last().filter(|_| wanted <= self.recent.len())
-        {
+        if let Some((Reverse(at), id)) = self.last_rank() {
             let last = match self.list.order {
                 ListOrder::ById => keys::by_id(*list, id.as_str()),
                 ListOrder::Recent(_) => keys::recent(*list, *at, id.as_str()),
             };
             range.end = last.min(range.end.clone());
+            stored.candidates.retain(|(key, _)| *key < range.end);
         }
-        if range.end <= range.start {
+        if !stored.candidates.is_empty() {
+            self.check_candidates(stored, machine, source)?;
+        } else if range.end <= range.start {
             stored.ranges.pop();
-            return Ok(Progress::Unfinished);
-        }
-        let part = machine.residency.tables.keys(source, range, 4 * SESSIONS_PER_TURN)?;
-        let is_new = |(_, id): &(_, SessionId)| {
-            let group = machine.divisions.home(id.as_str());
-            self.groups.binary_search(&group).is_ok() && !stored.seen.contains(id)
-        };
-        let mut found = part.items.iter().map(|key| (key, keys::id_of(key))).filter(is_new);
-        let ids: Vec<_> = found.by_ref().take(wanted.min(SESSIONS_PER_TURN)).collect();
-        let next = found.next().map(|(key, _)| key.clone()).or_else(|| part.next.clone());
-        machine.load_all(source, ids.iter().map(|(_, id)| id.as_str()), Reach::Bases)?;
-        range.start = next.unwrap_or_else(|| range.end.clone());
-        for (_, id) in ids {
-            let Some(slot) = machine.sessions.find(id.as_str()) else { continue };
-            let session = machine.sessions.get(slot);
-            if self.wants(&id, session) {
-                self.rank(&id, slot, session);
-                stored.seen.insert(id);
+        } else {
+            let part = machine.residency.tables.keys(source, range, KEYS_PER_TURN)?;
+            range.start = part.next.unwrap_or_else(|| range.end.clone());
+            for key in part.items {
+                let id = keys::id_of(&key);
+                let group = machine.divisions.home(id.as_str());
+                if self.groups.binary_search(&group).is_ok() && !stored.seen.contains(&id) {
+                    stored.candidates.push_back((key, id));
+                }
             }
         }
         Ok(Progress::Unfinished)
     }
 
-    /// Makes some rows of the ranked sessions. They may have left memory or changed since.
-    fn take_stored(
+    /// Ranks those of the first candidates whose records have arrived, and requests the others.
+    fn check_candidates(
         &mut self,
         stored: &mut Stored,
         machine: &mut Machine,
+        source: &mut dyn PageSource,
+    ) -> Result<(), Unread> {
+        let is_first_page =
+            self.first_cursor.is_none() && !matches!(self.list.order, ListOrder::Recent(Some(_)));
+        let most = RECORDS_AT_ONCE.min(self.list.limit as usize + 1);
+        let (mut pending, mut bytes) = (0, 0);
+        for _ in 0..most.min(stored.candidates.len()) {
+            let id = &stored.candidates[pending].1;
+            let loaded = if is_first_page {
+                machine.load(source, id.as_str(), Reach::Bases)
+            } else {
+                Ok(())
+            };
+            let check = |session: &_| {
+                bytes += size(id, session);
+                if self.wants(id, session) && stored.seen.insert(id.clone()) {
+                    stored.kept_bytes += size(id, session);
+                    let keeps = stored.kept_bytes <= KEPT_BYTES_MAX;
+                    self.rank(id, session, keeps.then(|| Box::new(Row::of(id, session))));
+                }
+            };
+            match loaded.and_then(|()| machine.inspect(source, id, check)) {
+                Ok(_) => drop(stored.candidates.remove(pending)),
+                Err(Unread::Pending) => pending += 1,
+                Err(damaged) => return Err(damaged),
+            }
+            if LIST_SCAN_BYTES_PER_TURN <= bytes {
+                break;
+            }
+        }
+        if pending == 0 { Ok(()) } else { Err(Unread::Pending) }
+    }
+
+    /// Adds some rows of the ranked sessions. They may have left memory or changed since.
+    fn take_stored(
+        &mut self,
+        stored: &mut Stored,
+        machine: &Machine,
         source: &mut dyn PageSource,
     ) -> Result<Progress, Unread> {
         let is_longer = *stored.is_longer.get_or_insert_with(|| {
             stored.seen.clear();
             (self.list.limit as usize) < self.recent.len()
         });
-        let next = self.recent.iter().take(4 * SESSIONS_PER_TURN).map(|(_, id, _)| id.clone());
-        let next: Vec<SessionId> = next.collect();
-        if next.is_empty() {
-            return Ok(self.conclude(is_longer));
-        }
-        machine.load_all(source, next.iter().map(SessionId::as_str), Reach::Bases)?;
-        for id in next {
-            self.recent.pop_first();
-            let session = machine.sessions.find(id.as_str()).map(|it| machine.sessions.get(it));
-            let Some(session) = session.filter(|session| self.wants(&id, session)) else {
-                continue;
+        let bytes_end = self.bytes + LIST_SCAN_BYTES_PER_TURN;
+        for _ in 0..ROWS_PER_TURN {
+            let Some(((at, id), kept)) = self.recent.pop_first() else {
+                return Ok(self.conclude(is_longer));
             };
-            if stored.seen.insert(id.clone()) && !self.add_row(&id, session) {
+            let row = match kept {
+                Some(row) => Some(*row),
+                None => match machine.inspect(source, &id, |session| self.row_of(&id, session)) {
+                    Ok(row) => row.flatten(),
+                    Err(unread) => {
+                        self.recent.insert((at, id), None);
+                        return Err(unread);
+                    }
+                },
+            };
+            if row.is_some_and(|row| stored.seen.insert(id) && !self.add_row(row)) {
                 return Ok(Progress::PageFull);
+            }
+            if bytes_end <= self.bytes {
+                break;
             }
         }
         Ok(Progress::Unfinished)

@@ -21,7 +21,7 @@ use raft::NodeId;
 use crate::base::sabotage::Sabotage;
 use crate::effect::{TailId, Ticket};
 use crate::readers::block_pages::BlockPages;
-use crate::readers::lists::{Listed, Lists};
+use crate::readers::lists::{Listed, Lists, Writes};
 use crate::readers::pages::Pages;
 use crate::shard::Shard;
 use crate::shard::clients::parked::Resume;
@@ -82,12 +82,20 @@ impl Queries {
 
 impl Shard {
     /// Continues the list that has waited longest.
-    pub(crate) fn work_on_lists(&mut self) {
+    pub(crate) fn work_on_lists(&mut self, now: Now) {
+        self.queries.lists.end_pauses(now.monotonic);
+        self.queries.lists.rank_changed(&mut self.machine);
         if self.queries.lists.is_empty() {
             return;
         }
-        let has_writes = !self.proposals.is_empty();
-        let ended = self.queries.lists.work(&mut self.machine, &mut self.pages, has_writes);
+        let writes = if !self.proposals.is_empty() {
+            Writes::InFlight
+        } else if self.log_writes.is_in_use(now) {
+            Writes::Recent
+        } else {
+            Writes::None
+        };
+        let ended = self.queries.lists.work(&mut self.machine, &mut self.pages, writes);
         let Some((ticket, listed)) = ended else { return };
         let led = |group| self.is_listed(group).then(|| self.machine.divisions.range(group));
         let reply = listed.map_or_else(Reply::from, |Listed { rows, more, groups }| {

@@ -59,6 +59,8 @@ const FULL_PAUSE_MICROS: u64 = 5_000_000;
 const EVICTION_WAIT_MICROS: u64 = 3_000_000;
 /// Deletions that are looked at in one turn, to forget the old ones.
 const LOOKED_AT_PER_TURN: usize = 1024;
+/// Groups that a check visits in one turn. Each may propose to complete some deletions.
+const GROUPS_PER_TURN: usize = 2;
 /// Sessions that the archiver forgets at the same time for a pass. Its queue also serves reads and
 /// uploads.
 pub(super) const ARCHIVER_REQUESTS: usize = 256;
@@ -72,6 +74,11 @@ pub(crate) struct Erasure {
     /// When the next pass may begin, and when deletions are checked next.
     rests_until: u64,
     look_at: u64,
+    /// Whether a pass has found nothing to cover since the last tick. That search visits all groups
+    /// with pending deletions.
+    has_none_due: bool,
+    /// The groups that the present check has yet to visit.
+    unchecked: BTreeSet<GroupId>,
     newest: u64,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
@@ -87,9 +94,9 @@ pub(crate) struct Erasure {
 struct Pass {
     /// The last deletion or redaction of each group that it covers.
     up_to: BTreeMap<GroupId, Index>,
-    /// The last entry of each group that was dropped, or had a session whose deletion others have
-    /// completed.
-    applied: BTreeMap<GroupId, Index>,
+    /// The entries that have yet to leave memory: those of `up_to`, and all of each group that was
+    /// dropped, or had a session whose deletion others have completed.
+    in_memory: Vec<(GroupId, Index)>,
     sessions: Arc<BTreeSet<SessionId>>,
     /// The living sessions among them that have redacted text.
     redacted: Vec<Redacted>,
@@ -153,6 +160,10 @@ impl Erasure {
         self.pass.as_ref().is_some_and(|pass| pass.sessions.contains(id))
     }
 
+    pub(crate) fn is_checking(&self) -> bool {
+        !self.unchecked.is_empty()
+    }
+
     pub(crate) fn erases_records(&self) -> bool {
         self.pass.as_ref().is_some_and(|pass| pass.step == Step::Records)
     }
@@ -207,8 +218,8 @@ impl Shard {
             }
             Step::Records => self.erase_records(&mut pass),
             Step::Memory => {
-                let mut groups = pass.up_to.iter().chain(&pass.applied);
-                if groups.all(|(group, index)| self.forget_entries(*group, *index)) {
+                while pass.in_memory.pop_if(|it| self.forget_entries(it.0, it.1)).is_some() {}
+                if pass.in_memory.is_empty() {
                     self.reads.kept.clear();
                     self.pages.clear();
                     pass.step = Step::Archiver;
@@ -291,7 +302,8 @@ impl Shard {
         let Machine { deletions, pending_texts, leftovers, unerased, .. } = &self.machine;
         let has_pending = deletions.has_pending() || !pending_texts.is_empty();
         let has_work = has_pending || leftovers.are_due() || !unerased.is_empty();
-        if !has_work || (rests && !is_urgent) || !self.is_state_logged() {
+        let waits = self.erasure.has_none_due || (rests && !is_urgent);
+        if !has_work || waits || !self.is_state_logged() {
             return;
         }
         let Due { up_to, mut sessions, mut texts, to_forget } = self.due();
@@ -312,19 +324,23 @@ impl Shard {
         let homes: BTreeSet<_> = hash_slots.map(|it| self.machine.divisions.nearest(it)).collect();
         sessions.extend(completed);
         if sessions.is_empty() && !self.machine.leftovers.are_due() {
+            self.erasure.has_none_due = true;
             return;
         }
         self.machine.leftovers.begin_pass();
         // The entries of a parent hold events of its children.
         let applied = self.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
-        let applied = applied.map(|group| (group.id, group.applied().1)).collect();
+        let applied = applied.map(|group| (group.id, group.applied().1));
+        let in_memory = applied.chain(up_to.clone()).collect();
         let living = sessions.iter().filter_map(|id| Some((id.clone(), self.life_of(id)?)));
-        let living = living.collect();
+        let (living, sessions): (Vec<_>, _) = (living.collect(), Arc::new(sessions));
+        let in_use = living.iter().map(|(id, _)| id.clone()).collect();
+        self.machine.unerased.watch(Arc::clone(&sessions), in_use);
         let wait = self.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.erasure.pass = Some(Pass {
             up_to,
-            applied,
-            sessions: Arc::new(sessions),
+            in_memory,
+            sessions,
             step: if redacted.is_empty() { Step::Chunks(0) } else { Step::Flush(0) },
             redacted,
             to_forget,
@@ -401,6 +417,7 @@ impl Shard {
         let Some(chunk) = self.flush.chunks().filter(earlier).find(|chunk| next <= *chunk) else {
             let chunks = self.flush.chunks().filter(earlier).collect();
             self.look_for_unused(chunks, now);
+            self.machine.unerased.end_watch();
             // All batches that may have the events are durable by now. Before, a slow disk could
             // still bring them to a segment that did not exist yet.
             let (last, ops) = self.wal.renew();
@@ -440,8 +457,10 @@ impl Shard {
             pass.postpone_redactions();
         }
         pass.leave_removed(&self.machine);
-        let found = pass.sessions.iter().filter_map(|id| self.machine.sessions.find(id.as_str()));
-        let found: Vec<Slot> = found.collect();
+        let find = |id: &SessionId| self.machine.sessions.find(id.as_str());
+        let in_use = self.machine.unerased.in_use().filter(|id| pass.sessions.contains(*id));
+        let found: Vec<Slot> = in_use.filter_map(find).collect();
+        debug_assert_eq!(found, Vec::from_iter(pass.sessions.iter().filter_map(find)));
         // The durable checkpoint may still refer to blocks that an eviction has moved since.
         if !found.is_empty() && !self.eviction.is_saved(&self.flush) {
             self.erasure.needs_flush = !self.flush.is_running();
@@ -574,10 +593,10 @@ impl Shard {
         }
     }
 
-    /// Reports to leaders what is erased here, and completes the deletions of groups that this node
-    /// leads.
+    /// Begins a check of what deletions wait for, if one is due.
     pub(crate) fn check_erasures(&mut self, now: Now) {
-        if now.monotonic < self.erasure.look_at {
+        self.erasure.has_none_due = false;
+        if now.monotonic < self.erasure.look_at || self.erasure.is_checking() {
             return;
         }
         self.erasure.look_at = now.monotonic + LOOK_MICROS;
@@ -585,7 +604,14 @@ impl Shard {
         let checked = self.erasure.checked.take();
         self.erasure.checked =
             self.machine.forget_old(checked.as_ref(), now.wall, LOOKED_AT_PER_TURN);
-        for group in self.machine.erasing_groups() {
+        self.erasure.unchecked = self.machine.erasing_groups();
+    }
+
+    /// Continues that check. It reports to leaders what is erased here, and completes the deletions
+    /// of groups that this node leads.
+    pub(crate) fn check_erasing_groups(&mut self, now: Now) {
+        for _ in 0..GROUPS_PER_TURN {
+            let Some(group) = self.erasure.unchecked.pop_first() else { return };
             let slot = self.slot_of(group);
             if self.groups[slot].is_serving() {
                 self.complete_deletions(slot, now);

@@ -13,6 +13,8 @@ use crate::shard::Shard;
 /// Monotonic microseconds without a write after which a mark proves that the newest batch is
 /// durable.
 const MARK_AFTER_MICROS: u64 = 100_000;
+/// Monotonic microseconds after a write for which the log counts as in use.
+const IN_USE_MICROS: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct LogWrites {
@@ -29,6 +31,10 @@ pub(crate) struct LogWrites {
 }
 
 impl LogWrites {
+    pub(crate) fn is_in_use(&self, now: Now) -> bool {
+        now.monotonic < self.active_at + IN_USE_MICROS
+    }
+
     /// Whether records wait for a segment that the disk has no room for.
     pub(crate) fn is_full(&self) -> bool {
         self.stuck_since.is_some() && self.segment_retry_at.is_some()

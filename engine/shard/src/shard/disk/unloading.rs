@@ -16,6 +16,8 @@ use crate::tables::keys::{self, Key, KeyRange, Section};
 /// Slots and receipts that one turn looks at.
 const SLOTS_PER_TURN: usize = 128;
 const RECEIPTS_PER_TURN: usize = 64;
+/// Sessions that one turn unloads, beyond two for each that has entered memory in it.
+const UNLOADED_PER_TURN: usize = 16;
 /// Sessions that walks may leave in memory while pages are read.
 const PASSING_MAX: usize = 512;
 /// Microseconds before its expiry from which on a record stays in memory.
@@ -42,6 +44,8 @@ pub(crate) struct Unloading {
     /// Slots that the hand has passed since it last unloaded a session.
     passed: usize,
     unload_at: u64,
+    /// The sessions that had ever entered memory at the end of the last turn.
+    inserted: u64,
     /// Whether a flush ran in the last turn. Its end lets the next search begin at once.
     saw_flush: bool,
     /// Whether the last search has unloaded nothing.
@@ -213,7 +217,17 @@ impl Shard {
             || self.options.hot_bytes_max / 8 < self.machine.context_bytes
     }
 
+    /// How many sessions this turn may unload. The end of a flush or a snapshot makes thousands
+    /// idle at once, and appends wait for the turn.
+    fn unloads_max(&mut self) -> usize {
+        let inserted = self.machine.sessions.inserted();
+        let new = inserted - std::mem::replace(&mut self.unloading.inserted, inserted);
+        let least = if 0 < self.crowding_bytes() { SLOTS_PER_TURN } else { UNLOADED_PER_TURN };
+        least + 2 * usize::try_from(new).expect("they were in memory together")
+    }
+
     fn unload(&mut self, now: Now) {
+        let most = self.unloads_max();
         if std::mem::replace(&mut self.unloading.saw_flush, self.flush.is_running())
             && !self.flush.is_running()
         {
@@ -237,11 +251,20 @@ impl Shard {
         };
         let (machine, mut freed) = (&mut self.machine, Vec::new());
         machine.residency.whole_trees.clear();
-        while has_passing && let Some(id) = machine.residency.passing.pop_front() {
+        while has_passing
+            && freed.len() < most
+            && let Some(id) = machine.residency.passing.pop_front()
+        {
             freed.extend(machine.unload_record(&id, &is_needed));
         }
+        self.turn.more_work |= has_passing && !machine.residency.passing.is_empty();
         if is_due {
-            (0..SLOTS_PER_TURN).for_each(|_| freed.extend(machine.unload_next(&is_needed)));
+            let most = freed.len() + most;
+            for _ in 0..SLOTS_PER_TURN {
+                if freed.len() < most {
+                    freed.extend(machine.unload_next(&is_needed));
+                }
+            }
             let has_freed = machine.unload_some_receipts(RECEIPTS_PER_TURN, &is_needed);
             let unloading = &mut self.unloading;
             let is_fruitless = freed.is_empty() && !has_freed;

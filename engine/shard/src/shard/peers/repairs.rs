@@ -89,6 +89,12 @@ impl Repairs {
         self.patch.take_if(|patch| patch.chunk.stream(file).is_some()).is_some()
     }
 
+    /// Whether this request is in flight.
+    pub(crate) fn awaits(&self, from: NodeId, number: u64) -> bool {
+        let request = self.lost.front().and_then(|lost| lost.request);
+        request.is_some_and(|(member, asked, _)| (member, asked) == (from, number))
+    }
+
     /// The number of the chunk that is being written, until sessions refer to it.
     pub(crate) fn unplaced(&self) -> Option<u64> {
         self.patch.as_ref().map(|patch| patch.chunk.number())
@@ -263,12 +269,9 @@ impl Shard {
         }
     }
 
-    /// Takes events from another node. Returns whether they were requested for a repair.
-    pub(crate) fn block_came(&mut self, from: NodeId, number: u64, runs: &[Run]) -> bool {
-        let Some(lost) = self.repairs.lost.front_mut() else { return false };
-        if lost.request.is_none_or(|(member, asked, _)| (member, asked) != (from, number)) {
-            return false;
-        }
+    /// Takes the events that a repair [awaits](Repairs::awaits).
+    pub(crate) fn block_came(&mut self, from: NodeId, runs: &[Run]) {
+        let lost = self.repairs.lost.front_mut().expect("a repair awaits the response");
         let had = lost.events.len();
         lost.take(runs);
         lost.request = None;
@@ -287,7 +290,6 @@ impl Shard {
                 self.fetched(read.purpose, Ok(Block::Plain(behind)));
             }
         }
-        true
     }
 
     /// Adds a repaired block to the new chunk.

@@ -38,6 +38,8 @@ use crate::state::session::{Extent, Session};
 use crate::state::sessions::Slot;
 
 const SESSIONS_PER_TURN: usize = 1024;
+/// Received blocks that one turn checks and compresses. Each takes about a tenth of a millisecond.
+const BLOCKS_PER_TURN: usize = 8;
 
 /// A snapshot that another node has offered.
 #[derive(Debug, Clone, Copy)]
@@ -104,6 +106,8 @@ pub(crate) struct Import {
     asked_at: u64,
     /// Whether a request for events is in flight.
     waits: bool,
+    /// The rest of the last response. Its blocks are not checked yet.
+    received: VecDeque<Run>,
     scratch: Vec<u8>,
     #[cfg(feature = "sabotage")]
     names_own_chunk_only: bool,
@@ -209,6 +213,7 @@ impl Import {
             told_at: now.monotonic,
             asked_at: now.monotonic,
             waits: false,
+            received: VecDeque::new(),
             scratch: Vec::new(),
             #[cfg(feature = "sabotage")]
             names_own_chunk_only: false,
@@ -337,16 +342,7 @@ impl Shard {
                     self.end_frames(head, now);
                 }
             }
-            SnapshotStep::Events { number, runs } => {
-                let checked = |run: Run| {
-                    let block = run.block.map(|block| block.checked(&mut self.reads.decompressor));
-                    Some(Run { block: block.transpose().ok()?, ..run })
-                };
-                let runs: Vec<Run> = runs.into_iter().map_while(checked).collect();
-                if !self.block_came(from, number, &runs) {
-                    self.events_came(slot, (from, number), &runs, now);
-                }
-            }
+            SnapshotStep::Events { number, runs } => self.events_came(slot, (from, number), runs),
             SnapshotStep::Gone { number } => {
                 let asked = (slot, from, number, Stage::Frames);
                 let of_it = |i: &Import| (i.slot, i.from, i.number, i.stage) == asked;
@@ -479,21 +475,41 @@ impl Shard {
         self.turn.more_work = true;
     }
 
-    /// Takes events that arrived, if they are the next ones.
-    fn events_came(&mut self, slot: usize, (from, number): (NodeId, u64), runs: &[Run], now: Now) {
-        let asked = (slot, from, number);
-        let is_asked = |import: &mut Import| (import.slot, import.source, import.number) == asked;
-        let Some(mut import) = self.imports.running.take_if(is_asked) else { return };
-        for run in runs {
-            self.pass_complete(&mut import);
-            if !import.take_run(run) {
-                break;
-            }
-            import.heard_at = now.monotonic;
-            import.waits = false;
-            self.turn.more_work = true;
+    /// Takes events that an import or a repair has requested.
+    fn events_came(&mut self, slot: usize, (from, number): (NodeId, u64), runs: Vec<Run>) {
+        if self.repairs.awaits(from, number) {
+            let runs: Vec<Run> = runs.into_iter().map_while(|run| self.checked(run)).collect();
+            return self.block_came(from, &runs);
         }
-        self.imports.running = Some(import);
+        // A slow sender may respond after another member was asked, which may lack the events.
+        let is_asked = |it: &&mut Import| {
+            (it.slot, it.number) == (slot, number) && [it.source, it.from].contains(&from)
+        };
+        let Some(import) = self.imports.running.as_mut().filter(is_asked) else { return };
+        // The response to a repeated request may come late, and must not displace the next one.
+        let Stage::Events { place, have } = import.stage else { return };
+        let next = import.sessions.get(place).map(|(id, _)| (id, have.next()));
+        if import.received.is_empty() && runs.first().map(|run| (&run.session, run.first)) == next {
+            import.received = runs.into();
+        }
+    }
+
+    fn checked(&mut self, run: Run) -> Option<Run> {
+        let block = run.block.map(|block| block.checked(&mut self.reads.decompressor));
+        Some(Run { block: block.transpose().ok()?, ..run })
+    }
+
+    /// Writes some of the received events, as long as they are the next ones.
+    fn take_received(&mut self, import: &mut Import, now: Now) {
+        self.turn.more_work = true;
+        for _ in 0..BLOCKS_PER_TURN {
+            let Some(run) = import.received.pop_front() else { return };
+            self.pass_complete(import);
+            if !self.checked(run).is_some_and(|run| import.take_run(&run)) {
+                return import.received.clear();
+            }
+            (import.heard_at, import.waits) = (now.monotonic, false);
+        }
     }
 
     /// Asks for the next missing events.
@@ -678,6 +694,9 @@ impl Shard {
     }
 
     fn go_through_sessions(&mut self, import: &mut Import, now: Now) {
+        if !import.received.is_empty() {
+            return self.take_received(import, now);
+        }
         if import.chunk.stream.is_full() {
             return;
         }

@@ -5,8 +5,9 @@
 //! member then, and comes back with its old state, learns only that nothing is left. So each node
 //! keeps its own list. The list also names living sessions whose redacted text may be left.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use model::ids::{GroupId, SessionId};
 use raft::Index;
@@ -17,6 +18,9 @@ pub(crate) struct Unerased {
     erased: BTreeMap<GroupId, Index>,
     /// The sessions, and whether the running pass covers each.
     sessions: BTreeMap<SessionId, bool>,
+    /// All ids of the running pass, and those of them that have had a session since it began.
+    watched: Arc<BTreeSet<SessionId>>,
+    in_use: BTreeSet<SessionId>,
 }
 
 impl Unerased {
@@ -50,6 +54,28 @@ impl Unerased {
             *is_covered = place < most;
         }
         self.after(None).take(most).cloned().collect()
+    }
+
+    /// Tracks which of a pass's ids have a session, beginning with `in_use`. The pass keeps their
+    /// blocks, and would otherwise look up all its ids for each chunk.
+    pub(crate) fn watch(&mut self, ids: Arc<BTreeSet<SessionId>>, in_use: BTreeSet<SessionId>) {
+        (self.watched, self.in_use) = (ids, in_use);
+    }
+
+    pub(crate) fn end_watch(&mut self) {
+        (self.watched, self.in_use) = Default::default();
+    }
+
+    /// Notes that a session enters memory.
+    pub(crate) fn note_session(&mut self, id: &SessionId) {
+        if self.watched.contains(id) {
+            self.in_use.insert(id.clone());
+        }
+    }
+
+    /// The watched ids that may have a session.
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = &SessionId> {
+        self.in_use.iter()
     }
 
     /// Notes that a pass has erased its sessions, and those that groups have deleted up to some

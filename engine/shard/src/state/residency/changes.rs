@@ -11,6 +11,7 @@ use super::former_filings::{Former, FormerFilings};
 use crate::base::sort_key::SortKey;
 use crate::state::capture::Run;
 use crate::state::encoding::{put_deletion, put_session};
+use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
@@ -122,17 +123,26 @@ impl Machine {
         }
         let filing = Some(self.filing(&id, slot)).filter(|filing| filing.exists).map(Box::new);
         self.residency.changes.dirty.add(key, filing);
+        // Its keys in the tables are about to be outdated, so lists must find it in memory.
+        if let Some(slot) = slot.filter(|slot| self.sessions.key_bytes(*slot) == 0) {
+            self.sessions.mark(id.as_str());
+            self.recount(slot);
+            if let Some(ids) = &mut self.residency.newly_indexed {
+                ids.push(id);
+            }
+        }
     }
 
     /// Adds a session that no table has.
     pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
         let key = keys::record(self.divisions.placement, id.as_str());
         let session = Session { dirty_until: self.residency.changes.flushes + 1, ..session };
+        let list_keys = Keys::of(&session);
         if self.is_loaded(&id, &key) {
             self.touch(id.as_str());
-            return self.admit(id, session);
+            return self.admit(id, session, list_keys);
         }
-        let slot = self.admit(id, session);
+        let slot = self.admit(id, session, list_keys);
         self.residency.changes.dirty.add_new(SortKey::new(key), slot);
         slot
     }

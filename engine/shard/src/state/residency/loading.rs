@@ -9,7 +9,9 @@ use model::fork::Fork;
 use model::ids::SessionId;
 
 use super::stored_record::StoredRecord;
+use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
+use crate::state::session::Session;
 use crate::state::sessions::Slot;
 use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Unread};
@@ -113,6 +115,26 @@ impl Machine {
             self.residency.passing.extend(SessionId::new(id));
         }
         Ok(())
+    }
+
+    /// Inspects an id's session without loading it. The bases of a fork are not read.
+    pub(crate) fn inspect<T>(
+        &self,
+        source: &mut dyn PageSource,
+        id: &SessionId,
+        inspect: impl FnOnce(&Session) -> T,
+    ) -> Result<Option<T>, Unread> {
+        if let Some(slot) = self.sessions.resident(id.as_str()) {
+            return Ok(Some(inspect(self.sessions.get(slot))));
+        }
+        let key = keys::record(self.divisions.placement, id.as_str());
+        if self.is_loaded(id, &key) {
+            return Ok(None);
+        }
+        let record = self.residency.tables.get(source, &key, |it| StoredRecord::decode(id, it))?;
+        // The group may have divided since the record was written.
+        let in_group = |session| Session { group: self.group_of_receipts(id), ..session };
+        Ok(record.and_then(|record| record.session).map(|session| inspect(&in_group(session))))
     }
 
     fn lacks(&self, slot: Slot, reach: Reach) -> bool {
@@ -258,7 +280,8 @@ impl Machine {
         // The group may have divided since the record was written.
         session.group = group;
         self.residency.unloaded -= 1;
-        let slot = self.admit(id, session);
+        // Lists find a clean record by its keys in the tables. `touch` adds it to their index.
+        let slot = self.admit(id, session, Keys::default());
         self.reload_to_backlog(slot);
     }
 }

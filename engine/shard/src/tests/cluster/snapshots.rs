@@ -505,3 +505,29 @@ fn a_snapshot_does_not_take_zeros_for_erased_events() {
     net.pass(20_000);
     assert!(net.events(behind, "s") == whole);
 }
+
+#[test]
+fn a_snapshot_survives_late_and_repeated_responses_with_many_blocks() {
+    let mut net = without_one();
+    for name in (0..200).map(|number| format!("s{number}")) {
+        net.call(&create(&name));
+        net.append(&name, &"x".repeat(500));
+    }
+    let (leader, new) = (net.leaders()[&0], new_member(&net));
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Events { .. }, .. });
+    net.add(options(new, 1, 4 << 20), FakeDisk::default());
+    for _ in 0..30 {
+        // The receiver asks another member meanwhile. Each response is repeated in later rounds.
+        net.pass(700);
+        for (from, to, message) in net.held.clone().into_iter().filter(|it| it.0 == leader) {
+            net.give(to, Input::Peer { from, message });
+        }
+    }
+    assert_eq!(facts(&net, new).snapshots_installed, 1);
+    assert!(net.most_new_sessions <= 16, "{} sessions in one turn", net.most_new_sessions);
+    let [copy, original] = [new, leader].map(|at| {
+        let node = &net.nodes[&at];
+        node.shard.as_ref().unwrap().digest(GroupId(0), &node.disk).unwrap()
+    });
+    assert_eq!(copy, original);
+}

@@ -10,7 +10,7 @@ use model::command::Command;
 use model::ids::{GroupId, Micros, SessionId};
 use model::limits::LIST_TEXTS_PER_SESSION;
 
-use crate::state::index::list_keys::ListFilter;
+use crate::state::index::list_keys::{Keys, ListFilter};
 use crate::state::session::Session;
 use crate::state::sessions::Sessions;
 use crate::tests::world::{World, create, id};
@@ -83,6 +83,12 @@ fn found(sessions: &Sessions, user: &str) -> (Vec<String>, usize) {
     (found.map(|candidate| candidate.id.to_string()).collect(), all.len())
 }
 
+fn insert(sessions: &mut Sessions, name: &str, metadata: &str) {
+    let session = session(metadata);
+    let keys = Keys::of(&session);
+    sessions.insert(SessionId::new(name).unwrap(), session, keys);
+}
+
 fn session(metadata: &str) -> Session {
     let mut session = Session::new(GroupId(0), Micros(1));
     session.set_metadata(metadata);
@@ -105,7 +111,7 @@ fn lists_are_right_while_the_index_is_built() {
             let (name, user) = (format!("s{}", draw(5_000)), draw(5));
             let metadata = texts(user, 3);
             if known.insert(name.clone(), user).is_none() {
-                sessions.insert(SessionId::new(&*name).unwrap(), session(&metadata));
+                insert(&mut sessions, &name, &metadata);
             } else {
                 let slot = sessions.find(&name).unwrap();
                 sessions.get_mut(slot).set_metadata(&metadata);
@@ -134,8 +140,7 @@ fn many_texts_of_a_session_do_not_make_lists_look_at_all() {
     let mut sessions = Sessions::default();
     for user in 0..200 {
         let count = if user < 100 { LIST_TEXTS_PER_SESSION } else { LIST_TEXTS_PER_SESSION + 1 };
-        let name = SessionId::new(&*format!("s{user:03}")).unwrap();
-        sessions.insert(name, session(&texts(user, count)));
+        insert(&mut sessions, &format!("s{user:03}"), &texts(user, count));
     }
     // Those whose texts the index lacks are passed, and only the one that has the text is looked
     // at.

@@ -4,6 +4,7 @@ mod archiving;
 mod equality;
 mod faults;
 mod forks;
+mod lists;
 
 use histories::stored_text;
 use model::api::{EventsPage, List, ListOrder, Reply};
@@ -265,4 +266,30 @@ fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
     world.answer(delete(&chat(20)));
     assert!(!world.tables().is_empty());
     assert_eq!(world.restart_from_checkpoint().list(ListOrder::ById), all);
+}
+
+#[test]
+fn a_turn_unloads_few_sessions() {
+    let mut world = World::new(4, 1 << 20);
+    world.add_chats(0..300);
+    world.rest();
+    world.shard.options.session_cache_bytes = Some(0);
+    for _ in 0..100 {
+        let before = world.shard.gauges().sessions_resident;
+        world.run_some(1);
+        assert!(before - world.shard.gauges().sessions_resident <= 16);
+    }
+    assert_eq!(world.shard.gauges().sessions_resident, 0);
+}
+
+#[test]
+fn one_pass_erases_more_records_than_a_turn_sorts() {
+    let mut world = World::new(16, 1 << 20);
+    world.add_chats(0..700);
+    let mut world = world.restart_from_checkpoint();
+    (1..700).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.finish_erasure();
+    assert_eq!(world.shard.gauges().deletions_pending, 0);
+    let titles = |table| world.disk.files[&table].windows(4).filter(|it| it == b"<of ").count();
+    assert_eq!(world.tables().into_iter().map(titles).sum::<usize>(), 1);
 }

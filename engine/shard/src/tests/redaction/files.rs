@@ -1,6 +1,8 @@
 //! The text leaves log, chunks, checkpoints and archives.
 
+use model::api::Reply;
 use model::ask::Query;
+use model::command::Command;
 use model::ending::Holder;
 use model::ids::{ArchiveId, Seq};
 use model::redaction::TextStep;
@@ -9,7 +11,7 @@ use super::{EVENTS, SECOND, command, masked, on_disk, ranges, text, with_chat};
 use crate::effect::Forget;
 use crate::tests::state::ending::delete;
 use crate::tests::state::records::{ARCHIVE, attachment, restore};
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, create, id};
 
 const ALL: [(u64, u64); 2] = [(65, 75), (290, 300)];
 /// The ends of those ranges, and their neighbours.
@@ -155,4 +157,29 @@ fn one_step_in_the_archive_takes_all_ranges_that_are_due() {
     }
     assert!(world.erases_text("s"));
     assert_eq!(world.disk.forgets.len(), 3, "one request for each step");
+}
+
+/// The flush for the redacted text can bring the new life into a chunk that the pass erases.
+#[test]
+fn an_id_that_is_reused_during_a_pass_keeps_its_events() {
+    for steps in 0..12 {
+        let (mut world, _) = with_chat();
+        world.create("other");
+        world.shard.flush_now();
+        world.run_some(1);
+        world.ask(append_command("s", EVENTS + 1));
+        world.ask(command("s", EVENTS + 1, EVENTS + 1));
+        world.ask(delete("other"));
+        world.run_some(steps);
+        world.ask(create("other"));
+        let ticket = world.ask(append_command("other", 1_000));
+        world.run();
+        let is_appended = matches!(world.clients.replies[&ticket], Reply::Appended(_));
+        assert!(world.erases_text("s"), "{steps}");
+        assert_eq!(on_disk(&world.disk, &[1_000]).len(), usize::from(is_appended), "{steps}");
+    }
+}
+
+fn append_command(name: &str, number: u64) -> Command {
+    Command::Append(append(name, None, &text(number)))
 }

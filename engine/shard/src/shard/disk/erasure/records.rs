@@ -4,26 +4,49 @@
 //! of what the pass erases, and no start needs an earlier one. No merge runs meanwhile, since its
 //! output could keep a copy.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+
+use model::ids::{Placement, SessionId};
 
 use super::{Pass, Step};
+use crate::base::sort_key::SortKey;
+use crate::base::sorter::Sorter;
 use crate::effect::{DiskOp, EraseBlocks, FileName};
 use crate::shard::Shard;
 use crate::tables::Unread;
 use crate::tables::keys::{self, KeyRange};
 
 /// Ranges that one turn looks at.
-const RANGES_PER_TURN: usize = 32;
+const RANGES_PER_TURN: usize = 16;
+/// Ids whose keys one turn computes.
+const IDS_PER_TURN: usize = 512;
 /// Values that are collected before they are overwritten.
 const VALUES_AT_ONCE: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordErasure {
-    /// The keys that are left, the next ones last.
+    /// Where the pass's ids continue that are not in `keys` yet.
+    unsorted: Option<Bound<SessionId>>,
+    /// The keys of the records that are left. In their order, each page is read once.
+    keys: Sorter<SortKey>,
+    /// The ranges that come before those, the next ones last.
     ranges: Vec<KeyRange>,
     values: BTreeMap<FileName, Vec<Range<u64>>>,
     pub(super) is_writing: bool,
+}
+
+impl RecordErasure {
+    /// Adds the keys of the next ids. Returns whether any were left.
+    fn sort_some(&mut self, ids: &BTreeSet<SessionId>, placement: Placement) -> bool {
+        let Some(start) = self.unsorted.take() else { return false };
+        let mut rest = ids.range((start, Bound::Unbounded));
+        for id in rest.by_ref().take(IDS_PER_TURN) {
+            self.keys.push(SortKey::new(keys::record(placement, id.as_str())));
+        }
+        self.unsorted = rest.next().cloned().map(Bound::Included);
+        true
+    }
 }
 
 impl Shard {
@@ -33,19 +56,25 @@ impl Shard {
             return Step::Memory;
         }
         let placement = self.options.placement;
-        let key = |id: &str| KeyRange::only(keys::record(placement, id));
         let left = self.machine.leftovers.in_chunk(0).into_iter();
-        let ranges = &mut pass.records.ranges;
-        ranges.extend(pass.sessions.iter().map(|id| key(id.as_str())));
-        ranges.extend(left.map(|range| KeyRange::records(placement, range)));
-        ranges.sort_unstable_by(|one, other| other.start.cmp(&one.start));
+        pass.records.ranges = left.map(|range| KeyRange::records(placement, range)).collect();
+        pass.records.unsorted = Some(Bound::Unbounded);
         Step::Records
     }
 
     pub(super) fn erase_records(&mut self, pass: &mut Pass) {
-        let RecordErasure { ranges, values, is_writing } = &mut pass.records;
+        if pass.records.sort_some(&pass.sessions, self.options.placement) {
+            self.turn.more_work = true;
+            return;
+        }
+        let RecordErasure { keys, ranges, values, is_writing, .. } = &mut pass.records;
         if *is_writing || self.table_merges.is_busy() {
             return;
+        }
+        while ranges.len() < RANGES_PER_TURN
+            && let Some(key) = keys.pop_first()
+        {
+            ranges.push(KeyRange::only(key.to_bytes()));
         }
         if ranges.is_empty() || VALUES_AT_ONCE <= values.values().map(Vec::len).sum() {
             match values.pop_first() {

@@ -17,6 +17,10 @@ use crate::state::session::Session;
 use crate::state::sessions::Slot;
 use crate::wal::LogFloor;
 
+/// Sessions that one turn encodes, and that it adds to memory and its indexes.
+const WRITTEN_PER_TURN: usize = 256;
+const REPLACED_PER_TURN: usize = 16;
+
 impl Import {
     /// Reports to the sender that the snapshot was installed, or is not needed.
     fn taken_over(&self) -> (NodeId, PeerMessage) {
@@ -73,7 +77,7 @@ impl Shard {
     }
 
     pub(super) fn write_sessions(&mut self, import: &mut Import, mut place: usize) {
-        let mut left = SESSIONS_PER_TURN;
+        let mut left = WRITTEN_PER_TURN;
         while 0 < left && !import.snapshot.is_full() {
             import.scratch.clear();
             let behind = place.saturating_sub(import.sessions.len());
@@ -138,7 +142,9 @@ impl Shard {
         self.turn.more_work = true;
         let slot = import.slot;
         let mut room = self.room_to_apply();
+        let left_after = import.left.len().saturating_sub(REPLACED_PER_TURN);
         while 0 < room
+            && left_after < import.left.len()
             && let Some((id, session)) = import.left.pop_front()
         {
             // So the next checkpoint is written in a format that has them.

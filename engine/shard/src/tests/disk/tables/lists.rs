@@ -1,0 +1,124 @@
+//! Lists read the sessions on disk a few at a time, and displace none in memory.
+
+use model::api::{List, ListOrder, Reply};
+use model::ask::Query;
+use model::command::{Command, Create};
+
+use super::{chat, titled};
+use crate::effect::{Input, NoPeers, perform};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{World, append};
+
+const CHATS: usize = 300;
+
+/// A shard with room for all its chats, and none in memory. Each chat has its own page.
+fn cold() -> World {
+    let mut world = super::with_chats(CHATS);
+    world.options.session_cache_bytes = None;
+    world.restart()
+}
+
+fn after_first(limit: u32) -> List {
+    List { cursor: Some(chat(0).into()), limit, ..List::default() }
+}
+
+fn ids(reply: &Reply) -> Vec<String> {
+    let Reply::Sessions { rows, .. } = reply else { panic!("{reply:?}") };
+    rows.iter().map(|row| row.id.to_string()).collect()
+}
+
+#[test]
+fn only_a_first_page_loads_its_sessions() {
+    let mut world = cold();
+    let later = world.answer(Query::List(after_first(1_000)));
+    assert_eq!(ids(&later), Vec::from_iter((1..CHATS).map(chat)));
+    assert_eq!(world.shard.gauges().sessions_resident, 0);
+    world.list(ListOrder::ById);
+    assert_eq!(world.shard.gauges().sessions_resident, CHATS as u64);
+    assert_eq!(world.answer(Query::List(after_first(1_000))), later);
+}
+
+#[test]
+fn a_list_leaves_most_reads_to_requests() {
+    let mut world = World::new(4, 1 << 20);
+    // The keys share a page, and the records take many.
+    for name in (0..CHATS).map(chat) {
+        let title = Some("x".repeat(8_000).into());
+        world.answer(Command::Create(Create { title, ..titled(&name, "ada") }));
+    }
+    let mut world = world.restart_from_checkpoint();
+    let (ticket, mut effects) = (world.ask(Query::List(after_first(1_000))), Vec::new());
+    for _ in 0..1_000 {
+        let before = world.shard.facts().table_reads;
+        world.shard.settle(world.now, &mut effects);
+        assert!(world.shard.facts().table_reads <= before + 8);
+        perform(&mut effects, &mut world.disk, &mut world.clients, &mut NoPeers);
+        for done in world.disk.take_done() {
+            world.shard.step(Input::Disk(done), world.now);
+        }
+    }
+    // The list has kept only the first of these rows, and has read the others twice.
+    assert_eq!(ids(&world.clients.replies[&ticket]), Vec::from_iter((1..CHATS).map(chat)));
+}
+
+#[test]
+fn a_later_page_shows_the_changes_that_the_tables_lack() {
+    let mut world = cold();
+    world.disk.full_for_files = true;
+    (1..=2).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.answer(Command::Create(titled(&chat(2), "bo")));
+    assert_eq!(ids(&world.answer(Query::List(after_first(2)))), [2, 3].map(chat));
+    let of_ada = List { metadata: vec![("user".into(), "ada".into())], ..after_first(2) };
+    assert_eq!(ids(&world.answer(Query::List(of_ada))), [3, 4].map(chat));
+}
+
+#[test]
+fn a_loaded_chat_leads_its_users_list_after_an_append() {
+    let mut world = cold();
+    world.now.wall.0 += super::DAY;
+    world.append(append(&chat(150), None, "later")).unwrap();
+    let (order, metadata) = (ListOrder::Recent(None), vec![("user".into(), "ada".into())]);
+    let newest = world.answer(Query::List(List { order, metadata, limit: 1, ..List::default() }));
+    assert_eq!(ids(&newest), [chat(150)]);
+}
+
+#[test]
+fn a_list_has_a_chat_whose_key_a_flush_moves_meanwhile() {
+    let mut world = cold();
+    world.now.wall.0 += super::DAY;
+    let last = chat(CHATS - 1);
+    world.page(&last);
+    let (order, metadata) = (ListOrder::Recent(None), vec![("user".into(), "ada".into())]);
+    let ticket = world.ask(Query::List(List { order, metadata, limit: 1_000, ..List::default() }));
+    world.run_some(40);
+    world.ask(Command::Append(append(&last, None, "later")));
+    world.run_some(20);
+    world.shard.flush_now();
+    world.run_some(100);
+    assert!(0 < world.shard.facts().checkpoints && !world.clients.replies.contains_key(&ticket));
+    world.run();
+    let listed = ids(&world.clients.replies[&ticket]);
+    assert_eq!((listed.len(), &listed[0]), (CHATS, &last));
+}
+
+#[test]
+fn a_long_page_leaves_the_disk_idle_at_times_if_clients_write() {
+    for (limit, writes, pauses) in [(1_000, true, true), (100, true, false), (1_000, false, false)]
+    {
+        let mut world = cold();
+        (0..2).for_each(|_| world.pass(2 * super::SECOND));
+        if writes {
+            world.append(append(&chat(0), None, "later")).unwrap();
+        }
+        let (ticket, mut idle_turns) = (world.ask(Query::List(after_first(limit))), 0);
+        for _ in 0..2_000 {
+            world.now.monotonic += 100;
+            if world.run_some(1) && !world.clients.replies.contains_key(&ticket) {
+                assert!(world.shard.busy(), "ticks end the pause");
+                idle_turns += 1;
+            }
+        }
+        assert_eq!(ids(&world.clients.replies[&ticket]).len(), (CHATS - 1).min(limit as usize));
+        assert_eq!(0 < idle_turns, pauses, "{limit} {writes}: {idle_turns}");
+    }
+}
