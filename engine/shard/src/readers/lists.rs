@@ -237,6 +237,8 @@ impl Lists {
             Ok(Progress::PageFull) => true,
             Ok(Progress::AllPassed) => false,
         };
+        // A session may have been active since it was ranked, and the last row gives the cursor.
+        scan.rows.sort_unstable_by(|one, other| scan.list.order.compare(one, other));
         Some((scan.ticket, Ok(Listed { rows: scan.rows, more, groups: scan.groups })))
     }
 }
@@ -346,9 +348,7 @@ impl Scan {
 
     /// Keeps a session if it is among the first ones of the list.
     fn rank(&mut self, id: &SessionId, session: &Session, row: Option<Box<Row>>) {
-        if let ListOrder::Recent(Some(place)) = &self.list.order
-            && !place.is_before(session.last_at, id.as_str())
-        {
+        if !self.is_after_place(id, session) {
             return;
         }
         let at =
@@ -356,6 +356,14 @@ impl Scan {
         self.recent.insert((Reverse(at), id.clone()), row);
         if self.list.limit as usize + 1 < self.recent.len() {
             self.recent.pop_last();
+        }
+    }
+
+    /// Whether a session follows the cursor of a list by activity.
+    fn is_after_place(&self, id: &SessionId, session: &Session) -> bool {
+        match &self.list.order {
+            ListOrder::Recent(Some(place)) => place.is_before(session.last_at, id.as_str()),
+            ListOrder::Recent(None) | ListOrder::ById => true,
         }
     }
 
@@ -407,7 +415,7 @@ impl Scan {
     }
 
     fn row_of(&self, id: &SessionId, session: &Session) -> Option<Row> {
-        self.wants(id, session).then(|| Row::of(id, session))
+        (self.wants(id, session) && self.is_after_place(id, session)).then(|| Row::of(id, session))
     }
 
     /// Adds a row, or returns `false` if it belongs to the next page. A page has at least one.

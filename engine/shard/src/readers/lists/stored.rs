@@ -11,7 +11,7 @@ use model::api::ListOrder;
 use model::ids::SessionId;
 use model::limits::LIST_SCAN_BYTES_PER_TURN;
 
-use super::{Progress, Row, Scan, size};
+use super::{Pace, Progress, Row, Scan, size};
 use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
@@ -169,6 +169,7 @@ impl Scan {
     ) -> Result<Progress, Unread> {
         let is_longer = *stored.is_longer.get_or_insert_with(|| {
             stored.seen.clear();
+            self.pace = Pace::default();
             (self.list.limit as usize) < self.recent.len()
         });
         let bytes_end = self.bytes + LIST_SCAN_BYTES_PER_TURN;

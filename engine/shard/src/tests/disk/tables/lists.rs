@@ -1,6 +1,6 @@
 //! Lists read the sessions on disk a few at a time, and displace none in memory.
 
-use model::api::{List, ListOrder, Reply};
+use model::api::{List, ListOrder, RecentPlace, Reply};
 use model::ask::Query;
 use model::command::{Command, Create};
 
@@ -120,5 +120,25 @@ fn a_long_page_leaves_the_disk_idle_at_times_if_clients_write() {
         }
         assert_eq!(ids(&world.clients.replies[&ticket]).len(), (CHATS - 1).min(limit as usize));
         assert_eq!(0 < idle_turns, pauses, "{limit} {writes}: {idle_turns}");
+    }
+}
+
+#[test]
+fn an_append_during_a_page_by_activity_does_not_move_its_cursor_back() {
+    for is_first_page in [true, false] {
+        let mut world = cold();
+        world.now.wall.0 += super::DAY;
+        let active = chat(29);
+        let place = RecentPlace { active_at: world.now.wall, session: "".into() };
+        let order = ListOrder::Recent((!is_first_page).then(|| place.into()));
+        // This makes it the page's second row, and memory has it.
+        world.append(append(&active, None, "later")).unwrap();
+        world.append(append(&chat(28), None, "later")).unwrap();
+        let ticket = world.ask(Query::List(List { order, limit: 30, ..List::default() }));
+        world.run_some(3);
+        world.now.wall.0 += super::DAY;
+        world.append(append(&active, None, "last")).unwrap();
+        let at = ids(&world.clients.replies[&ticket]).iter().position(|id| *id == active);
+        assert_eq!(at, is_first_page.then_some(0));
     }
 }
