@@ -87,7 +87,7 @@ fn events_are_redacted_under_faults() {
 #[test]
 fn a_second_cluster_competes_for_the_archive_and_a_third_restores_it() {
     let counters = counts_of(
-        "--seeds 1..4 extras=none archive=on packed=on drill=on runs=on deletions=on upgrade=100 \
+        "--seeds 1..6 extras=none archive=on packed=on drill=on runs=on deletions=on upgrade=100 \
          faults=pause,power-cut-all,archive-slow calm=1500 seconds=12",
     );
     let places = [
