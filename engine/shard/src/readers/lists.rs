@@ -392,10 +392,10 @@ impl Scan {
         let is_longer = limit < self.recent.len();
         // A session that has changed meanwhile can have two ranks.
         let mut taken = BTreeSet::new();
-        for (_, id) in std::mem::take(&mut self.recent).into_keys().take(limit) {
+        for (at, id) in std::mem::take(&mut self.recent).into_keys().take(limit) {
             // It may have been deleted since the list looked at it.
             let session = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
-            if let Some(row) = session.and_then(|session| self.row_of(&id, session))
+            if let Some(row) = session.and_then(|session| self.row_of(at, &id, session))
                 && taken.insert(id)
                 && !self.add_row(row)
             {
@@ -414,8 +414,11 @@ impl Scan {
         }
     }
 
-    fn row_of(&self, id: &SessionId, session: &Session) -> Option<Row> {
-        (self.wants(id, session) && self.is_after_place(id, session)).then(|| Row::of(id, session))
+    /// The row of an id that was ranked with this time. An import may have given the id to an older
+    /// session since. That belongs to a later page: as the cursor, it would skip those before it.
+    fn row_of(&self, at: Reverse<Micros>, id: &SessionId, session: &Session) -> Option<Row> {
+        let is_on_page = at.0 <= session.last_at && self.is_after_place(id, session);
+        (is_on_page && self.wants(id, session)).then(|| Row::of(id, session))
     }
 
     /// Adds a row, or returns `false` if it belongs to the next page. A page has at least one.

@@ -179,7 +179,8 @@ impl Scan {
             };
             let row = match kept {
                 Some(row) => Some(*row),
-                None => match machine.inspect(source, &id, |session| self.row_of(&id, session)) {
+                None => match machine.inspect(source, &id, |session| self.row_of(at, &id, session))
+                {
                     Ok(row) => row.flatten(),
                     Err(unread) => {
                         self.recent.insert((at, id), None);

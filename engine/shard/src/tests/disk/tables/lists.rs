@@ -142,3 +142,25 @@ fn an_append_during_a_page_by_activity_does_not_move_its_cursor_back() {
         assert_eq!(at, is_first_page.then_some(0));
     }
 }
+
+#[test]
+fn an_older_session_that_takes_an_id_during_a_page_by_activity_does_not_end_that_page() {
+    let mut world = cold();
+    let (reused, long_ago) = (chat(CHATS - 1), world.now.wall.0 - super::DAY);
+    world.now.wall.0 += super::DAY;
+    world.append(append(&reused, None, "later")).unwrap();
+    let order = ListOrder::Recent(None);
+    let list = world.ask(Query::List(List { order, limit: 100, ..List::default() }));
+    world.run_some(3);
+    world.ask(delete(&reused));
+    world.run_some(20);
+    world.now.wall.0 = long_ago;
+    let creation = world.ask(Command::Create(titled(&reused, "ada")));
+    world.run_some(30);
+    assert!(
+        matches!(&world.clients.replies[&creation], Reply::Session(row) if row.created_at.0 == long_ago)
+    );
+    assert!(!world.clients.replies.contains_key(&list));
+    world.run();
+    assert!(!ids(&world.clients.replies[&list]).contains(&reused));
+}
