@@ -328,7 +328,7 @@ impl Machine {
 
     /// Adds a session to memory.
     pub(crate) fn admit(&mut self, id: SessionId, session: Session, keys: Keys) -> Slot {
-        self.unerased.note_session(&id);
+        self.unerased.note_session(&id, session.life);
         let group = session.group;
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());

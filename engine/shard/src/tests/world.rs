@@ -49,8 +49,9 @@ pub(super) struct FakeDisk {
     pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
-    /// The same for the erasure of blocks.
+    /// The same for the erasure of blocks, and for the publication of files.
     pub(super) hold_erasures: bool,
+    pub(super) hold_files: bool,
     held: Vec<Completion>,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
@@ -197,6 +198,9 @@ impl Disk for FakeDisk {
             DiskOp::FilePublish { file } => {
                 let bytes = self.temporary.remove(&file).expect("it was written");
                 self.files.insert(file, bytes);
+                if self.hold_files {
+                    return self.held.push(Completion::FilePublished { file });
+                }
                 Completion::FilePublished { file }
             }
             DiskOp::FileRead { read, file, offset, bytes } => {

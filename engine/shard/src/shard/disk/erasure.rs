@@ -108,8 +108,9 @@ struct Pass {
     batch: BatchNumber,
     /// Files with a lower number were begun before the pass.
     files: u64,
-    /// The lives that had its ids when it began, and still have them.
-    living: Vec<(SessionId, u64)>,
+    /// The lives of its ids that may have blocks in those files, and are not known to have ended.
+    /// `None` until the files are complete.
+    living: Option<Vec<(SessionId, u64)>>,
     /// A checkpoint with this number or a later one has the deletions of all other lives.
     checkpoint: u64,
     /// The batch that records those deletions as committed.
@@ -333,8 +334,7 @@ impl Shard {
         let applied = applied.map(|group| (group.id, group.applied().1));
         let in_memory = applied.chain(up_to.clone()).collect();
         let living = sessions.iter().filter_map(|id| Some((id.clone(), self.life_of(id)?)));
-        let (living, sessions): (Vec<_>, _) = (living.collect(), Arc::new(sessions));
-        let in_use = living.iter().map(|(id, _)| id.clone()).collect();
+        let (in_use, sessions) = (living.collect(), Arc::new(sessions));
         self.machine.unerased.watch(Arc::clone(&sessions), in_use);
         let wait = self.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.erasure.pass = Some(Pass {
@@ -347,7 +347,7 @@ impl Shard {
             asked: BTreeSet::new(),
             batch: self.wal.newest_batch(),
             files: self.flush.next_number(),
-            living,
+            living: None,
             checkpoint: self.flush.next_number(),
             commits: None,
             waits_until: now.monotonic.saturating_add(wait),
@@ -367,6 +367,16 @@ impl Shard {
     fn life_of(&self, id: &SessionId) -> Option<u64> {
         let sessions = &self.machine.sessions;
         sessions.find(id.as_str()).map(|slot| sessions.get(slot).life)
+    }
+
+    /// The first and the present life of each id of the pass. A checkpoint that follows the end of
+    /// the first also has the ends of the lives in between.
+    fn lives_since_pass_began(&self) -> Vec<(SessionId, u64)> {
+        let lives = self.machine.unerased.in_use().flat_map(|(id, first)| {
+            let present = self.life_of(id).filter(|life| *life != first);
+            [first].into_iter().chain(present).map(|life| (id.clone(), life))
+        });
+        lives.collect()
     }
 
     /// The oldest deletions and redactions that no pass has covered, as many as one pass takes.
@@ -431,10 +441,11 @@ impl Shard {
         let has_ended = |(id, life): &(SessionId, u64)| {
             pass.sessions.contains(id) && self.life_of(id) != Some(*life)
         };
-        if pass.living.iter().any(has_ended) {
+        let living = pass.living.get_or_insert_with(|| self.lives_since_pass_began());
+        if living.iter().any(has_ended) {
             // A follower may apply a deletion or a snapshot before its own log has it.
             if self.is_state_logged() {
-                pass.living.retain(|life| !has_ended(life));
+                living.retain(|life| !has_ended(life));
                 (pass.checkpoint, pass.commits) = (self.flush.next_number(), None);
                 pass.batch = self.wal.newest_batch();
                 self.turn.more_work = true;
@@ -458,8 +469,9 @@ impl Shard {
         }
         pass.leave_removed(&self.machine);
         let find = |id: &SessionId| self.machine.sessions.find(id.as_str());
-        let in_use = self.machine.unerased.in_use().filter(|id| pass.sessions.contains(*id));
-        let found: Vec<Slot> = in_use.filter_map(find).collect();
+        let in_use = self.machine.unerased.in_use().map(|(id, _)| id);
+        let found: Vec<Slot> =
+            in_use.filter(|id| pass.sessions.contains(*id)).filter_map(find).collect();
         debug_assert_eq!(found, Vec::from_iter(pass.sessions.iter().filter_map(find)));
         // The durable checkpoint may still refer to blocks that an eviction has moved since.
         if !found.is_empty() && !self.eviction.is_saved(&self.flush) {

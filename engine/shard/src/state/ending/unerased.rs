@@ -18,9 +18,10 @@ pub(crate) struct Unerased {
     erased: BTreeMap<GroupId, Index>,
     /// The sessions, and whether the running pass covers each.
     sessions: BTreeMap<SessionId, bool>,
-    /// All ids of the running pass, and those of them that have had a session since it began.
+    /// All ids of the running pass.
     watched: Arc<BTreeSet<SessionId>>,
-    in_use: BTreeSet<SessionId>,
+    /// Those of them that have had a session since it began, each with the first such life.
+    in_use: BTreeMap<SessionId, u64>,
 }
 
 impl Unerased {
@@ -58,7 +59,11 @@ impl Unerased {
 
     /// Tracks which of a pass's ids have a session, beginning with `in_use`. The pass keeps their
     /// blocks, and would otherwise look up all its ids for each chunk.
-    pub(crate) fn watch(&mut self, ids: Arc<BTreeSet<SessionId>>, in_use: BTreeSet<SessionId>) {
+    pub(crate) fn watch(
+        &mut self,
+        ids: Arc<BTreeSet<SessionId>>,
+        in_use: BTreeMap<SessionId, u64>,
+    ) {
         (self.watched, self.in_use) = (ids, in_use);
     }
 
@@ -67,15 +72,15 @@ impl Unerased {
     }
 
     /// Notes that a session enters memory.
-    pub(crate) fn note_session(&mut self, id: &SessionId) {
+    pub(crate) fn note_session(&mut self, id: &SessionId, life: u64) {
         if self.watched.contains(id) {
-            self.in_use.insert(id.clone());
+            self.in_use.entry(id.clone()).or_insert(life);
         }
     }
 
-    /// The watched ids that may have a session.
-    pub(crate) fn in_use(&self) -> impl Iterator<Item = &SessionId> {
-        self.in_use.iter()
+    /// The watched ids that may have a session, each with its first life since the pass began.
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = (&SessionId, u64)> {
+        self.in_use.iter().map(|(id, life)| (id, *life))
     }
 
     /// Notes that a pass has erased its sessions, and those that groups have deleted up to some

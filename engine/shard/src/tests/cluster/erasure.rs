@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use histories::stored_text;
+use model::ids::Seq;
+use model::redaction::Redact;
+use raft::NodeId;
 
 use crate::effect::{FileName, SegmentNumber};
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
-use crate::tests::world::create;
+use crate::tests::world::{create, id};
 
 const PAUSE_MS: u64 = 3_000;
 
@@ -20,8 +23,8 @@ fn add_stored(net: &mut Net, name: &str, text: &str) {
     net.pass(100);
 }
 
-#[test]
-fn a_life_that_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
+/// A cluster whose next pass is due after a pause, and covers the deleted id `s`.
+fn with_deleted_id() -> Net {
     let mut net = Net::new(1, 1 << 20);
     for own in founders() {
         net.kill(own);
@@ -29,18 +32,20 @@ fn a_life_that_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
         net.restart(own);
     }
     net.pass(2_000);
-    // The pass for this deletion delays the next one, until the id has its second life.
+    net.upgrade();
+    // The pass for this deletion delays the next one.
     add_stored(&mut net, "earlier", "text");
     net.call(&delete("earlier"));
     net.pass(500);
     add_stored(&mut net, "s", "<first life>");
     net.call(&delete("s"));
-    add_stored(&mut net, "s", "<second life>");
-    let leader = net.leaders()[&0];
-    net.nodes.get_mut(&leader).unwrap().disk.hold_erasures = true;
-    net.pass(PAUSE_MS);
+    net
+}
+
+/// Deletes `s` while a node holds its erasures back, and then lets them through one by one.
+fn check_that_second_life_outlasts_checkpoint(mut net: Net, at: NodeId) {
     let on_disk = |net: &Net| {
-        let files = &net.nodes[&leader].disk.files;
+        let files = &net.nodes[&at].disk.files;
         let checkpoint = files.keys().find(|it| matches!(it, FileName::Checkpoint(_))).copied();
         let mut chunks = files.iter().filter(|(name, _)| matches!(name, FileName::Chunk(_)));
         (checkpoint, chunks.any(|(_, bytes)| stored_text::find(bytes, "<second life>").is_some()))
@@ -49,12 +54,42 @@ fn a_life_that_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
     assert!(has_text);
     net.call(&delete("s"));
     for _ in 0..100 {
-        net.nodes.get_mut(&leader).unwrap().disk.release();
+        net.nodes.get_mut(&at).unwrap().disk.release();
         net.pass(100);
         let (checkpoint, has_text) = on_disk(&net);
         assert!(has_text || before < checkpoint, "the checkpoint still needs the block");
     }
     assert!(!on_disk(&net).1);
+}
+
+#[test]
+fn a_life_that_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
+    let mut net = with_deleted_id();
+    add_stored(&mut net, "s", "<second life>");
+    let leader = net.leaders()[&0];
+    net.nodes.get_mut(&leader).unwrap().disk.hold_erasures = true;
+    net.pass(PAUSE_MS);
+    check_that_second_life_outlasts_checkpoint(net, leader);
+}
+
+#[test]
+fn a_life_that_begins_and_ends_during_a_pass_keeps_its_blocks_until_a_checkpoint() {
+    let mut net = with_deleted_id();
+    let leader = net.leaders()[&0];
+    let disk = &mut net.nodes.get_mut(&leader).unwrap().disk;
+    (disk.hold_files, disk.hold_erasures) = (true, true);
+    add_stored(&mut net, "redacted", "text");
+    // The pass waits for a flush of this event, and that flush also writes the second life.
+    net.append("redacted", "secret");
+    net.call(&Redact { session: id("redacted"), from: Seq(2), to: Seq(2), notice: None, at: 0 });
+    net.pass(PAUSE_MS);
+    net.call(&create("s"));
+    net.append("s", "<second life>");
+    let disk = &mut net.nodes.get_mut(&leader).unwrap().disk;
+    disk.hold_files = false;
+    disk.release();
+    net.pass(500);
+    check_that_second_life_outlasts_checkpoint(net, leader);
 }
 
 #[test]
