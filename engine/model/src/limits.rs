@@ -618,7 +618,12 @@ pub const APPENDS_WAITING_FOR_LOG_MAX: usize = 64;
 /// The share of its memory for events that a shard fills with its log when it is opened, as a
 /// divisor. The rest of the log stays on disk until it is applied.
 pub const OPENED_LOG_SHARE: u64 = 4;
-/// Reads of sealed chunks in flight in one shard.
+/// Bytes of chunks that one shard keeps while it sends snapshots, since the receivers will soon
+/// request their blocks.
+pub const READ_AHEAD_BYTES_PER_SHARD: usize = 32 * 1024 * 1024;
+/// Reads of those bytes in flight in one shard. They share the disk with the reads of clients.
+pub const READS_AHEAD_IN_FLIGHT_MAX: usize = 8;
+/// Reads of single blocks in flight in one shard.
 pub const READS_IN_FLIGHT_MAX: usize = 32;
 
 /// Events in one object of the archive, by their seqs. Existing buckets depend on it.

@@ -8,4 +8,5 @@ pub(crate) mod file_writer;
 pub(crate) mod flush;
 pub(crate) mod kept_blocks;
 pub(crate) mod merge;
+pub(crate) mod read_ahead;
 pub(crate) mod table_writer;

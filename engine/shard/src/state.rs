@@ -21,6 +21,6 @@ pub(crate) mod residency;
 pub mod session;
 pub(crate) mod session_budget;
 pub(crate) mod sessions;
-mod snapshot_frames;
+pub(crate) mod snapshot_frames;
 mod timetable;
 pub(crate) mod unarchived;

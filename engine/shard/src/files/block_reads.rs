@@ -14,6 +14,7 @@ use crate::base::aligned::AlignedBuffer;
 use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
 use crate::files::chunk::{Damage, read_block};
 use crate::files::kept_blocks::KeptBlocks;
+use crate::files::read_ahead::{ReadAhead, Region};
 use crate::state::forks::Source;
 use crate::state::session::Extent;
 
@@ -61,6 +62,7 @@ pub(crate) struct Reads {
     /// Operations for the disk, submitted at the end of the turn.
     pub(crate) ops: Vec<DiskOp>,
     pub(crate) kept: KeptBlocks,
+    pub(crate) ahead: ReadAhead,
     pub(crate) decompressor: Decompressor,
 }
 
@@ -73,6 +75,50 @@ impl Reads {
             None => self.waiting.push_back(pending),
         }
         self.start();
+    }
+
+    /// Requests a block as a part of a region. Returns its events if the region is in memory.
+    pub(crate) fn request_within(
+        &mut self,
+        shard: u32,
+        pending: PendingRead,
+        region: Region,
+    ) -> Option<Block> {
+        if let Some(bytes) = self.ahead.kept(region) {
+            match pending.decode(shard, (bytes, region.start), &mut self.decompressor) {
+                Ok(block) => return Some(block),
+                Err(_) => self.request(pending),
+            }
+        } else if let Some(waiting) = self.ahead.waiting_for(region) {
+            waiting.push(pending);
+        } else if self.ahead.is_busy() {
+            self.request(pending);
+        } else {
+            let read = self.name();
+            self.ops.push(self.ahead.begin(read, region, pending));
+        }
+        None
+    }
+
+    /// Completes the read of a region. Returns the intact blocks that readers wait for.
+    pub(crate) fn region_done(
+        &mut self,
+        shard: u32,
+        read: ReadId,
+        bytes: Option<AlignedBuffer>,
+    ) -> Vec<(Purpose, Block)> {
+        let (mut reading, mut blocks) = (self.ahead.end(read), Vec::new());
+        for pending in std::mem::take(&mut reading.waiting) {
+            let part = bytes.as_ref().map(|bytes| (bytes.as_slice(), reading.region.start));
+            match part.and_then(|part| pending.decode(shard, part, &mut self.decompressor).ok()) {
+                Some(block) => blocks.push((pending.purpose, block)),
+                None => self.request(pending),
+            }
+        }
+        if let Some(bytes) = bytes {
+            self.ahead.keep(&reading, bytes);
+        }
+        blocks
     }
 
     fn start(&mut self) {
@@ -111,7 +157,8 @@ impl Reads {
     /// The sessions whose blocks are being read, or will be.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
         let in_flight = self.in_flight.values().chain(self.archive_in_flight.values());
-        in_flight.chain(&self.waiting).chain(&self.archive_waiting).map(|read| read.life.session())
+        let waiting = self.waiting.iter().chain(&self.archive_waiting).chain(self.ahead.waiting());
+        in_flight.chain(waiting).map(|read| read.life.session())
     }
 
     fn name(&mut self) -> ReadId {
@@ -135,17 +182,8 @@ impl Reads {
         let pending = self.in_flight.remove(&read).expect("the read was asked for, once");
         self.start();
         let events = result.map_err(|_| "block cannot be read").and_then(|buffer| {
-            let skip =
-                usize::try_from(pending.extent.offset % BLOCK_BYTES as u64).expect("a block");
-            let end = skip + pending.extent.bytes as usize;
-            let bytes = buffer.as_slice().get(skip..end).ok_or("block is cut short")?;
-            let mut block =
-                read_block(bytes, shard, pending.life.session().as_str(), pending.extent)?;
-            if !matches!(pending.purpose, Purpose::Blocks(..) | Purpose::Scrub) {
-                block = block.checked(&mut self.decompressor)?;
-            }
-            let seqs = pending.cursor.next()..=block.last();
-            block.within(seqs).ok_or("block ends before the event it should hold")
+            let start = pending.extent.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
+            pending.decode(shard, (buffer.as_slice(), start), &mut self.decompressor)
         });
         (pending, events)
     }
@@ -169,6 +207,26 @@ impl Reads {
             }
         });
         (pending, events)
+    }
+}
+
+impl PendingRead {
+    /// The events after its cursor, from bytes of the chunk that begin at `start`.
+    fn decode(
+        &self,
+        shard: u32,
+        (bytes, start): (&[u8], u64),
+        decompressor: &mut Decompressor,
+    ) -> Result<Block, Damage> {
+        let skip = usize::try_from(self.extent.offset - start).expect("the bytes are in memory");
+        let bytes =
+            bytes.get(skip..skip + self.extent.bytes as usize).ok_or("block is cut short")?;
+        let mut block = read_block(bytes, shard, self.life.session().as_str(), self.extent)?;
+        if !matches!(self.purpose, Purpose::Blocks(..) | Purpose::Scrub) {
+            block = block.checked(decompressor)?;
+        }
+        let seqs = self.cursor.next()..=block.last();
+        block.within(seqs).ok_or("block ends before the event it should hold")
     }
 }
 

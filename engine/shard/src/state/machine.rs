@@ -40,6 +40,7 @@ use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Ses
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
+use crate::state::snapshot_frames::spans::Spans;
 use crate::state::timetable::Timetable;
 use crate::state::unarchived::Archiving;
 
@@ -309,6 +310,11 @@ impl Machine {
     pub(crate) fn next_frames(&mut self, number: u64) -> Option<Vec<u8>> {
         let frames = self.frames.get_mut(&number)?;
         frames.next(&self.by_group, &self.sessions, &self.deletions)
+    }
+
+    /// Where the blocks of a snapshot's sessions lie, if it has these frames and is of this group.
+    pub(crate) fn spans(&self, number: u64, group: GroupId) -> Option<&Spans> {
+        self.frames.get(&number).filter(|frames| frames.group() == group).map(|it| &it.spans)
     }
 
     /// Ends the encoding: no more frames are needed.

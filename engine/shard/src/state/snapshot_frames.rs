@@ -2,12 +2,15 @@
 //! continues. A session that is about to change before its turn is encoded first, so all frames
 //! show the same moment.
 
+pub(crate) mod spans;
+
 use std::collections::BTreeSet;
 
 use model::ids::GroupId;
 use model::limits::{SNAPSHOT_AHEAD_BYTES_MAX, SNAPSHOT_PART_BYTES};
 use raft::{Index, Term};
 
+use self::spans::Spans;
 use crate::state::encoding::{put_deletion, put_lineage_frame, put_numbers_lives, put_session};
 use crate::state::ending::deletions::{Deletions, Key};
 use crate::state::group_lists::GroupLists;
@@ -33,6 +36,8 @@ pub(crate) struct Frames {
     is_lost: bool,
     /// The last deletion that was encoded. Deletions come after the sessions.
     deletion: Option<Key>,
+    /// Where this node has the blocks of the encoded sessions.
+    pub(crate) spans: Spans,
     #[cfg(feature = "sabotage")]
     pub(crate) forgets: bool,
 }
@@ -61,6 +66,7 @@ impl Frames {
             ahead,
             is_lost: false,
             deletion: None,
+            spans: Spans::default(),
             #[cfg(feature = "sabotage")]
             forgets: false,
         }
@@ -130,6 +136,7 @@ impl Frames {
     /// Appends a frame. Extents differ between replicas, so a frame has only the ranges that the
     /// archive alone holds.
     fn put(&mut self, id: &str, session: &Session) {
+        self.spans.add(&session.extents);
         #[cfg(feature = "sabotage")]
         if self.forgets {
             return put_session(&mut self.ahead, id, &session.without_memory(), &[]);

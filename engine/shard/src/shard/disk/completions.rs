@@ -50,6 +50,14 @@ impl Shard {
             Completion::FileRead { read, result } if Merge::is_read(read) => {
                 self.merge_read_done(read, result.as_ref().ok().map(AlignedBuffer::as_slice), now);
             }
+            Completion::FileRead { read, result } if self.reads.ahead.is_own(read) => {
+                self.facts.chunk_reads += 1;
+                for (purpose, block) in
+                    self.reads.region_done(self.options.shard.0, read, result.ok())
+                {
+                    self.fetched(purpose, Ok(block));
+                }
+            }
             Completion::FileRead { read, result } => {
                 let shard = self.options.shard.0;
                 let (read, events) = self.reads.done(shard, read, result);

@@ -222,6 +222,7 @@ impl Shard {
                 while pass.in_memory.pop_if(|it| self.forget_entries(it.0, it.1)).is_some() {}
                 if pass.in_memory.is_empty() {
                     self.reads.kept.clear();
+                    self.reads.ahead.clear();
                     self.pages.clear();
                     pass.step = Step::Archiver;
                 }

@@ -17,6 +17,7 @@ use raft::NodeId;
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
+use crate::files::read_ahead::Region;
 use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Session;
@@ -160,7 +161,15 @@ impl Shard {
         self.event_server.newest = id;
         self.event_server.running.insert(id, request);
         for read in reads {
-            self.reads.request(read);
+            let spans = self.machine.spans(number, group);
+            let Some(part) = spans.and_then(|spans| spans.region(read.extent)) else {
+                self.reads.request(read);
+                continue;
+            };
+            let (purpose, region) = (read.purpose, Region::new(read.extent.chunk, part));
+            if let Some(block) = self.reads.request_within(self.options.shard.0, read, region) {
+                self.fetched(purpose, Ok(block));
+            }
         }
     }
 

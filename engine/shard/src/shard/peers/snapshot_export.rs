@@ -348,6 +348,9 @@ impl Shard {
         self.groups[export.slot].node.snapshot_ended(export.to);
         self.wake(export.slot);
         self.start_exports(now);
+        if self.exports.running.is_empty() {
+            self.reads.ahead.clear();
+        }
     }
 
     /// Ends a group's snapshots: its sessions are about to be replaced, so their state is no longer

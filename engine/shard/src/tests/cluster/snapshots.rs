@@ -160,6 +160,44 @@ fn many_sessions_of_a_snapshot_come_in_bounded_turns() {
     assert_eq!(net.gauges(behind).sessions, 200);
 }
 
+/// Replaces a node of a group whose idle sessions are on disk, after `harm` to the leader's files.
+/// Returns what the leader has counted.
+fn replace_node_of_idle_sessions(sessions: usize, harm: fn(&mut Net, NodeId)) -> Facts {
+    let mut net = without_one();
+    net.holds = |_| false;
+    net.upgrade();
+    let names: Vec<String> = (0..sessions).map(|number| format!("s{number}")).collect();
+    for name in &names {
+        net.call(&create(name));
+        net.append(name, &name.repeat(60));
+    }
+    net.nodes.values_mut().for_each(|node| node.shard.as_mut().unwrap().flush_now());
+    net.pass(500);
+    let (leader, new) = (net.leaders()[&0], new_member(&net));
+    let events: Vec<_> = names.iter().map(|name| net.events(leader, name)).collect();
+    let before = facts(&net, leader);
+    harm(&mut net, leader);
+    net.add(options(new, 1, 4 << 20), FakeDisk::default());
+    net.pass(5_000);
+    assert_eq!(facts(&net, new).snapshots_installed, 1);
+    assert_eq!(Vec::from_iter(names.iter().map(|name| net.events(new, name))), events);
+    let after = facts(&net, leader);
+    Facts { chunk_reads: after.chunk_reads - before.chunk_reads, ..after }
+}
+
+#[test]
+fn a_snapshot_reads_the_blocks_of_idle_sessions_together() {
+    let facts = replace_node_of_idle_sessions(600, |_, _| {});
+    assert!((1..60).contains(&facts.chunk_reads), "{} reads", facts.chunk_reads);
+    assert_eq!(facts.chunk_read_failures, 0);
+}
+
+#[test]
+fn a_snapshot_reports_a_damaged_block_among_its_neighbours_and_gets_it_elsewhere() {
+    let facts = replace_node_of_idle_sessions(200, |net, leader| assert!(0 < rot(net, leader)));
+    assert!(0 < facts.chunk_read_failures);
+}
+
 #[test]
 fn an_offer_that_was_overtaken_ends_no_transfer() {
     let mut net = filled(150);

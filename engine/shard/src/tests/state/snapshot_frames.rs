@@ -1,7 +1,7 @@
 //! Frames show one moment, however their making and the group's going on are interleaved.
 
 use model::command::{Command, decode};
-use model::ids::{GroupId, SessionId};
+use model::ids::{GroupId, Seq, SessionId};
 use model::limits::SNAPSHOT_PART_BYTES;
 use proptest::prelude::*;
 use raft::Index;
@@ -9,6 +9,8 @@ use rkyv::util::AlignedVec;
 
 use crate::state::encoding::{Contents, put_session, take_contents};
 use crate::state::machine::{Machine, Place};
+use crate::state::session::Extent;
+use crate::state::snapshot_frames::spans::Spans;
 use crate::tests::world::{append, create};
 
 const GROUPS: u32 = 2;
@@ -178,5 +180,31 @@ fn frames_are_read_however_they_are_cut() {
         damaged[place] ^= 1;
         let taken = take_contents(&damaged, &mut Contents::default());
         assert!(taken.is_none_or(|taken| taken < whole.len()), "a flip at {place} is noticed");
+    }
+}
+
+#[test]
+fn blocks_are_read_with_their_neighbours_only_where_that_pays() {
+    let extent = |chunk, offset, bytes| Extent { first: Seq(1), chunk, offset, bytes };
+    let spans = |chunks: u64, step| {
+        let mut spans = Spans::default();
+        for chunk in 1..=chunks {
+            let offsets = (10_000..110_000).step_by(step);
+            spans.add(&Vec::from_iter(offsets.map(|offset| extent(chunk, offset, 500))));
+        }
+        spans
+    };
+    for (case, spans, block, region) in [
+        ("the first region", spans(1, 500), extent(1, 10_500, 500), Some(8_192..65_536)),
+        ("the last region", spans(1, 500), extent(1, 70_000, 500), Some(65_536..110_592)),
+        ("across two regions", spans(1, 500), extent(1, 65_500, 500), None),
+        ("a long block", spans(1, 500), extent(1, 10_000, 20_000), None),
+        ("beyond the span", spans(1, 500), extent(1, 120_000, 500), None),
+        ("another chunk", spans(1, 500), extent(2, 10_000, 500), None),
+        ("among other groups", spans(1, 5_000), extent(1, 10_000, 500), None),
+        ("many chunks", spans(300, 500), extent(1, 20_000, 500), Some(16_384..32_768)),
+        ("too many chunks", spans(600, 500), extent(1, 20_000, 500), None),
+    ] {
+        assert_eq!(spans.region(block), region, "{case}");
     }
 }
