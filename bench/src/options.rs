@@ -435,16 +435,38 @@ pub(crate) struct IdleChats {
     /// a node with 4 GB.
     #[arg(long, default_value = "1365MB", value_name = "SIZE")]
     pub(crate) session_memory: String,
-    /// At the last size, also measure a list of all chats, a backup, an export, deletions, a
-    /// doubling and two new nodes.
-    #[arg(long)]
-    pub(crate) operations: bool,
+    /// At the last size, also measure these operations. Without names, measure each of them.
+    #[arg(long, num_args = 0.., value_delimiter = ',', value_name = "NAME")]
+    pub(crate) operations: Option<Vec<Operation>>,
+    /// Keep the node in this directory, and continue with the chats that an earlier run has left
+    /// there. A deletion, a doubling or new nodes change the node, so the run removes it then.
+    #[arg(long, value_name = "DIR", conflicts_with = "versus")]
+    pub(crate) keep: Option<PathBuf>,
     /// Measure only those operations, in turns with this other binary of the server.
     #[arg(long, value_name = "BINARY", requires = "operations")]
     pub(crate) versus: Option<PathBuf>,
     /// The other binary's memory for sessions. A binary without tables needs room for all chats.
     #[arg(long, default_value = "1365MB", value_name = "SIZE")]
     pub(crate) versus_session_memory: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Operation {
+    List,
+    Backup,
+    /// The export of a backup.
+    Export,
+    /// The deletion of a tenth of the chats.
+    Deletion,
+    Doubling,
+    /// Two new nodes.
+    Nodes,
+}
+
+impl IdleChats {
+    pub(crate) fn measures(&self, operation: Operation) -> bool {
+        self.operations.as_ref().is_some_and(|all| all.is_empty() || all.contains(&operation))
+    }
 }
 
 #[derive(Debug, Clone, Args)]

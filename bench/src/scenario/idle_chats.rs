@@ -4,6 +4,7 @@
 mod chats;
 mod comparison;
 mod costs;
+mod kept;
 mod operations;
 
 use std::path::PathBuf;
@@ -12,7 +13,8 @@ use std::time::Instant;
 
 use model::config;
 
-use crate::options::{Common, IdleChats};
+use self::kept::Kept;
+use crate::options::{Common, IdleChats, Operation};
 use crate::report::{Figure, Report, Unit};
 use crate::request::Target;
 use crate::scenario::stored::{METRICS_DELAY, flush};
@@ -50,9 +52,16 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
         report.set("versus_session_memory", options.versus_session_memory.clone());
         comparison::measure(scratch.path(), options, common, &mut report)
     } else {
-        let program = server::program(common.server.as_deref())?;
-        let node = Node::start(program, scratch.path().to_owned(), &options.session_memory)?;
-        measure(node, options, common, &mut report)
+        let (program, memory) =
+            (server::program(common.server.as_deref())?, &options.session_memory);
+        let kept = options.keep.as_deref().map(|dir| Kept::open(dir, options)).transpose()?;
+        let empty = Node::start(program.clone(), scratch.path().join("empty"), memory)?;
+        let empty = costs::Empty::of(empty)?;
+        let node = match &kept {
+            Some(kept) => kept.start(program, memory)?,
+            None => Node::start(program, scratch.path().to_owned(), memory)?,
+        };
+        measure((node, kept), empty, options, common, &mut report)
     };
     if let Err(reason) = outcome {
         report.doubt(format!("the scenario is incomplete: {reason}"));
@@ -61,34 +70,32 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
 }
 
 fn measure(
-    mut node: Node,
+    (mut node, kept): (Node, Option<Kept>),
+    empty: costs::Empty,
     options: &IdleChats,
     common: &Common,
     report: &mut Report,
 ) -> Result<(), String> {
-    flush(&node.target)?;
-    let empty = costs::Empty::of(&mut node)?;
     for chats in options.chats.iter().map(|chats| chats.get() as usize) {
-        let (began, added) = (Instant::now(), chats - node.chats);
-        chats::fill(&node.target, node.chats..chats)?;
-        node.chats = chats;
-        let rate = quotient(added as u128 * 1_000_000, began.elapsed().as_micros());
-        let mut figures = vec![Figure::new("chats", Unit::PerSecond, rate)];
-        node.rest()?;
-        figures.extend(costs::stored(&node)?);
-        figures.extend(costs::writes(&node, empty)?);
-        figures.push(mebibytes("peak memory", node.server.process.memory_peak()?));
-        report.add(&format!("{chats} chats, filled"), figures);
+        if node.chats < chats {
+            kept.iter().try_for_each(Kept::forget)?;
+            report.add(&format!("{chats} chats, filled"), node.fill(chats, empty)?);
+            kept.iter().try_for_each(|kept| kept.record(&node))?;
+        }
         for round in 0..common.runs.get() as usize {
             node.restart()?;
             report.add(&format!("{chats} chats, started"), costs::started(&node, empty, round)?);
         }
     }
-    if !options.operations {
+    if options.operations.is_none() {
         return node.server.process.stop();
     }
     let case = format!("{} chats", node.chats);
-    operations::measure(node, &case, report)
+    let changing = [Operation::Deletion, Operation::Doubling, Operation::Nodes];
+    let consumed = kept.filter(|_| changing.into_iter().any(|it| options.measures(it)));
+    consumed.iter().try_for_each(Kept::forget)?;
+    operations::measure(node, options, &case, report)?;
+    consumed.map_or(Ok(()), Kept::remove)
 }
 
 impl Node {
@@ -106,6 +113,20 @@ impl Node {
         let server = Server::start_with(&program, &parent.join(server::FIRST_NODE), &environment)?;
         let target = target(server.address().into(), None, 0);
         Ok(Node { program, parent, environment, server, target, chats: 0 })
+    }
+
+    /// Adds chats, and measures what they cost on the disk.
+    fn fill(&mut self, chats: usize, empty: costs::Empty) -> Result<Vec<Figure>, String> {
+        let (began, added) = (Instant::now(), chats - self.chats);
+        chats::fill(&self.target, self.chats..chats)?;
+        self.chats = chats;
+        let rate = quotient(added as u128 * 1_000_000, began.elapsed().as_micros());
+        let mut figures = vec![Figure::new("chats", Unit::PerSecond, rate)];
+        self.rest()?;
+        figures.extend(costs::stored(self)?);
+        figures.extend(costs::writes(self, empty)?);
+        figures.push(mebibytes("peak memory", self.server.process.memory_peak()?));
+        Ok(figures)
     }
 
     fn dir(&self) -> PathBuf {

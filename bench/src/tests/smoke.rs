@@ -175,11 +175,22 @@ fn more_idle_chats_than_the_memory_holds_are_measured() {
         println!("skipped: there is no server binary in {}", folder().display());
         return;
     };
-    let (chats, session_memory) = (vec![NonZeroU32::new(2_000).unwrap()], "1MB".to_owned());
-    let (versus, versus_session_memory) = (None, String::new());
-    let options =
-        IdleChats { chats, session_memory, operations: false, versus, versus_session_memory };
-    let report = idle_chats::run(&options, &common(Some(server))).unwrap();
+    let keep = folder().join(format!("bench-keeps-{}", std::process::id()));
+    let run = |chats| {
+        let options = IdleChats {
+            chats: vec![NonZeroU32::new(chats).unwrap()],
+            session_memory: "1MB".to_owned(),
+            operations: None,
+            keep: Some(keep.clone()),
+            versus: None,
+            versus_session_memory: String::new(),
+        };
+        idle_chats::run(&options, &common(Some(server.clone())))
+    };
+    let report = run(2_000).unwrap();
+    let error = run(1_000).unwrap_err();
+    std::fs::remove_dir_all(&keep).unwrap();
+    assert!(error.contains("has 2000 chats already"), "{error}");
     has(&report, "2000 chats, started", &["memory/chat", "newest of all, first"]);
     let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
     assert!(1.0 <= reads, "{}", report.table());

@@ -45,7 +45,7 @@ pub(super) fn measure(
         let mut node = Node::start(filled.program.clone(), dir.clone(), filled.session_memory)?;
         (node.chats, node.target.prefix) = (chats, filled.prefix.clone());
         node.await_writes()?;
-        operations::measure(node, &format!("{chats} chats, {}", filled.name), report)?;
+        operations::measure(node, options, &format!("{chats} chats, {}", filled.name), report)?;
         fs::remove_dir_all(&dir).map_err(failed)?;
     }
     Ok(())

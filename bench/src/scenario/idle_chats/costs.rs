@@ -1,7 +1,7 @@
 //! Measures what a node's idle chats cost on its disk, in its writes, and after a start.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use model::metric::Metric;
 
@@ -33,7 +33,9 @@ pub(super) struct Empty {
 }
 
 impl Empty {
-    pub(super) fn of(node: &mut Node) -> Result<Empty, String> {
+    pub(super) fn of(mut node: Node) -> Result<Empty, String> {
+        // The first flush also creates the log's segments.
+        flush(&node.target)?;
         let before = node.server.process.written()?;
         flush(&node.target)?;
         let erasure = node.server.process.written()? - before;
@@ -63,9 +65,10 @@ pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
         Ok::<_, String>((flushed, server.metric(Metric::TableMergedBytes)?))
     };
     let (mut client, filled) = (Client::connect(target.address)?, tables()?);
+    let key = unused_key();
     for round in 0..FLUSHES {
         for chat in (round..*chats).step_by(chats.div_ceil(CHANGED)) {
-            client.send(&message(target, chat, &format!("later-{chats}")))?;
+            client.send(&message(target, chat, &key))?;
         }
         flush(target)?;
     }
@@ -121,7 +124,7 @@ pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Fig
     let cold = |first| (FLUSHES + 2 * round + first..*chats).step_by(chats.div_ceil(COLD));
     let page = |chat| format!("GET /v1/sessions/{}/events?last=20", target.session(chat));
     let pages: Vec<_> = cold(0).map(|chat| target.request(&page(chat), "")).collect();
-    let key = format!("cold-{chats}");
+    let key = unused_key();
     let appends: Vec<_> = cold(1).map(|chat| message(target, chat, &key)).collect();
     for (name, requests) in [("a chat's first read", pages), ("a chat's first append", appends)] {
         let (before, requests) = (reads()?, Vec::from_iter(&requests));
@@ -132,6 +135,11 @@ pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Fig
     // The next start would replay these appends.
     node.rest()?;
     Ok(figures)
+}
+
+/// An idempotency key that no earlier step or run has used, so that its append changes the chat.
+fn unused_key() -> String {
+    format!("{:x}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
 }
 
 /// The mean duration of some requests.

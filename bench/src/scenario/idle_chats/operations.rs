@@ -15,10 +15,12 @@ use model::metric::Metric;
 use super::Node;
 use super::costs::millis;
 use crate::client::blocking::Client;
+use crate::options::{IdleChats, Operation};
 use crate::process::kibibytes_of_status;
 use crate::report::{Figure, Latencies, Report, Unit};
 use crate::scenario::mebibytes;
 use crate::scenario::stored::METRICS_DELAY;
+use crate::scratch::Scratch;
 use crate::server::Server;
 use crate::workload::delete_sessions;
 
@@ -31,9 +33,12 @@ const LISTING: Duration = Duration::from_secs(10);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
 const WAIT: &str = "86400000";
 
-pub(super) fn measure(mut node: Node, case: &str, report: &mut Report) -> Result<(), String> {
-    let copy = node.parent.join("backup");
-    let copy_name = copy.to_string_lossy().into_owned();
+pub(super) fn measure(
+    mut node: Node,
+    options: &IdleChats,
+    case: &str,
+    report: &mut Report,
+) -> Result<(), String> {
     let mut add = |name: &str, node: &Node, work: &dyn Fn() -> Result<Vec<Figure>, String>| {
         report.add(&format!("{case}, {name}"), beside_appends(node, work)?);
         Ok::<_, String>(())
@@ -42,14 +47,27 @@ pub(super) fn measure(mut node: Node, case: &str, report: &mut Report) -> Result
         thread::sleep(ALONE);
         Ok(Vec::new())
     })?;
-    add("a list of all", &node, &|| lists(&node))?;
-    add("a backup", &node, &|| command(&node, &["backup", &copy_name]))?;
-    add("its export", &node, &|| command(&node, &["export", &copy_name]))?;
-    fs::remove_dir_all(&copy).map_err(|error| format!("{copy_name}: {error}"))?;
-    let deleted = node.chats / 10;
-    add("a tenth deleted", &node, &|| delete(&node, deleted))?;
-    add("a doubling", &node, &|| command(&node, &["ops", "groups", "double", WAIT]))?;
+    if options.measures(Operation::List) {
+        add("a list of all", &node, &|| lists(&node))?;
+    }
+    if options.measures(Operation::Backup) || options.measures(Operation::Export) {
+        let scratch = Scratch::new(&node.parent)?;
+        let copy = scratch.path().join("backup").to_string_lossy().into_owned();
+        add("a backup", &node, &|| command(&node, &["backup", &copy]))?;
+        if options.measures(Operation::Export) {
+            add("its export", &node, &|| command(&node, &["export", &copy]))?;
+        }
+    }
+    if options.measures(Operation::Deletion) {
+        add("a tenth deleted", &node, &|| delete(&node, node.chats / 10))?;
+    }
+    if options.measures(Operation::Doubling) {
+        add("a doubling", &node, &|| command(&node, &["ops", "groups", "double", WAIT]))?;
+    }
     node.server.process.stop()?;
+    if !options.measures(Operation::Nodes) {
+        return Ok(());
+    }
     let mut nodes = Server::spawn_cluster(&node.program, &node.parent, 3, &node.environment)?;
     node.server = nodes.remove(0).when_ready()?;
     node.target.address = node.server.address().into();
@@ -57,7 +75,13 @@ pub(super) fn measure(mut node: Node, case: &str, report: &mut Report) -> Result
         command(&node, &["ops", "members", "wait", WAIT])?;
         let peaks = nodes.iter().map(|it| it.process.memory_peak());
         let peak = peaks.collect::<Result<Vec<_>, _>>()?.into_iter().max();
-        Ok(vec![mebibytes("peak memory of a new node", peak.unwrap_or_default())])
+        thread::sleep(METRICS_DELAY);
+        let reads =
+            node.server.metric(Metric::ChunkReads)? / node.server.metric(Metric::Sessions)?;
+        Ok(vec![
+            mebibytes("peak memory of a new node", peak.unwrap_or_default()),
+            Figure::new("reads of chunks/chat", Unit::Ratio, reads),
+        ])
     })
 }
 
