@@ -555,7 +555,10 @@ impl Shard {
 
     /// Reads the next blocks. Ends the new chunk after the last.
     fn move_blocks(&mut self, sweep: &mut Sweep, now: Now) {
-        if sweep.waiting.is_empty() && !sweep.is_visited {
+        let blocks_max = sweep.archive().map_or(REPACK_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
+        // A step of the visit may find only a few blocks. The visit therefore continues during a
+        // pause or a comparison, which costs as much for one block as for many.
+        if sweep.waiting.len() < blocks_max && !sweep.is_visited {
             for slot in self.visit_some(&mut sweep.visit) {
                 let (id, session) =
                     (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
@@ -568,7 +571,6 @@ impl Shard {
         }
         let is_between = sweep.reading.is_empty() && sweep.comparing.is_empty();
         let (is_due, mut events, mut bytes) = (sweep.read_at <= now.monotonic, 0, 0);
-        let blocks_max = sweep.archive().map_or(REPACK_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
         // The bound on events keeps their JSON within a few megabytes.
         while is_between
             && is_due

@@ -94,6 +94,30 @@ fn chunks_stay_plain_until_protocol_5_and_are_repacked_then() {
 }
 
 #[test]
+fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
+    let mut world = World::new(1, 1 << 20);
+    world.speak(PROTOCOL_4);
+    for number in 0..2_000 {
+        let name = format!("s{number}");
+        world.create(&name);
+        if number % 20 == 0 {
+            world.append(append(&name, None, "text")).unwrap();
+        }
+    }
+    world.shard.flush_now();
+    world.run();
+    assert!(!is_repacked(&world));
+    world.speak(PROTOCOL_5);
+    world.pass(EVICTION_PAUSE_MS * 1_000);
+    let mut pauses = 0;
+    while !is_repacked(&world) && pauses < 100 {
+        world.pass(10_000);
+        pauses += 1;
+    }
+    assert!((1..=3).contains(&pauses), "{pauses} pauses for 100 blocks");
+}
+
+#[test]
 fn a_crash_at_any_step_of_a_repacking_loses_nothing() {
     let all = events(&mut filled(PROTOCOL_4), "a");
     for steps in 0..200 {
