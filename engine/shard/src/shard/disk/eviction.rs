@@ -55,7 +55,7 @@ const MOVES_PER_TURN: usize = 4096;
 /// can leave, and of checkpoints.
 const REWRITE_PACE: u64 = 8;
 /// Monotonic microseconds between two reads of blocks for repacking. That is about 100 MB a second,
-/// and leaves core and disk to the clients.
+/// and leaves the disk to the clients.
 const REPACK_PAUSE_MICROS: u64 = 10_000;
 /// The pause after a failed repacking doubles this often, to about ten minutes.
 const REPACK_PAUSE_DOUBLINGS_MAX: u32 = 6;
