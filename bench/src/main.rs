@@ -2,8 +2,8 @@
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
-//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`] and [`idle_chats`] are the
-//! scenarios, and [`smoke`] runs all but the last two briefly.
+//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`] and [`upgrade`]
+//! are the scenarios, and [`smoke`] runs all but the last three briefly.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -21,7 +21,7 @@ use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
     answers, append, archive, archive_cost, chats, cores, create, disk, footprint, idle_chats, log,
-    pipe, restart, smoke, tail, topics,
+    pipe, restart, smoke, tail, topics, upgrade,
 };
 
 mod address;
@@ -96,6 +96,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Create(options) => create::run(options, common),
         Scenario::Restart(options) => restart::run(options, common),
         Scenario::IdleChats(options) => idle_chats::run(options, common),
+        Scenario::Upgrade(options) => upgrade::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
         Scenario::ArchiveCost(options) => archive_cost::run(options, common),
     }

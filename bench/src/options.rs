@@ -68,6 +68,8 @@ pub(crate) enum Scenario {
     Restart(Restart),
     /// Measure what idle chats cost a node in memory, in writes, at its start and in lists.
     IdleChats(IdleChats),
+    /// Upgrade a cluster with many chats under load, and compare each node's data afterwards.
+    Upgrade(Upgrade),
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
     /// archive configured in the environment, as a server does, else a directory.
     Archive(Archive),
@@ -467,6 +469,19 @@ impl IdleChats {
     pub(crate) fn measures(&self, operation: Operation) -> bool {
         self.operations.as_ref().is_some_and(|all| all.is_empty() || all.contains(&operation))
     }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Upgrade {
+    /// The binary of the release that the cluster begins with.
+    #[arg(long, value_name = "BINARY")]
+    pub(crate) from: PathBuf,
+    /// The number of chats. Each has a question and a short answer in a run.
+    #[arg(long, default_value = "1000000")]
+    pub(crate) chats: NonZeroU32,
+    /// Kill a node while it converts its sessions to tables.
+    #[arg(long)]
+    pub(crate) kill: bool,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -14,7 +14,7 @@ use crate::{cpu, leftovers};
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often a starting process is polled, which is also the error of a measured start.
 const POLL: Duration = Duration::from_millis(1);
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running program. It is killed when this is dropped.
 #[derive(Debug)]

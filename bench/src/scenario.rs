@@ -19,10 +19,12 @@ pub(crate) mod pipe;
 #[cfg(feature = "raft-engine")]
 mod raft_engine;
 pub(crate) mod restart;
+mod short_chats;
 pub(crate) mod smoke;
 mod stored;
 pub(crate) mod tail;
 pub(crate) mod topics;
+pub(crate) mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -209,6 +211,10 @@ pub(crate) fn cpu_per_request(name: &str, cpu: Duration, requests: u64) -> Figur
 
 pub(crate) fn mebibytes(name: &str, bytes: u64) -> Figure {
     Figure::new(name, Unit::Mebibytes, quotient(u128::from(bytes), 1024 * 1024))
+}
+
+pub(crate) fn millis(name: &str, time: Duration) -> Figure {
+    Figure::new(name, Unit::Millis, quotient(time.as_micros(), 1_000))
 }
 
 /// The quotient of two numbers; zero if the divisor is zero.

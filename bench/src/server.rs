@@ -1,5 +1,7 @@
 //! The measured server: started here on a free port, or already running elsewhere.
 
+pub(crate) mod command;
+
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -98,21 +100,9 @@ impl Server {
         program: &Path,
         dir: &Path,
         nodes: usize,
-        common: &[(&str, String)],
+        common: &[(&'static str, String)],
     ) -> Result<Vec<Server>, String> {
-        let addresses = free_addresses(2 * nodes)?;
-        let (clients, peers) = addresses.split_at(nodes);
-        let members: Vec<_> = (0..nodes).map(|node| format!("n{node}@{}", peers[node])).collect();
-        let spawn = |node: usize| {
-            let own = [
-                (config::NODE_NAME.name, format!("n{node}")),
-                (config::CLUSTER_NODES.name, members.join(",")),
-                (config::SECRET_KEY_BASE.name, "the secret of a benchmark".to_owned()),
-            ];
-            let environment = [common, &own].concat();
-            Server::spawn(program, &dir.join(format!("n{node}")), clients[node], &environment)
-        };
-        (0..nodes).map(spawn).collect()
+        Member::of_cluster(dir, nodes, common)?.iter().map(|it| it.spawn(program)).collect()
     }
 
     fn spawn(
@@ -167,6 +157,46 @@ impl Server {
         };
         let value = |line: &str| line.rsplit(' ').next().and_then(|it| it.parse::<f64>().ok());
         Ok(text.lines().filter(is_it).filter_map(value).sum())
+    }
+}
+
+/// The directory, the address and the settings of a cluster's node, which outlast its processes.
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) dir: PathBuf,
+    pub(crate) address: SocketAddr,
+    environment: Vec<(&'static str, String)>,
+}
+
+impl Member {
+    /// # Errors
+    /// If there are no free ports.
+    pub(crate) fn of_cluster(
+        dir: &Path,
+        nodes: usize,
+        common: &[(&'static str, String)],
+    ) -> Result<Vec<Member>, String> {
+        let addresses = free_addresses(2 * nodes)?;
+        let (clients, peers) = addresses.split_at(nodes);
+        let members: Vec<_> = (0..nodes).map(|node| format!("n{node}@{}", peers[node])).collect();
+        let member = |node: usize| {
+            let own = [
+                (config::NODE_NAME.name, format!("n{node}")),
+                (config::CLUSTER_NODES.name, members.join(",")),
+                (config::SECRET_KEY_BASE.name, "the secret of a benchmark".to_owned()),
+            ];
+            let environment = [common, &own].concat();
+            Member { dir: dir.join(format!("n{node}")), address: clients[node], environment }
+        };
+        Ok((0..nodes).map(member).collect())
+    }
+
+    /// Starts the node without waiting.
+    ///
+    /// # Errors
+    /// If it cannot be run.
+    pub(crate) fn spawn(&self, program: &Path) -> Result<Server, String> {
+        Server::spawn(program, &self.dir, self.address, &self.environment)
     }
 }
 

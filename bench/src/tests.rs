@@ -15,3 +15,4 @@ mod report;
 mod request;
 mod server;
 mod smoke;
+mod upgrade;

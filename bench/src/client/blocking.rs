@@ -42,12 +42,20 @@ impl Client {
     pub(crate) fn send(&mut self, request: &[u8]) -> Result<Vec<u8>, String> {
         let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
         let failed = |why| format!("{}: {why}", String::from_utf8_lossy(line));
-        let sent = self.stream.get_mut().write_all(request);
-        let response = sent.and_then(|()| response(&mut self.stream));
-        match response.map_err(|error| failed(format!("{}: {error}", self.address)))? {
+        match self.exchange(request).map_err(failed)? {
             (200..300, body) => Ok(body),
             (status, body) => Err(failed(format!("{status} {}", String::from_utf8_lossy(&body)))),
         }
+    }
+
+    /// Sends a request, and returns the status and the body of the response.
+    ///
+    /// # Errors
+    /// If there is no response.
+    pub(crate) fn exchange(&mut self, request: &[u8]) -> Result<(u16, Vec<u8>), String> {
+        let sent = self.stream.get_mut().write_all(request);
+        let response = sent.and_then(|()| response(&mut self.stream));
+        response.map_err(|error| format!("{}: {error}", self.address))
     }
 
     /// Like [`Client::send`], for a response in JSON.

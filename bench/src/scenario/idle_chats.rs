@@ -1,7 +1,6 @@
 //! The `idle-chats` scenario: what chats that are no longer used cost a node in memory, in writes,
 //! at its start and in lists.
 
-mod chats;
 mod comparison;
 mod costs;
 mod kept;
@@ -18,7 +17,7 @@ use crate::options::{Common, IdleChats, Operation};
 use crate::report::{Figure, Report, Unit};
 use crate::request::Target;
 use crate::scenario::stored::{METRICS_DELAY, flush};
-use crate::scenario::{mebibytes, quotient, target};
+use crate::scenario::{mebibytes, quotient, short_chats, target};
 use crate::scratch::Scratch;
 use crate::server::{self, Server};
 
@@ -118,7 +117,7 @@ impl Node {
     /// Adds chats, and measures what they cost on the disk.
     fn fill(&mut self, chats: usize, empty: costs::Empty) -> Result<Vec<Figure>, String> {
         let (began, added) = (Instant::now(), chats - self.chats);
-        chats::fill(&self.target, self.chats..chats)?;
+        short_chats::fill(&self.target, self.chats..chats)?;
         self.chats = chats;
         let rate = quotient(added as u128 * 1_000_000, began.elapsed().as_micros());
         let mut figures = vec![Figure::new("chats", Unit::PerSecond, rate)];

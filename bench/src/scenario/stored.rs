@@ -112,7 +112,11 @@ pub(super) fn file_bytes(dir: &Path, prefix: &str) -> io::Result<u64> {
         if entry.file_type()?.is_dir() {
             bytes += file_bytes(&entry.path(), prefix)?;
         } else if entry.file_name().to_string_lossy().starts_with(prefix) {
-            bytes += entry.metadata()?.len();
+            bytes += match entry.metadata() {
+                // A running server removes the files that it has merged.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+                metadata => metadata?.len(),
+            };
         }
     }
     Ok(bytes)

@@ -2,10 +2,11 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use crate::options::{
-    Answers, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store, Way, Writes,
+    Answers, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store, Upgrade, Way,
+    Writes,
 };
 use crate::report::Report;
-use crate::scenario::{answers, archive_cost, footprint, idle_chats, smoke};
+use crate::scenario::{answers, archive_cost, footprint, idle_chats, smoke, upgrade};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -195,6 +196,20 @@ fn more_idle_chats_than_the_memory_holds_are_measured() {
     let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
     assert!(1.0 <= reads, "{}", report.table());
     assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
+}
+
+#[test]
+fn the_chats_of_the_last_release_are_compared_after_an_upgrade() {
+    let Some(from) = services::released_binary() else { return };
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let options = Upgrade { from, chats: NonZeroU32::new(2_000).unwrap(), kill: true };
+    let report = upgrade::run(&options, &common(Some(server))).unwrap();
+    has(&report, "conversion", &["tables of the killed node", "append max"]);
+    let chats = report.median("the export of a node", "chats as expected");
+    assert!(Some(2_000.0) < chats, "{}", report.table());
 }
 
 #[test]

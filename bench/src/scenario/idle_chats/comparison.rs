@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::{Node, chats, operations};
+use super::{Node, operations};
 use crate::options::{Common, IdleChats};
 use crate::report::Report;
-use crate::scenario::binaries;
+use crate::scenario::{binaries, short_chats};
 
 /// A stopped node with all chats.
 struct Filled<'a> {
@@ -33,7 +33,7 @@ pub(super) fn measure(
     {
         let dir = scratch.join(format!("filled-{}", nodes.len()));
         let node = Node::start(program.clone(), dir.clone(), session_memory)?;
-        chats::fill(&node.target, 0..chats)?;
+        short_chats::fill(&node.target, 0..chats)?;
         node.rest()?;
         node.server.process.stop()?;
         nodes.push(Filled { name, program, session_memory, dir, prefix: node.target.prefix });

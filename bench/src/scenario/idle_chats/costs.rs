@@ -6,12 +6,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use model::metric::Metric;
 
 use super::Node;
-use super::chats::message;
 use crate::client::blocking::Client;
 use crate::report::{Figure, Unit};
 use crate::request::user_of_chat;
+use crate::scenario::short_chats::{self, message};
 use crate::scenario::stored::{METRICS_DELAY, file_bytes, flush};
-use crate::scenario::{mebibytes, quotient, until};
+use crate::scenario::{mebibytes, millis, quotient, until};
 
 /// The chats that get an event before a measured flush.
 const CHANGED: usize = 1_000;
@@ -87,7 +87,7 @@ pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
         Ok(receipt["erased_at"].is_string())
     })?;
     let erasure = server.process.written()? - before;
-    super::chats::fill(target, chats - 1..*chats)?;
+    short_chats::fill(target, chats - 1..*chats)?;
     node.rest()?;
     Ok(vec![
         Figure::new("a flush of 1,000 changes", Unit::Mebibytes, each(flushed)),
@@ -147,8 +147,4 @@ fn mean(client: &mut Client, requests: &[&Vec<u8>]) -> Result<Duration, String> 
     let began = Instant::now();
     requests.iter().try_for_each(|request| client.send(request).map(drop))?;
     Ok(began.elapsed() / u32::try_from(requests.len().max(1)).expect("they are few"))
-}
-
-pub(super) fn millis(name: &str, time: Duration) -> Figure {
-    Figure::new(name, Unit::Millis, quotient(time.as_micros(), 1_000))
 }

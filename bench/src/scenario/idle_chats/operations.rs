@@ -1,30 +1,24 @@
 //! Measures the operations that visit all chats: their time, their memory, and how they delay the
 //! appends of one client.
 
-use std::fs;
-use std::io::{self, Read};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::config;
 use model::metric::Metric;
 
 use super::Node;
-use super::costs::millis;
 use crate::client::blocking::Client;
 use crate::options::{IdleChats, Operation};
-use crate::process::kibibytes_of_status;
 use crate::report::{Figure, Latencies, Report, Unit};
-use crate::scenario::mebibytes;
 use crate::scenario::stored::METRICS_DELAY;
+use crate::scenario::{mebibytes, millis};
 use crate::scratch::Scratch;
-use crate::server::Server;
+use crate::server::{Server, command};
 use crate::workload::delete_sessions;
 
-/// The pause between two appends, and between two looks at a command's memory.
+/// The pause between two appends.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long the appends are measured by themselves.
 const ALONE: Duration = Duration::from_secs(2);
@@ -155,27 +149,6 @@ fn delete(node: &Node, chats: usize) -> Result<Vec<Figure>, String> {
 
 /// Runs a command of the server's program on the node's data, and discards its output.
 fn command(node: &Node, words: &[&str]) -> Result<Vec<Figure>, String> {
-    let failed = |error: io::Error| format!("{}: {error}", words.join(" "));
-    let mut child = Command::new(&node.program)
-        .args(words)
-        .env(config::DATA_DIR.name, node.dir().join("data"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
-    let (status, mut peak) = (Path::new("/proc").join(child.id().to_string()).join("status"), 0);
-    let mut errors = child.stderr.take().expect("it is a pipe");
-    let mut said = String::new();
-    thread::scope(|scope| {
-        let reader = scope.spawn(|| errors.read_to_string(&mut said));
-        while !reader.is_finished() {
-            let status = fs::read_to_string(&status).unwrap_or_default();
-            peak = kibibytes_of_status(&status, "VmHWM:").unwrap_or(peak);
-            thread::sleep(PAUSE);
-        }
-    });
-    if !child.wait().map_err(failed)?.success() {
-        return Err(format!("{} has failed: {said}", words.join(" ")));
-    }
-    Ok(vec![mebibytes("peak memory of the command", peak * 1024)])
+    let peak = command::run(&node.program, &node.dir(), words, Stdio::null())?;
+    Ok(vec![mebibytes("peak memory of the command", peak)])
 }

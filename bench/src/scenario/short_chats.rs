@@ -13,6 +13,8 @@ use crate::workload::{exhaust, refusals};
 
 const CLIENTS: usize = 128;
 const TOKENS: usize = 3;
+/// The events of a chat: its tokens, two messages, and the start and the end of its run.
+pub(super) const EVENTS: usize = TOKENS + 4;
 /// The chats of one load, which has a timeout.
 const CHATS_AT_ONCE: usize = 500_000;
 /// A node that refuses new sessions for this long is full. A flush would have made room by then.
@@ -21,7 +23,7 @@ const FULL_FOR: Duration = Duration::from_secs(20);
 pub(super) fn fill(target: &Target, chats: Range<usize>) -> Result<(), String> {
     for first in chats.clone().step_by(CHATS_AT_ONCE) {
         let end = chats.end.min(first + CHATS_AT_ONCE);
-        let writers = (first..first + CLIENTS).map(|chat| Writer { chat, step: 0, run: 0 });
+        let writers = (first..first + CLIENTS).map(|chat| Writer { chat, ..Writer::default() });
         let work = Chats { target, chats: end, writers: writers.collect(), full_since: None };
         let outcome = exhaust(target, CLIENTS, work)?;
         let written = first as u64 + outcome.done_ever / STEPS;
@@ -52,15 +54,17 @@ struct Chats<'a> {
     full_since: Option<Instant>,
 }
 
+#[derive(Default)]
 struct Writer {
     chat: usize,
     step: u64,
     run: u64,
+    is_retry: bool,
 }
 
 impl Workload for Chats<'_> {
     fn next(&mut self, client: usize, _at: Instant, request: &mut Vec<u8>) -> bool {
-        let (target, Writer { chat, step, run }) = (self.target, &self.writers[client]);
+        let (target, Writer { chat, step, run, .. }) = (self.target, &self.writers[client]);
         if self.full_since.is_some_and(|since| FULL_FOR < since.elapsed()) || self.chats <= *chat {
             return false;
         }
@@ -84,7 +88,10 @@ impl Workload for Chats<'_> {
     fn answered(&mut self, client: usize, status: u16, body: &[u8]) -> Verdict {
         let writer = &mut self.writers[client];
         let json = || serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
-        if !(200..300).contains(&status) {
+        // A request can take effect although a cluster responds with an error.
+        let is_repeated = status == 409 && writer.is_retry;
+        writer.is_retry = !(200..300).contains(&status) && !is_repeated;
+        if writer.is_retry {
             if json()["error"] == Code::SessionStoreBackpressure.name() {
                 self.full_since.get_or_insert_with(Instant::now);
             }
@@ -94,7 +101,8 @@ impl Workload for Chats<'_> {
             self.full_since = None;
         }
         if writer.step == 2 {
-            writer.run = json()["run"].as_u64().unwrap_or_default();
+            let run = json().pointer(if is_repeated { "/active/run" } else { "/run" }).cloned();
+            writer.run = run.and_then(|run| run.as_u64()).unwrap_or_default();
         }
         writer.step = (writer.step + 1) % STEPS;
         if writer.step == 0 {
