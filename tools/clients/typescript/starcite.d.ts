@@ -1,50 +1,63 @@
-/**
- * The client of Starcite for browsers, Node, Deno and Bun.
- * `Starcite` is the server, `Session` one of its sessions, `Run` the right to write an answer into one. Below them, `Writer`
- * stores each append once and in order, and `Connection` repeats requests and streams that break.
- */
-/**
- * @import * as options from "./options.js"
- * @import { IssuedToken, JsonObject, Receipt } from "./api.js"
- * @typedef {import("./api.js").Session} SessionRecord
- * @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change
- */
-/**
- * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
- */
-/**
- * `created_at` is that of the session that the page was read from.
- * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
- */
-/**
- * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
- * others that have had the id.
- * @template [Payload=JsonObject]
- * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
- *   | { kind: "session", session: SessionRecord }
- *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
- *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
- *   | { kind: "deleted" }
- * )} FeedChange
- */
+/** @import * as options from "./options.js" */
+/** @import { JsonObject } from "./api.js" */
+/** @import { Receipt } from "./api.js" */
+/** @import { IssuedToken } from "./api.js" */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type * as options from "./options.js";
-import type { IssuedToken, JsonObject, Receipt } from "./api.js";
-export type SessionRecord = import("./api.js").Session;
-export type Change = {
-    kind: string;
-    session_id?: string;
-    last_seq?: number;
-    [member: string]: unknown;
+import type { JsonObject } from "./api.js";
+import type { Receipt } from "./api.js";
+import type { IssuedToken } from "./api.js";
+/** Why something failed. Programs branch on `code`; `message` is for people. */
+export declare class StarciteError extends Error {
+    /**
+     * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
+     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     */
+    code: string;
+    /** What failed, such as `POST /v1/sessions/ses_1/append`. */
+    request: string;
+    name: string;
+    /** The HTTP status; 0 without an answer. */
+    status: number;
+    /** Whether the request may have been carried out all the same. */
+    isUnknown: boolean;
+    /** What else the server said, such as the `active` run of `run_active`. @type {Record<string, any>} */
+    details: Record<string, any>;
+    /** For how long the server wants to be left alone. */
+    retryAfterMs: number;
+    /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
+    constructor(code: string, message: string, request: string, { cause, ...more }?: Partial<StarciteError>);
+}
+export type Query = Record<string, string | number | boolean | string[] | undefined>;
+export type Asked = {
+    query?: Query;
+    body?: object | string;
+    /**
+     * in place of `body`
+     */
+    upload?: Upload;
+    accept?: string;
+    signal?: AbortSignal;
+    silenceMs?: number;
+    /**
+     * how long the server may hold the request before it responds
+     */
+    waitMs?: number;
+    /**
+     * in place of the client's
+     */
+    token?: string;
+    /**
+     * gets the life that a response names
+     */
+    onLife?: (createdAt?: string) => void;
 };
-export type Event<Payload = JsonObject> = Omit<import("./api.js").Event, "payload"> & {
-    payload: Payload;
-};
-export type Page<Payload = JsonObject> = Omit<import("./api.js").EventPage, "events"> & {
-    events: Event<Payload>[];
-    created_at: string;
+export type Tries = {
+    count: number;
+    since?: number;
+    hasNewToken?: boolean;
+    isUnknown?: boolean;
+    hasBegun?: boolean;
 };
 export type FeedChange<Payload = JsonObject> = {
     key: string;
@@ -68,62 +81,21 @@ export type FeedChange<Payload = JsonObject> = {
 } | {
     kind: "deleted";
 });
-/** Why something failed. Programs branch on `code`; `message` is for people. */
-export declare class StarciteError extends Error {
-    /**
-     * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
-     * function failed, `no_streaming` if `fetch` cannot read a stream.
-     */
-    code: string;
-    /** What failed, such as `POST /v1/sessions/ses_1/append`. */
-    request: string;
-    name: string;
-    /** The HTTP status; 0 without an answer. */
-    status: number;
-    /** Whether the request may have been carried out all the same. */
-    isUnknown: boolean;
-    /** What else the server said, such as the `active` run of `run_active`. @type {Record<string, any>} */
-    details: Record<string, any>;
-    /** For how long the server wants to be left alone. */
-    retryAfterMs: number;
-    /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
-    constructor(code: string, message: string, request: string, { cause, ...more }?: Partial<StarciteError>);
-}
-/**
- * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
- * of the same type, which means nothing for the run.
- * @param {Pick<Event, "type" | "metadata">} event
- */
-export declare function isRunEvent({ type, metadata }: Pick<Event, "type" | "metadata">): boolean;
-/** A server, or a cluster. */
-export declare class Starcite {
+/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+declare class Upload {
     #private;
-    /** @param {string} [url] that of the page if absent @param {options.ClientOptions} [options] */
-    constructor(url?: string, options?: options.ClientOptions);
-    /** A session that may be there or not: nothing is sent. @param {string} id */
-    session(id: string): Session;
-    /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
-    create(options?: options.CreateOptions): Promise<Session>;
-    /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
-    open(id: string, options?: options.OpenOptions): Promise<Session>;
+    /** @type {string[]} */ events: string[];
+    length: number;
+    /** Resolves when it takes no more parts. @type {Promise<void>} */
+    ended: Promise<void>;
+    /** Takes a part, unless the upload has ended or is full. @param {string} json */
+    add(json: string): boolean;
+    end(): void;
     /**
-     * All sessions. A filter that cannot be used, such as `undefined`, is an error.
-     * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
+     * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
+     * @param {number} durationMsMax only a response shows that the connection is alive
      */
-    list({ order, archived, include, limit, signal, ...filters }?: options.ListOptions): AsyncGenerator<SessionRecord, void, void>;
-    /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
-    changes({ signal }?: options.Cancel): AsyncGenerator<Change, void, unknown>;
-    /**
-     * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
-     * acknowledged once the loop asks for the next one.
-     * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
-     * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
-     */
-    feed<Payload = JsonObject>(name: string, { leaseSeconds, worker, signal, ...others }?: options.FeedOptions): AsyncGenerator<FeedChange<Payload>, void, void>;
-    /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
-    deleteFeed(name: string, { signal }?: options.Cancel): Promise<void>;
-    /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
-    issueToken({ signal, ...wanted }: options.TokenOptions): Promise<IssuedToken>;
+    body(durationMsMax: number): string | ReadableStream<any>;
 }
 export type Call = options.BatchOptions & {
     events: string[];
@@ -152,22 +124,42 @@ declare class Writer {
      */
     appendBatch(batch: readonly options.BatchEvent[], { key, expectedSeq, close, signal }?: options.BatchOptions): Promise<Receipt[]>;
 }
-/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
-declare class Upload {
+/** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
+export declare class Run extends Writer {
     #private;
-    /** @type {string[]} */ events: string[];
-    length: number;
-    /** Resolves when it takes no more parts. @type {Promise<void>} */
-    ended: Promise<void>;
-    /** Takes a part, unless the upload has ended or is full. @param {string} json */
-    add(json: string): boolean;
-    end(): void;
+    id: number;
+    /** Whether a reader has asked to stop. */
+    isStopped: boolean;
+    /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
+    signal: AbortSignal;
     /**
-     * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
-     * @param {number} durationMsMax only a response shows that the connection is alive
+     * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
+     * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
+     * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
+     * @returns the texts, put together
      */
-    body(durationMsMax: number): string | ReadableStream<any>;
+    pipe(source: AsyncIterable<any> | Iterable<any> | ReadableStream<any>, { type }?: {
+        type?: string;
+    }): Promise<string>;
+    /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
+    end({ status, reason, signal }?: options.EndOptions): Promise<void>;
+    /** A run that is left without `end` was left by an exception. */
+    [Symbol.asyncDispose](): Promise<void>;
 }
+/**
+ * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
+ * of the same type, which means nothing for the run.
+ * @param {Pick<Event, "type" | "metadata">} event
+ */
+export declare function isRunEvent({ type, metadata }: Pick<Event, "type" | "metadata">): boolean;
+export type SessionRecord = import("./api.js").Session;
+export type Event<Payload = JsonObject> = Omit<import("./api.js").Event, "payload"> & {
+    payload: Payload;
+};
+export type Page<Payload = JsonObject> = Omit<import("./api.js").EventPage, "events"> & {
+    events: Event<Payload>[];
+    created_at: string;
+};
 /** One session. */
 export declare class Session extends Writer {
     #private;
@@ -228,57 +220,41 @@ export declare class Session extends Writer {
      */
     answer<Payload = JsonObject>({ since, ...options }?: options.AnswerOptions): AsyncGenerator<Payload, void, unknown>;
 }
-/** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
-export declare class Run extends Writer {
+export type Change = {
+    kind: string;
+    session_id?: string;
+    last_seq?: number;
+    [member: string]: unknown;
+};
+/** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
+/** A server, or a cluster. */
+export declare class Starcite {
     #private;
-    id: number;
-    /** Whether a reader has asked to stop. */
-    isStopped: boolean;
-    /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
-    signal: AbortSignal;
+    /** @param {string} [url] that of the page if absent @param {options.ClientOptions} [options] */
+    constructor(url?: string, options?: options.ClientOptions);
+    /** A session that may be there or not: nothing is sent. @param {string} id */
+    session(id: string): Session;
+    /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
+    create(options?: options.CreateOptions): Promise<Session>;
+    /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
+    open(id: string, options?: options.OpenOptions): Promise<Session>;
     /**
-     * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
-     * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
-     * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
-     * @returns the texts, put together
+     * All sessions. A filter that cannot be used, such as `undefined`, is an error.
+     * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
      */
-    pipe(source: AsyncIterable<any> | Iterable<any> | ReadableStream<any>, { type }?: {
-        type?: string;
-    }): Promise<string>;
-    /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
-    end({ status, reason, signal }?: options.EndOptions): Promise<void>;
-    /** A run that is left without `end` was left by an exception. */
-    [Symbol.asyncDispose](): Promise<void>;
+    list({ order, archived, include, limit, signal, ...filters }?: options.ListOptions): AsyncGenerator<SessionRecord, void, void>;
+    /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
+    changes({ signal }?: options.Cancel): AsyncGenerator<Change, void, unknown>;
+    /**
+     * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
+     * acknowledged once the loop asks for the next one.
+     * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
+     * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
+     */
+    feed<Payload = JsonObject>(name: string, options?: options.FeedOptions): AsyncGenerator<FeedChange<Payload>, void, void>;
+    /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
+    deleteFeed(name: string, { signal }?: options.Cancel): Promise<void>;
+    /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
+    issueToken({ signal, ...wanted }: options.TokenOptions): Promise<IssuedToken>;
 }
-export type Query = Record<string, string | number | boolean | string[] | undefined>;
-export type Asked = {
-    query?: Query;
-    body?: object | string;
-    /**
-     * in place of `body`
-     */
-    upload?: Upload;
-    accept?: string;
-    signal?: AbortSignal;
-    silenceMs?: number;
-    /**
-     * how long the server may hold the request before it responds
-     */
-    waitMs?: number;
-    /**
-     * in place of the client's
-     */
-    token?: string;
-    /**
-     * gets the life that a response names
-     */
-    onLife?: (createdAt?: string) => void;
-};
-export type Tries = {
-    count: number;
-    since?: number;
-    hasNewToken?: boolean;
-    isUnknown?: boolean;
-    hasBegun?: boolean;
-};
 export {};

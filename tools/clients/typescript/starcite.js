@@ -1,50 +1,48 @@
+// The client of Starcite for browsers, Node, Deno and Bun.
+// Do not edit: `npm run bundle` generates this file from the modules in src/.
 /// <reference lib="esnext.disposable" preserve="true" />
-/**
- * The client of Starcite for browsers, Node, Deno and Bun.
- * `Starcite` is the server, `Session` one of its sessions, `Run` the right to write an answer into one. Below them, `Writer`
- * stores each append once and in order, and `Connection` repeats requests and streams that break.
- */
-/**
- * @import * as options from "./options.js"
- * @import { IssuedToken, JsonObject, Receipt } from "./api.js"
- * @typedef {import("./api.js").Session} SessionRecord
- * @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change
- */
-/**
- * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
- */
-/**
- * `created_at` is that of the session that the page was read from.
- * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
- */
-/**
- * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
- * others that have had the id.
- * @template [Payload=JsonObject]
- * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
- *   | { kind: "session", session: SessionRecord }
- *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
- *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
- *   | { kind: "deleted" }
- * )} FeedChange
- */
+/** @import * as options from "./options.js" */
+/** @import { JsonObject } from "./api.js" */
+/** @import { Receipt } from "./api.js" */
+/** @import { IssuedToken } from "./api.js" */
+
+// src/wire.js
+// The limits, the JSON and the ids of requests and responses.
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
 const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
-/** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
-const UPLOAD_LENGTH = 300_000
-/** The server's default and limit for the events of a page. */
-const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
-/** How long a stream may take to open before the client checks whether `fetch` can stream. */
-const STREAM_CHECK_MS = 1000
+
+/** The JSON of an object without its braces. @param {object} named */
+const members = named => JSON.stringify(named).slice(1, -1)
+
+/** The value of a JSON text; nothing if it is not JSON. @param {string} text */
+function parsed(text) {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+/** An object with its own names as the server writes them. @param {object} named */
+function snake(named) {
+  const name = (/** @type {string} */ key) => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
+  return Object.fromEntries(Object.entries(named).map(([key, value]) => [name(key), value]))
+}
+
+/** 96 random bits. Pages without TLS have no `crypto.randomUUID`. */
+function randomId() {
+  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte => byte.toString(16).padStart(2, "0")).join("")
+}
+
+// src/errors.js
+// The error of the client, and what a failed response means.
+
 /** The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams. */
 const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
-/** How long the server holds a claim while a feed has no changes. */
-const FEED_WAIT_MS = 10_000
-/** The longest pause between two acknowledgements within a batch, and how long a worker tries to hand a batch back. */
-const [FEED_ACK_MS, FEED_RELEASE_MS] = [1000, 2000]
+
+/** The server's codes with a status from 500 on after which nothing was carried out. */
+const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
 
 /** Why something failed. Programs branch on `code`; `message` is for people. */
 export class StarciteError extends Error {
@@ -72,147 +70,473 @@ export class StarciteError extends Error {
   }
 }
 
-/**
- * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
- * of the same type, which means nothing for the run.
- * @param {Pick<Event, "type" | "metadata">} event
- */
-export function isRunEvent({ type, metadata = {} }) {
-  const hasType = ["run.started", "run.stop_requested", "run.ended"].includes(type)
-  return hasType && "starcite_run" in metadata && !("starcite_client" in metadata)
+/** The error for a response that is no success. @param {string} request @param {number} status @param {string} text */
+function refused(request, status, text) {
+  const body = parsed(text) ?? {}
+  const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
+  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
+  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
+  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
+  if (error === "resume_invalidated") details.next_cursor ??= 0
+  const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
+  return new StarciteError(error, message, request, { status, isUnknown, details })
 }
 
-/** A redacted event has no metadata. @param {Event<any>} event */
-const isInRun = ({ metadata = {} }) => "starcite_run" in metadata
+/** A proxy does not know what the server did. @param {string} request @param {number} status @param {string} text */
+function foreign(request, status, text) {
+  const message = `A proxy has answered, and not the server: ${status} ${text.slice(0, 200)}`
+  return new StarciteError("no_answer", message, request, { status, isUnknown: true })
+}
 
-/** A server, or a cluster. */
-export class Starcite {
+/** Whether the server has refused a request for its content. @param {unknown} error */
+const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
+
+/** Whether the same request may succeed later. @param {StarciteError} error */
+const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+
+/** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
+function kindOf(value) {
+  const isNamed = value === undefined || value === null || typeof value === "number"
+  return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
+}
+
+// src/waiting.js
+// Waits that a signal cancels.
+
+/** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
+const cancels = new WeakMap()
+/** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
+const unless = (signal, promise) =>
+  new Promise((resolve, reject) => {
+    const cancel = () => reject(signal?.reason)
+    if (signal?.aborted) cancel()
+    const all = (signal && cancels.get(signal)) ?? new Set()
+    if (signal && !cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    if (signal) cancels.set(signal, all.add(cancel))
+    promise.then(resolve, reject).finally(() => all.delete(cancel))
+  })
+
+/** @param {number} ms @param {AbortSignal} [signal] */
+const pause = (ms, signal) => {
+  /** @type {any} */ let timer
+  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
+}
+
+// src/connection.js
+// Sends requests and reads streams, and retries both.
+
+/** How long a stream may take to open before the client checks whether `fetch` can stream. */
+const STREAM_CHECK_MS = 1000
+
+/** Sends requests, again where that helps, and holds the token. */
+class Connection {
+  #options
+  /** The token that the function gave last. @type {Promise<string> | undefined} */
+  #token
+  /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
+  #canStream
+
+  /** @param {string} url @param {options.ClientOptions} options */
+  constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
+    this.#options = { url, retryMs, silenceMs, ...options }
+    this.hasToken = options.token !== undefined
+    this.streamsUploads = Boolean(options.streamUploads)
+  }
+
+  /**
+   * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
+   * @typedef {object} Asked
+   * @property {Query} [query]
+   * @property {object | string} [body]
+   * @property {Upload} [upload] in place of `body`
+   * @property {string} [accept]
+   * @property {AbortSignal} [signal]
+   * @property {number} [silenceMs]
+   * @property {number} [waitMs] how long the server may hold the request before it responds
+   * @property {string} [token] in place of the client's
+   * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   */
+  /**
+   * Sends a request until it is answered, which must do no harm if it is carried out twice.
+   * @param {string} method @param {string} path @param {Asked} [asked]
+   * @returns {Promise<any>} nothing if the answer is empty
+   */
+  async request(method, path, asked = {}) {
+    for (const tries = { count: 0 }; ; ) {
+      try {
+        let json = ""
+        for await (const piece of this.#send(method, path, asked)) json += piece
+        const answer = parsed(json)
+        if (answer || !json) return answer
+        throw foreign(`${method} ${path}`, 200, json)
+      } catch (error) {
+        await this.#recover(error, tries, asked.signal)
+      }
+    }
+  }
+
+  /**
+   * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
+   * `onOpen` gets the life that a connection names, before its first event.
+   * @param {string} path
+   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
+   */
+  async *listen(path, { query, signal, onOpen, hasBegun }) {
+    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
+      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
+      /** @type {Asked} */
+      const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
+      try {
+        for await (const frame of frames(this.#send("GET", path, asked))) {
+          const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
+          // EventSource gives up at any status but 200, so the server refuses for now in this way.
+          if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
+          if (frame.event === "token_expired") {
+            this.#token = undefined
+            break
+          }
+          if (!isOpen) await onOpen?.(named)
+          isOpen = tries.hasBegun = true
+          if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
+          yield frame
+        }
+        throw new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
+      } catch (error) {
+        await this.#recover(error, tries, signal)
+      }
+    }
+  }
+
+  /**
+   * Waits for the time of another try, or throws the error if that is of no use. A stream that has begun has no time limit.
+   * @typedef {{ count: number, since?: number, hasNewToken?: boolean, isUnknown?: boolean, hasBegun?: boolean }} Tries
+   * @param {unknown} error @param {Tries} tries @param {AbortSignal} [signal]
+   */
+  async #recover(error, tries, signal) {
+    signal?.throwIfAborted()
+    if (!(error instanceof StarciteError)) throw error
+    const isStale = error.status === 401 && typeof this.#options.token === "function" && !tries.hasNewToken
+    if (isStale) return void (tries.hasNewToken = true)
+    error.isUnknown = tries.isUnknown ||= error.isUnknown
+    tries.since ??= Date.now()
+    const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
+    const isLate = tries.since + this.#options.retryMs < Date.now() + wait
+    if (!isPassing(error) || (isLate && (!tries.hasBegun || error.code === "no_token"))) throw error
+    await pause(wait, signal)
+  }
+
+  /** Asks for a token, once for all who wait for it. @param {() => string | Promise<string>} token */
+  #ask(token) {
+    return (this.#token ??= (async () => token())().catch(cause => {
+      this.#token = undefined
+      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
+    }))
+  }
+
+  /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
+  async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
+    const asked = typeof given === "function" ? this.#ask(given) : given
+    const token = await unless(signal, Promise.resolve(asked))
+    const text = typeof body === "object" ? JSON.stringify(body) : body
+    const search = new URLSearchParams()
+    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
+    /** @type {Record<string, string>} */
+    const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
+    if (token !== undefined) headers.authorization = `Bearer ${token}`
+    if (upload) headers["content-type"] = "application/x-ndjson"
+    const content = upload?.body(silenceMs) ?? text
+    // `fetch` would keep a copy of the stream for a redirect or a prompt.
+    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
+
+    const [request, cut] = [`${method} ${path}`, new AbortController()]
+    /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
+    const within = (promise, ms = silenceMs) => {
+      const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
+      return unless(signal, promise).finally(() => clearTimeout(timer))
+    }
+    let refusal = ""
+    /** @type {Response} */ let response
+    signal?.throwIfAborted()
+    try {
+      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      // The server owes no response before the end of the body.
+      if (upload) await Promise.race([sent, upload.ended])
+      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
+      // A slow line may take a second for 50 KB.
+      response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
+      this.#noteBody(response)
+      if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
+      onLife?.(response.headers.get("starcite-created-at") ?? undefined)
+      for await (const piece of bodyText(response, within)) {
+        if (response.ok) yield piece
+        else refusal += piece
+      }
+      // So the server tells an EventSource that nothing follows.
+      if (response.status === 204 && accept) yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      if (response.ok) return
+    } catch (/** @type {any} */ cause) {
+      signal?.throwIfAborted()
+      if (cause instanceof StarciteError) throw cause
+      const message = `The server has not answered: ${cause.cause ?? cause}`
+      throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
+    } finally {
+      cut.abort()
+    }
+    // Others may have asked for another one by now.
+    if (response.status === 401 && this.#token === asked) this.#token = undefined
+    const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
+    throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
+  }
+
+  /** @param {Response} response */
+  #noteBody(response) {
+    if (response.ok && response.status !== 204) this.#canStream ||= hasBody(response)
+  }
+
+  /**
+   * Rejects if `fetch` cannot stream, and never resolves. Such a `fetch` waits for the end of the
+   * response, so only a request that ends can tell it from a silent server.
+   * @param {string} request @param {AbortSignal} signal @returns {Promise<never>}
+   */
+  async #failUnlessStreaming(request, signal) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
+    if (this.#canStream === undefined) {
+      // If this request fails, the stream's own will report why.
+      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
+    }
+    if (this.#canStream === false) throw noStreaming(request)
+    return new Promise(() => {})
+  }
+}
+
+/** @param {string} request */
+function noStreaming(request) {
+  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
+  return new StarciteError("no_streaming", message, request)
+}
+
+/** React Native's responses, for example, have only `text()`. @param {Response} response */
+const hasBody = response => typeof response.body?.getReader === "function"
+
+/**
+ * The text of a response, as it arrives.
+ * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
+ * @returns {AsyncGenerator<string, void, void>}
+ */
+async function* bodyText(response, within) {
+  if (!response.body || !hasBody(response)) return yield await within(response.text())
+  const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
+  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
+}
+
+/** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
+async function* frames(pieces) {
+  let [frame, partial] = [/** @type {Record<string, string | undefined>} */ ({}), ""]
+  for await (const piece of pieces) {
+    const lines = piece.split("\n")
+    lines[0] = partial + lines[0]
+    partial = lines.pop() ?? ""
+    for (const line of lines) {
+      const colon = line.indexOf(":")
+      if (line) frame[line.slice(0, colon) || "comment"] = line.slice(colon + 1).trimStart()
+      else yield frame
+      if (!line) frame = {}
+    }
+  }
+}
+
+// src/feed.js
+// Consumes a feed.
+
+/**
+ * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
+ * others that have had the id.
+ * @template [Payload=JsonObject]
+ * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
+ *   | { kind: "session", session: SessionRecord }
+ *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
+ *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
+ *   | { kind: "deleted" }
+ * )} FeedChange
+ */
+
+/** How long the server holds a claim while a feed has no changes. */
+const FEED_WAIT_MS = 10_000
+/** The longest pause between two acknowledgements within a batch, and how long a worker tries to hand a batch back. */
+const [FEED_ACK_MS, FEED_RELEASE_MS] = [1000, 2000]
+
+/**
+ * Creates a feed unless it exists, and yields its changes, batch after batch.
+ * @param {Connection} connection @param {string} name @param {options.FeedOptions} [options]
+ * @returns {AsyncGenerator<FeedChange<any>, void, void>}
+ */
+async function* readFeed(connection, name, { leaseSeconds, worker = randomId(), signal, ...others } = {}) {
+  const path = SUBSCRIPTIONS + encodeURIComponent(name)
+  const settings = { ...others, type: "feed", lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000) }
+  await connection.request("PUT", path, { body: settings, signal })
+  const claim = { body: { worker, wait_ms: FEED_WAIT_MS }, waitMs: FEED_WAIT_MS, signal }
+  for (;;) {
+    const batch = await connection.request("POST", `${path}/claim`, claim).catch(error => {
+      if (error?.code !== "already_claimed" && !isUnavailable(error)) throw error
+      return pause(100, signal)
+    })
+    if (batch) yield* new Lease(connection, path, batch, signal).changes()
+  }
+}
+
+/** A worker's right to one batch of a feed. It is renewed in the background, with the worker's progress. @internal */
+class Lease {
   #connection
+  #path
+  #batch
+  #signal
+  #heldUntil
+  #hasEnded = false
+  /** The cursor of the last change that the worker has handled. @type {string | undefined} */
+  #through
 
-  /** @param {string} [url] that of the page if absent @param {options.ClientOptions} [options] */
-  constructor(url = "", options = {}) {
-    this.#connection = new Connection(url.replace(/\/+$/, ""), options)
+  /** @param {Connection} connection @param {string} path the feed's @param {any} batch @param {AbortSignal} [signal] */
+  constructor(connection, path, batch, signal) {
+    this.#connection = connection
+    this.#path = path
+    this.#batch = batch
+    this.#signal = signal
+    this.#heldUntil = performance.now() + batch.lease_ttl_ms
   }
 
-  /** A session that may be there or not: nothing is sent. @param {string} id */
-  session(id) {
-    return new Session(this.#connection, id)
+  /** Yields the changes until the batch is done, or another worker may have it. */
+  async *changes() {
+    const [signal, over] = [this.#signal, new AbortController()]
+    const sessions = new Map(this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]))
+    this.#keepRenewing(over.signal).catch(() => {})
+    try {
+      for (const change of this.#batch.changes) {
+        signal?.throwIfAborted()
+        if (!this.#hasEnded && this.#heldUntil <= performance.now()) await this.#acknowledge(false, signal)
+        if (this.#hasEnded || this.#heldUntil <= performance.now()) return
+        yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
+        this.#through = change.cursor
+      }
+      await this.#acknowledge(true, signal)
+      this.#hasEnded = true
+    } finally {
+      over.abort()
+      // If this fails, the lease expires.
+      if (!this.#hasEnded) await this.#release().catch(() => {})
+    }
   }
 
-  /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
-  create(options) {
-    return create(this.#connection, options)
+  /** Ends with any lasting error, which the loop's next request reports. @param {AbortSignal} signal */
+  async #keepRenewing(signal) {
+    while (!this.#hasEnded) {
+      await pause(Math.min(FEED_ACK_MS, this.#batch.lease_ttl_ms / 3), signal)
+      await this.#acknowledge(false, signal)
+    }
   }
 
-  /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
-  async open(id, options) {
-    return this.create({ ...options, id }).catch(error => {
-      if (error.code !== "session_exists") throw error
-      return this.session(id)
+  /** @param {boolean} done @param {AbortSignal} [signal] */
+  async #acknowledge(done, signal) {
+    const sentAt = performance.now()
+    try {
+      await this.#report("ack", done, signal)
+      this.#heldUntil = sentAt + this.#batch.lease_ttl_ms
+    } catch (/** @type {any} */ error) {
+      if (error?.code === "fenced") this.#hasEnded = true
+      else if (!isUnavailable(error)) throw error
+    }
+  }
+
+  /** Hands the rest of the batch to the next worker. */
+  async #release() {
+    const signal = AbortSignal.timeout(FEED_RELEASE_MS)
+    for (const action of ["ack", "release"]) await this.#report(action, false, signal)
+  }
+
+  /** @param {string} action @param {boolean} done @param {AbortSignal} [signal] */
+  #report(action, done, signal) {
+    const { wake_id, generation, token } = this.#batch
+    const body = { wake_id, generation, through: this.#through, done }
+    return this.#connection.request("POST", `${this.#path}/${action}`, { body, token, signal })
+  }
+}
+
+/** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
+const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
+
+// src/upload.js
+// Sends the parts of an answer in one streamed request.
+
+/** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
+const UPLOAD_LENGTH = 300_000
+
+/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+class Upload {
+  /** @type {string[]} */ events = []
+  length = 0
+  #isOpen = true
+  #onEnd = () => {}
+  /** Resolves when it takes no more parts. @type {Promise<void>} */
+  ended = new Promise(resolve => (this.#onEnd = resolve))
+  #sentCount = 0
+  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
+
+  /** Takes a part, unless the upload has ended or is full. @param {string} json */
+  add(json) {
+    if (!this.#isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
+    // All parts of this turn of the event loop share a chunk.
+    if (this.#controller && this.#sentCount === this.events.length) soon(() => this.#write())
+    this.events.push(json)
+    this.length += json.length
+    return true
+  }
+
+  end() {
+    if (!this.#isOpen) return
+    this.#isOpen = false
+    this.#write()
+    this.#controller?.close()
+    this.#controller = undefined
+    this.#onEnd()
+  }
+
+  /**
+   * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
+   * @param {number} durationMsMax only a response shows that the connection is alive
+   */
+  body(durationMsMax) {
+    if (this.#sentCount !== 0) this.end()
+    if (!this.#isOpen) return ndjson(this.events)
+    // Uploads that start together should not end together.
+    const timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
+    this.ended.then(() => clearTimeout(timer))
+    return new ReadableStream({
+      start: controller => {
+        this.#controller = controller
+        this.#write()
+      },
+      cancel: () => void (this.#controller = undefined),
     })
   }
 
-  /**
-   * All sessions. A filter that cannot be used, such as `undefined`, is an error.
-   * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
-   */
-  async *list({ order, archived, include, limit, signal, ...filters } = {}) {
-    const wanted = { order, archived, include, limit, ...listFilters(filters) }
-    for (let page; page?.next_cursor !== null; yield* page.sessions) {
-      const query = { ...wanted, cursor: page?.next_cursor }
-      page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
-    }
-  }
-
-  /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
-  async *changes({ signal } = {}) {
-    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
-      if (retry) yield /** @type {Change} */ ({ kind: "open" })
-      if (data) yield /** @type {Change} */ (JSON.parse(data))
-    }
-  }
-
-  /**
-   * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
-   * acknowledged once the loop asks for the next one.
-   * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
-   * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
-   */
-  async *feed(name, { leaseSeconds, worker = randomId(), signal, ...others } = {}) {
-    const [connection, path] = [this.#connection, SUBSCRIPTIONS + encodeURIComponent(name)]
-    const settings = { ...others, type: "feed", lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000) }
-    await connection.request("PUT", path, { body: settings, signal })
-    const claim = { body: { worker, wait_ms: FEED_WAIT_MS }, waitMs: FEED_WAIT_MS, signal }
-    for (;;) {
-      const batch = await connection.request("POST", `${path}/claim`, claim).catch(error => {
-        if (error?.code !== "already_claimed" && !isUnavailable(error)) throw error
-        return pause(100, signal)
-      })
-      if (batch) yield* new Lease(connection, path, batch, signal).changes()
-    }
-  }
-
-  /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
-  async deleteFeed(name, { signal } = {}) {
-    await this.#connection.request("DELETE", SUBSCRIPTIONS + encodeURIComponent(name), { signal })
-  }
-
-  /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
-  issueToken({ signal, ...wanted }) {
-    return this.#connection.request("POST", "/v1/auth/issue", { body: snake(wanted), signal })
+  #write() {
+    if (!this.#controller || this.#sentCount === this.events.length) return
+    this.#controller.enqueue(new TextEncoder().encode(ndjson(this.events.slice(this.#sentCount))))
+    this.#sentCount = this.events.length
   }
 }
 
-/**
- * The query parameters for the filters of a list. Leaving one out would list the sessions of other
- * users, so each that cannot be sent is an error.
- * @param {Record<string, unknown>} filters
- */
-function listFilters({ metadata = {}, ...others }) {
-  /** @type {(name: string, cause: string) => StarciteError} */
-  const invalid = (name, cause) => {
-    const code = name.startsWith("metadata") ? "invalid_metadata" : "invalid_list_query"
-    return new StarciteError(code, `The filter \`${name}\` ${cause}`, "GET /v1/sessions")
-  }
-  if (kindOf(metadata) !== "Object") {
-    throw invalid("metadata", `must be a plain object, not ${kindOf(metadata)}`)
-  }
-  const named = Object.entries(Object(metadata)).map(([key, value]) => [`metadata.${key}`, value])
-  /** @type {Record<string, string>} */ const query = {}
-  for (const [name, value] of [...named, ...Object.entries(others)]) {
-    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
-    // The server reads such a name as a nested parameter.
-    if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
-    const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)
-    if (!hasText) throw invalid(name, `must be a string, not ${kindOf(value)}`)
-    query[name === "forkedFrom" ? "forked_from" : name] = String(value)
-  }
-  return query
-}
+/** @param {string[]} events */
+const ndjson = events => `{${events.join("}\n{")}}\n`
 
-/** @param {Connection} connection @param {options.CreateOptions} [options] */
-async function create(connection, { id, fork, signal, ...about } = {}) {
-  const session = new Session(connection, id === undefined ? `ses_${randomId()}` : id)
-  // A fork shares events only under an id that the server chooses, and the key makes a retry find
-  // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
-  const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
-  const body = { id: session.id, fork, ...snake(about), ...shared }
-  try {
-    // The server may copy the events of a fork for ten minutes before it responds.
-    const silenceMs = fork && 600_000
-    const created = await connection.request("POST", "/v1/sessions", { body, signal, silenceMs })
-    return shared ? new Session(connection, created.id) : session
-  } catch (/** @type {any} */ error) {
-    // If the response to an earlier attempt was lost, an unchanged session is the one that this attempt created.
-    if (error?.code !== "session_exists" || !error.isUnknown) throw error
-    let made = await session.get({ signal })
-    const seq = made.forked_from?.seq ?? 0
-    if (made.version !== 1 || seq < made.last_seq) throw error
-    // It may still be getting the events of a fork.
-    for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
-    return session
-  }
-}
+/** Browsers have no `setImmediate`. @param {() => void} callback */
+const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
+
+// src/writer.js
+// Stores each append once and in order.
 
 /** What takes events: a session, or a run of one. */
 class Writer {
@@ -381,67 +705,167 @@ class Writer {
   }
 }
 
-/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
-class Upload {
-  /** @type {string[]} */ events = []
-  length = 0
-  #isOpen = true
-  #onEnd = () => {}
-  /** Resolves when it takes no more parts. @type {Promise<void>} */
-  ended = new Promise(resolve => (this.#onEnd = resolve))
-  #sentCount = 0
-  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
+// src/run.js
+// Holds a run, and writes its answer.
 
-  /** Takes a part, unless the upload has ended or is full. @param {string} json */
-  add(json) {
-    if (!this.#isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
-    // All parts of this turn of the event loop share a chunk.
-    if (this.#controller && this.#sentCount === this.events.length) soon(() => this.#write())
-    this.events.push(json)
-    this.length += json.length
-    return true
+/** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
+export class Run extends Writer {
+  #lost = new AbortController()
+  #over = new AbortController()
+
+  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number }} begun @internal */
+  constructor(session, { run, seq, ttlSeconds }) {
+    super(session._connection, session._path, run)
+    this.id = run
+    /** Whether a reader has asked to stop. */
+    this.isStopped = false
+    /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
+    this.signal = this.#lost.signal
+    const { signal } = this.#over
+    const timer = setInterval(() => this.#renew(), ttlSeconds * 333)
+    signal.addEventListener("abort", () => clearInterval(timer))
+    const events = session.follow({ cursor: seq, types: ["run.*"], signal })
+    const watch = async () => {
+      while (!(await events.next()).done) await this.#renew()
+    }
+    // A token that may only append cannot follow, and learns it when the run is renewed.
+    watch().catch(() => {})
   }
 
-  end() {
-    if (!this.#isOpen) return
-    this.#isOpen = false
-    this.#write()
-    this.#controller?.close()
-    this.#controller = undefined
-    this.#onEnd()
+  /** Renews the run. The answer says whether to stop, and whether the run is over. */
+  async #renew() {
+    try {
+      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, { signal: this.#over.signal })
+      if (!stop || this.isStopped) return
+      this.isStopped = true
+      this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
+    } catch (error) {
+      const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
+      if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
+    }
   }
 
   /**
-   * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
-   * @param {number} durationMsMax only a response shows that the connection is alive
+   * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
+   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
+   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
+   * @returns the texts, put together
    */
-  body(durationMsMax) {
-    if (this.#sentCount !== 0) this.end()
-    if (!this.#isOpen) return ndjson(this.events)
-    // Uploads that start together should not end together.
-    const timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
-    this.ended.then(() => clearTimeout(timer))
-    return new ReadableStream({
-      start: controller => {
-        this.#controller = controller
-        this.#write()
-      },
-      cancel: () => void (this.#controller = undefined),
-    })
+  async pipe(source, { type = "token" } = {}) {
+    let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
+    const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    /** @type {Promise<unknown> | undefined} */ let latest
+    const flush = () => (this._endUpload(), sent)
+    try {
+      while (!refusal) {
+        // A model that hangs cannot keep a reader from stopping it.
+        const { done, value } = await unless(this.signal, parts.next())
+        const part = done ? decode() : isBytes(value) ? decode(value) : value
+        if (done) break
+        if ((part ?? "") === "") continue
+        const payload = typeof part === "string" ? { text: part } : part
+        if (typeof payload.text === "string") whole += payload.text
+        const stored = this._appendPart(type, payload)
+        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
+        // A model that is faster than the server waits for it.
+        if (++count % BATCH_EVENTS === 0) await flush()
+      }
+    } catch (error) {
+      if (!this.isStopped) throw error
+    } finally {
+      // It waits for the part that was asked for last.
+      parts.return().catch(() => {})
+      await flush()
+    }
+    if (refusal) throw refusal
+    return whole
   }
 
-  #write() {
-    if (!this.#controller || this.#sentCount === this.events.length) return
-    this.#controller.enqueue(new TextEncoder().encode(ndjson(this.events.slice(this.#sentCount))))
-    this.#sentCount = this.events.length
+  /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
+  async end({ status = this.isStopped ? "stopped" : "done", reason, signal } = {}) {
+    this._endUpload()
+    await this._idle
+    this.#over.abort()
+    await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
+  }
+
+  /** A run that is left without `end` was left by an exception. */
+  async [Symbol.asyncDispose]() {
+    if (!this.#over.signal.aborted) await this.end({ status: "failed" })
   }
 }
 
-/** @param {string[]} events */
-const ndjson = events => `{${events.join("}\n{")}}\n`
+/**
+ * Whether the server wrote this event to begin, stop or end a run. Any client can append an event
+ * of the same type, which means nothing for the run.
+ * @param {Pick<Event, "type" | "metadata">} event
+ */
+export function isRunEvent({ type, metadata = {} }) {
+  const hasType = ["run.started", "run.stop_requested", "run.ended"].includes(type)
+  return hasType && "starcite_run" in metadata && !("starcite_client" in metadata)
+}
 
-/** Browsers have no `setImmediate`. @param {() => void} callback */
-const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
+/** A redacted event has no metadata. @param {Event<any>} event */
+const isInRun = ({ metadata = {} }) => "starcite_run" in metadata
+
+/** @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @returns {AsyncGenerator<any, void, void>} */
+async function* each(source) {
+  if (!("getReader" in source)) return yield* source
+  // Not every browser can iterate over a stream.
+  const reader = source.getReader()
+  try {
+    for (let next; !(next = await reader.read()).done; ) yield next.value
+  } finally {
+    reader.cancel().catch(() => {})
+  }
+}
+
+/** @param {unknown} part */
+const isBytes = part => ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer"
+
+/**
+ * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.
+ * @param {string} request @returns {(bytes?: BufferSource) => string}
+ */
+function utf8Decoder(request) {
+  let [decoder, count] = [/** @type {TextDecoder | undefined} */ (undefined), 0]
+  return bytes => {
+    if (bytes) decoder ??= new TextDecoder("utf-8", { fatal: true })
+    count += bytes?.byteLength ?? 0
+    try {
+      return decoder?.decode(bytes, { stream: bytes !== undefined }) ?? ""
+    } catch (cause) {
+      const message = bytes
+        ? `The stream is not UTF-8 in the part that ends at byte ${count}`
+        : `The stream ends within a UTF-8 character, at byte ${count}`
+      throw new StarciteError("invalid_event", message, request, { cause })
+    }
+  }
+}
+
+// src/session.js
+// Creates, reads and changes one session.
+
+/** @typedef {import("./api.js").Session} SessionRecord */
+/**
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
+ */
+/**
+ * `created_at` is that of the session that the page was read from.
+ * @template [Payload=JsonObject]
+ * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
+ */
+
+/** The server's default and limit for the events of a page. */
+const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
+
+/** The reasons for which a tail ends for good. */
+const ENDS = /** @type {Record<string, string>} */ ({
+  session_deleted: "The session was deleted",
+  resume_invalidated: "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
+  cursor_expired: "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
+})
 
 /** One session. */
 export class Session extends Writer {
@@ -720,6 +1144,30 @@ export class Session extends Writer {
   }
 }
 
+/** @param {Connection} connection @param {options.CreateOptions} [options] */
+async function create(connection, { id, fork, signal, ...about } = {}) {
+  const session = new Session(connection, id === undefined ? `ses_${randomId()}` : id)
+  // A fork shares events only under an id that the server chooses, and the key makes a retry find
+  // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
+  const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
+  const body = { id: session.id, fork, ...snake(about), ...shared }
+  try {
+    // The server may copy the events of a fork for ten minutes before it responds.
+    const silenceMs = fork && 600_000
+    const created = await connection.request("POST", "/v1/sessions", { body, signal, silenceMs })
+    return shared ? new Session(connection, created.id) : session
+  } catch (/** @type {any} */ error) {
+    // If the response to an earlier attempt was lost, an unchanged session is the one that this attempt created.
+    if (error?.code !== "session_exists" || !error.isUnknown) throw error
+    let made = await session.get({ signal })
+    const seq = made.forked_from?.seq ?? 0
+    if (made.version !== 1 || seq < made.last_seq) throw error
+    // It may still be getting the events of a fork.
+    for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
+    return session
+  }
+}
+
 /**
  * The query parameters of a page or a tail.
  * @param {options.PageOptions} options @returns {Query & { created_at?: string }}
@@ -745,506 +1193,102 @@ function prepend(rest, beginning, overlap, path) {
   rest.first_seq = firstSeq(beginning)
 }
 
-/** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
-export class Run extends Writer {
-  #lost = new AbortController()
-  #over = new AbortController()
+// src/client.js
+// The entry point: a server or a cluster, and what concerns all of its sessions.
 
-  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number }} begun @internal */
-  constructor(session, { run, seq, ttlSeconds }) {
-    super(session._connection, session._path, run)
-    this.id = run
-    /** Whether a reader has asked to stop. */
-    this.isStopped = false
-    /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
-    this.signal = this.#lost.signal
-    const { signal } = this.#over
-    const timer = setInterval(() => this.#renew(), ttlSeconds * 333)
-    signal.addEventListener("abort", () => clearInterval(timer))
-    const events = session.follow({ cursor: seq, types: ["run.*"], signal })
-    const watch = async () => {
-      while (!(await events.next()).done) await this.#renew()
-    }
-    // A token that may only append cannot follow, and learns it when the run is renewed.
-    watch().catch(() => {})
-  }
+/** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
 
-  /** Renews the run. The answer says whether to stop, and whether the run is over. */
-  async #renew() {
-    try {
-      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, { signal: this.#over.signal })
-      if (!stop || this.isStopped) return
-      this.isStopped = true
-      this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
-    } catch (error) {
-      const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
-      if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
-    }
-  }
-
-  /**
-   * Appends what a model's stream brings, as it comes: an object is a payload, a text becomes `{ text }`, and so do
-   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
-   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
-   * @returns the texts, put together
-   */
-  async pipe(source, { type = "token" } = {}) {
-    let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
-    const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
-    /** @type {Promise<unknown> | undefined} */ let latest
-    const flush = () => (this._endUpload(), sent)
-    try {
-      while (!refusal) {
-        // A model that hangs cannot keep a reader from stopping it.
-        const { done, value } = await unless(this.signal, parts.next())
-        const part = done ? decode() : isBytes(value) ? decode(value) : value
-        if (done) break
-        if ((part ?? "") === "") continue
-        const payload = typeof part === "string" ? { text: part } : part
-        if (typeof payload.text === "string") whole += payload.text
-        const stored = this._appendPart(type, payload)
-        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
-        // A model that is faster than the server waits for it.
-        if (++count % BATCH_EVENTS === 0) await flush()
-      }
-    } catch (error) {
-      if (!this.isStopped) throw error
-    } finally {
-      // It waits for the part that was asked for last.
-      parts.return().catch(() => {})
-      await flush()
-    }
-    if (refusal) throw refusal
-    return whole
-  }
-
-  /** Ends the run once all its appends are answered. @param {options.EndOptions} [options] */
-  async end({ status = this.isStopped ? "stopped" : "done", reason, signal } = {}) {
-    this._endUpload()
-    await this._idle
-    this.#over.abort()
-    await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
-  }
-
-  /** A run that is left without `end` was left by an exception. */
-  async [Symbol.asyncDispose]() {
-    if (!this.#over.signal.aborted) await this.end({ status: "failed" })
-  }
-}
-
-/** A worker's right to one batch of a feed. It is renewed in the background, with the worker's progress. @internal */
-class Lease {
+/** A server, or a cluster. */
+export class Starcite {
   #connection
-  #path
-  #batch
-  #signal
-  #heldUntil
-  #hasEnded = false
-  /** The cursor of the last change that the worker has handled. @type {string | undefined} */
-  #through
 
-  /** @param {Connection} connection @param {string} path the feed's @param {any} batch @param {AbortSignal} [signal] */
-  constructor(connection, path, batch, signal) {
-    this.#connection = connection
-    this.#path = path
-    this.#batch = batch
-    this.#signal = signal
-    this.#heldUntil = performance.now() + batch.lease_ttl_ms
+  /** @param {string} [url] that of the page if absent @param {options.ClientOptions} [options] */
+  constructor(url = "", options = {}) {
+    this.#connection = new Connection(url.replace(/\/+$/, ""), options)
   }
 
-  /** Yields the changes until the batch is done, or another worker may have it. */
-  async *changes() {
-    const [signal, over] = [this.#signal, new AbortController()]
-    const sessions = new Map(this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]))
-    this.#keepRenewing(over.signal).catch(() => {})
-    try {
-      for (const change of this.#batch.changes) {
-        signal?.throwIfAborted()
-        if (!this.#hasEnded && this.#heldUntil <= performance.now()) await this.#acknowledge(false, signal)
-        if (this.#hasEnded || this.#heldUntil <= performance.now()) return
-        yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
-        this.#through = change.cursor
-      }
-      await this.#acknowledge(true, signal)
-      this.#hasEnded = true
-    } finally {
-      over.abort()
-      // If this fails, the lease expires.
-      if (!this.#hasEnded) await this.#release().catch(() => {})
-    }
+  /** A session that may be there or not: nothing is sent. @param {string} id */
+  session(id) {
+    return new Session(this.#connection, id)
   }
 
-  /** Ends with any lasting error, which the loop's next request reports. @param {AbortSignal} signal */
-  async #keepRenewing(signal) {
-    while (!this.#hasEnded) {
-      await pause(Math.min(FEED_ACK_MS, this.#batch.lease_ttl_ms / 3), signal)
-      await this.#acknowledge(false, signal)
-    }
+  /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
+  create(options) {
+    return create(this.#connection, options)
   }
 
-  /** @param {boolean} done @param {AbortSignal} [signal] */
-  async #acknowledge(done, signal) {
-    const sentAt = performance.now()
-    try {
-      await this.#report("ack", done, signal)
-      this.#heldUntil = sentAt + this.#batch.lease_ttl_ms
-    } catch (/** @type {any} */ error) {
-      if (error?.code === "fenced") this.#hasEnded = true
-      else if (!isUnavailable(error)) throw error
-    }
-  }
-
-  /** Hands the rest of the batch to the next worker. */
-  async #release() {
-    const signal = AbortSignal.timeout(FEED_RELEASE_MS)
-    for (const action of ["ack", "release"]) await this.#report(action, false, signal)
-  }
-
-  /** @param {string} action @param {boolean} done @param {AbortSignal} [signal] */
-  #report(action, done, signal) {
-    const { wake_id, generation, token } = this.#batch
-    const body = { wake_id, generation, through: this.#through, done }
-    return this.#connection.request("POST", `${this.#path}/${action}`, { body, token, signal })
-  }
-}
-
-/** The reasons for which a tail ends for good. */
-const ENDS = /** @type {Record<string, string>} */ ({
-  session_deleted: "The session was deleted",
-  resume_invalidated: "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
-  cursor_expired: "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
-})
-
-/** Sends requests, again where that helps, and holds the token. */
-class Connection {
-  #options
-  /** The token that the function gave last. @type {Promise<string> | undefined} */
-  #token
-  /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
-  #canStream
-
-  /** @param {string} url @param {options.ClientOptions} options */
-  constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
-    this.#options = { url, retryMs, silenceMs, ...options }
-    this.hasToken = options.token !== undefined
-    this.streamsUploads = Boolean(options.streamUploads)
+  /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */
+  async open(id, options) {
+    return this.create({ ...options, id }).catch(error => {
+      if (error.code !== "session_exists") throw error
+      return this.session(id)
+    })
   }
 
   /**
-   * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
-   * @typedef {object} Asked
-   * @property {Query} [query]
-   * @property {object | string} [body]
-   * @property {Upload} [upload] in place of `body`
-   * @property {string} [accept]
-   * @property {AbortSignal} [signal]
-   * @property {number} [silenceMs]
-   * @property {number} [waitMs] how long the server may hold the request before it responds
-   * @property {string} [token] in place of the client's
-   * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   * All sessions. A filter that cannot be used, such as `undefined`, is an error.
+   * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
    */
-  /**
-   * Sends a request until it is answered, which must do no harm if it is carried out twice.
-   * @param {string} method @param {string} path @param {Asked} [asked]
-   * @returns {Promise<any>} nothing if the answer is empty
-   */
-  async request(method, path, asked = {}) {
-    for (const tries = { count: 0 }; ; ) {
-      try {
-        let json = ""
-        for await (const piece of this.#send(method, path, asked)) json += piece
-        const answer = parsed(json)
-        if (answer || !json) return answer
-        throw foreign(`${method} ${path}`, 200, json)
-      } catch (error) {
-        await this.#recover(error, tries, asked.signal)
-      }
+  async *list({ order, archived, include, limit, signal, ...filters } = {}) {
+    const wanted = { order, archived, include, limit, ...listFilters(filters) }
+    for (let page; page?.next_cursor !== null; yield* page.sessions) {
+      const query = { ...wanted, cursor: page?.next_cursor }
+      page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
+    }
+  }
+
+  /** What happens to all sessions. Nothing is replayed: list them after each `open`. @param {options.Cancel} [options] */
+  async *changes({ signal } = {}) {
+    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
+      if (retry) yield /** @type {Change} */ ({ kind: "open" })
+      if (data) yield /** @type {Change} */ (JSON.parse(data))
     }
   }
 
   /**
-   * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
-   * `onOpen` gets the life that a connection names, before its first event.
-   * @param {string} path
-   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
+   * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
+   * acknowledged once the loop asks for the next one.
+   * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
+   * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
    */
-  async *listen(path, { query, signal, onOpen, hasBegun }) {
-    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
-      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
-      /** @type {Asked} */
-      const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
-      try {
-        for await (const frame of frames(this.#send("GET", path, asked))) {
-          const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
-          // EventSource gives up at any status but 200, so the server refuses for now in this way.
-          if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
-          if (frame.event === "token_expired") {
-            this.#token = undefined
-            break
-          }
-          if (!isOpen) await onOpen?.(named)
-          isOpen = tries.hasBegun = true
-          if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
-          yield frame
-        }
-        throw new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
-      } catch (error) {
-        await this.#recover(error, tries, signal)
-      }
-    }
+  feed(name, options) {
+    return readFeed(this.#connection, name, options)
   }
 
-  /**
-   * Waits for the time of another try, or throws the error if that is of no use. A stream that has begun has no time limit.
-   * @typedef {{ count: number, since?: number, hasNewToken?: boolean, isUnknown?: boolean, hasBegun?: boolean }} Tries
-   * @param {unknown} error @param {Tries} tries @param {AbortSignal} [signal]
-   */
-  async #recover(error, tries, signal) {
-    signal?.throwIfAborted()
-    if (!(error instanceof StarciteError)) throw error
-    const isStale = error.status === 401 && typeof this.#options.token === "function" && !tries.hasNewToken
-    if (isStale) return void (tries.hasNewToken = true)
-    error.isUnknown = tries.isUnknown ||= error.isUnknown
-    tries.since ??= Date.now()
-    const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
-    const isLate = tries.since + this.#options.retryMs < Date.now() + wait
-    if (!isPassing(error) || (isLate && (!tries.hasBegun || error.code === "no_token"))) throw error
-    await pause(wait, signal)
+  /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
+  async deleteFeed(name, { signal } = {}) {
+    await this.#connection.request("DELETE", SUBSCRIPTIONS + encodeURIComponent(name), { signal })
   }
 
-  /** Asks for a token, once for all who wait for it. @param {() => string | Promise<string>} token */
-  #ask(token) {
-    return (this.#token ??= (async () => token())().catch(cause => {
-      this.#token = undefined
-      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
-    }))
-  }
-
-  /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
-  async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
-    const { url, fetch = globalThis.fetch } = this.#options
-    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
-    const asked = typeof given === "function" ? this.#ask(given) : given
-    const token = await unless(signal, Promise.resolve(asked))
-    const text = typeof body === "object" ? JSON.stringify(body) : body
-    const search = new URLSearchParams()
-    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
-    /** @type {Record<string, string>} */
-    const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
-    if (token !== undefined) headers.authorization = `Bearer ${token}`
-    if (upload) headers["content-type"] = "application/x-ndjson"
-    const content = upload?.body(silenceMs) ?? text
-    // `fetch` would keep a copy of the stream for a redirect or a prompt.
-    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
-
-    const [request, cut] = [`${method} ${path}`, new AbortController()]
-    /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
-    const within = (promise, ms = silenceMs) => {
-      const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
-      return unless(signal, promise).finally(() => clearTimeout(timer))
-    }
-    let refusal = ""
-    /** @type {Response} */ let response
-    signal?.throwIfAborted()
-    try {
-      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
-      // The server owes no response before the end of the body.
-      if (upload) await Promise.race([sent, upload.ended])
-      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
-      // A slow line may take a second for 50 KB.
-      response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
-      this.#noteBody(response)
-      if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
-      onLife?.(response.headers.get("starcite-created-at") ?? undefined)
-      for await (const piece of bodyText(response, within)) {
-        if (response.ok) yield piece
-        else refusal += piece
-      }
-      // So the server tells an EventSource that nothing follows.
-      if (response.status === 204 && accept) yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
-      if (response.ok) return
-    } catch (/** @type {any} */ cause) {
-      signal?.throwIfAborted()
-      if (cause instanceof StarciteError) throw cause
-      const message = `The server has not answered: ${cause.cause ?? cause}`
-      throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
-    } finally {
-      cut.abort()
-    }
-    // Others may have asked for another one by now.
-    if (response.status === 401 && this.#token === asked) this.#token = undefined
-    const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
-    throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
-  }
-
-  /** @param {Response} response */
-  #noteBody(response) {
-    if (response.ok && response.status !== 204) this.#canStream ||= hasBody(response)
-  }
-
-  /**
-   * Rejects if `fetch` cannot stream, and never resolves. Such a `fetch` waits for the end of the
-   * response, so only a request that ends can tell it from a silent server.
-   * @param {string} request @param {AbortSignal} signal @returns {Promise<never>}
-   */
-  async #failUnlessStreaming(request, signal) {
-    const { url, fetch = globalThis.fetch } = this.#options
-    if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
-    if (this.#canStream === undefined) {
-      // If this request fails, the stream's own will report why.
-      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
-    }
-    if (this.#canStream === false) throw noStreaming(request)
-    return new Promise(() => {})
+  /** A token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
+  issueToken({ signal, ...wanted }) {
+    return this.#connection.request("POST", "/v1/auth/issue", { body: snake(wanted), signal })
   }
 }
-
-/** The server's codes with a status from 500 on after which nothing was carried out. */
-const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
-
-/** The error for a response that is no success. @param {string} request @param {number} status @param {string} text */
-function refused(request, status, text) {
-  const body = parsed(text) ?? {}
-  const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
-  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
-  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
-  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
-  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
-  if (error === "resume_invalidated") details.next_cursor ??= 0
-  const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
-  return new StarciteError(error, message, request, { status, isUnknown, details })
-}
-
-/** A proxy does not know what the server did. @param {string} request @param {number} status @param {string} text */
-function foreign(request, status, text) {
-  const message = `A proxy has answered, and not the server: ${status} ${text.slice(0, 200)}`
-  return new StarciteError("no_answer", message, request, { status, isUnknown: true })
-}
-
-/** @param {string} request */
-function noStreaming(request) {
-  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
-  return new StarciteError("no_streaming", message, request)
-}
-
-/** React Native's responses, for example, have only `text()`. @param {Response} response */
-const hasBody = response => typeof response.body?.getReader === "function"
 
 /**
- * The text of a response, as it arrives.
- * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
- * @returns {AsyncGenerator<string, void, void>}
+ * The query parameters for the filters of a list. Leaving one out would list the sessions of other
+ * users, so each that cannot be sent is an error.
+ * @param {Record<string, unknown>} filters
  */
-async function* bodyText(response, within) {
-  if (!response.body || !hasBody(response)) return yield await within(response.text())
-  const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
-  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
-}
-
-/** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
-async function* frames(pieces) {
-  let [frame, partial] = [/** @type {Record<string, string | undefined>} */ ({}), ""]
-  for await (const piece of pieces) {
-    const lines = piece.split("\n")
-    lines[0] = partial + lines[0]
-    partial = lines.pop() ?? ""
-    for (const line of lines) {
-      const colon = line.indexOf(":")
-      if (line) frame[line.slice(0, colon) || "comment"] = line.slice(colon + 1).trimStart()
-      else yield frame
-      if (!line) frame = {}
-    }
+function listFilters({ metadata = {}, ...others }) {
+  /** @type {(name: string, cause: string) => StarciteError} */
+  const invalid = (name, cause) => {
+    const code = name.startsWith("metadata") ? "invalid_metadata" : "invalid_list_query"
+    return new StarciteError(code, `The filter \`${name}\` ${cause}`, "GET /v1/sessions")
   }
-}
-
-/** @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @returns {AsyncGenerator<any, void, void>} */
-async function* each(source) {
-  if (!("getReader" in source)) return yield* source
-  // Not every browser can iterate over a stream.
-  const reader = source.getReader()
-  try {
-    for (let next; !(next = await reader.read()).done; ) yield next.value
-  } finally {
-    reader.cancel().catch(() => {})
+  if (kindOf(metadata) !== "Object") {
+    throw invalid("metadata", `must be a plain object, not ${kindOf(metadata)}`)
   }
-}
-
-/** @param {unknown} part */
-const isBytes = part => ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer"
-
-/**
- * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.
- * @param {string} request @returns {(bytes?: BufferSource) => string}
- */
-function utf8Decoder(request) {
-  let [decoder, count] = [/** @type {TextDecoder | undefined} */ (undefined), 0]
-  return bytes => {
-    if (bytes) decoder ??= new TextDecoder("utf-8", { fatal: true })
-    count += bytes?.byteLength ?? 0
-    try {
-      return decoder?.decode(bytes, { stream: bytes !== undefined }) ?? ""
-    } catch (cause) {
-      const message = bytes
-        ? `The stream is not UTF-8 in the part that ends at byte ${count}`
-        : `The stream ends within a UTF-8 character, at byte ${count}`
-      throw new StarciteError("invalid_event", message, request, { cause })
-    }
+  const named = Object.entries(Object(metadata)).map(([key, value]) => [`metadata.${key}`, value])
+  /** @type {Record<string, string>} */ const query = {}
+  for (const [name, value] of [...named, ...Object.entries(others)]) {
+    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
+    // The server reads such a name as a nested parameter.
+    if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
+    const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)
+    if (!hasText) throw invalid(name, `must be a string, not ${kindOf(value)}`)
+    query[name === "forkedFrom" ? "forked_from" : name] = String(value)
   }
-}
-
-/** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
-const cancels = new WeakMap()
-/** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
-const unless = (signal, promise) =>
-  new Promise((resolve, reject) => {
-    const cancel = () => reject(signal?.reason)
-    if (signal?.aborted) cancel()
-    const all = (signal && cancels.get(signal)) ?? new Set()
-    if (signal && !cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
-    if (signal) cancels.set(signal, all.add(cancel))
-    promise.then(resolve, reject).finally(() => all.delete(cancel))
-  })
-
-/** @param {number} ms @param {AbortSignal} [signal] */
-const pause = (ms, signal) => {
-  /** @type {any} */ let timer
-  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
-}
-
-/** Whether the server has refused a request for its content. @param {unknown} error */
-const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
-
-/** Whether the same request may succeed later. @param {StarciteError} error */
-const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
-
-/** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
-const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
-
-/** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
-function kindOf(value) {
-  const isNamed = value === undefined || value === null || typeof value === "number"
-  return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
-}
-
-/** The JSON of an object without its braces. @param {object} named */
-const members = named => JSON.stringify(named).slice(1, -1)
-
-/** The value of a JSON text; nothing if it is not JSON. @param {string} text */
-function parsed(text) {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
-}
-
-/** An object with its own names as the server writes them. @param {object} named */
-function snake(named) {
-  const name = (/** @type {string} */ key) => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
-  return Object.fromEntries(Object.entries(named).map(([key, value]) => [name(key), value]))
-}
-
-/** 96 random bits. Pages without TLS have no `crypto.randomUUID`. */
-function randomId() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte => byte.toString(16).padStart(2, "0")).join("")
+  return query
 }

@@ -5,10 +5,17 @@ import { mkdir, readFile, readdir, symlink, writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import { test } from "node:test"
 import { promisify } from "node:util"
+import { bundle } from "./bundle.js"
 import { apiTypes, moduleTypes, root, tsc } from "./declarations.js"
 import { folder, serve } from "./server.js"
 
 const execute = promisify(execFile)
+
+test("the single file has the code of the modules, and exports only the public names", async () => {
+  const isCurrent = (await readFile(join(root, "starcite.js"), "utf8")) === bundle()
+  assert.ok(isCurrent, "starcite.js is out of date: edit src/, and then npm run bundle writes it")
+  assert.deepEqual(Object.keys(await import("../starcite.js")), ["Run", "Session", "Starcite", "StarciteError", "isRunEvent"])
+})
 
 test("the declarations are those of the code and of the server", async context => {
   const server = await serve(context)

@@ -1,0 +1,229 @@
+// Sends requests and reads streams, and retries both.
+/** @import * as options from "../options.js" */
+/** @import { Upload } from "./upload.js" */
+import { StarciteError, foreign, isPassing, refused } from "./errors.js"
+import { pause, unless } from "./waiting.js"
+import { parsed } from "./wire.js"
+
+/** How long a stream may take to open before the client checks whether `fetch` can stream. */
+const STREAM_CHECK_MS = 1000
+
+/** Sends requests, again where that helps, and holds the token. */
+export class Connection {
+  #options
+  /** The token that the function gave last. @type {Promise<string> | undefined} */
+  #token
+  /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
+  #canStream
+
+  /** @param {string} url @param {options.ClientOptions} options */
+  constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
+    this.#options = { url, retryMs, silenceMs, ...options }
+    this.hasToken = options.token !== undefined
+    this.streamsUploads = Boolean(options.streamUploads)
+  }
+
+  /**
+   * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
+   * @typedef {object} Asked
+   * @property {Query} [query]
+   * @property {object | string} [body]
+   * @property {Upload} [upload] in place of `body`
+   * @property {string} [accept]
+   * @property {AbortSignal} [signal]
+   * @property {number} [silenceMs]
+   * @property {number} [waitMs] how long the server may hold the request before it responds
+   * @property {string} [token] in place of the client's
+   * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   */
+  /**
+   * Sends a request until it is answered, which must do no harm if it is carried out twice.
+   * @param {string} method @param {string} path @param {Asked} [asked]
+   * @returns {Promise<any>} nothing if the answer is empty
+   */
+  async request(method, path, asked = {}) {
+    for (const tries = { count: 0 }; ; ) {
+      try {
+        let json = ""
+        for await (const piece of this.#send(method, path, asked)) json += piece
+        const answer = parsed(json)
+        if (answer || !json) return answer
+        throw foreign(`${method} ${path}`, 200, json)
+      } catch (error) {
+        await this.#recover(error, tries, asked.signal)
+      }
+    }
+  }
+
+  /**
+   * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
+   * `onOpen` gets the life that a connection names, before its first event.
+   * @param {string} path
+   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
+   */
+  async *listen(path, { query, signal, onOpen, hasBegun }) {
+    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
+      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
+      /** @type {Asked} */
+      const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
+      try {
+        for await (const frame of frames(this.#send("GET", path, asked))) {
+          const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
+          // EventSource gives up at any status but 200, so the server refuses for now in this way.
+          if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
+          if (frame.event === "token_expired") {
+            this.#token = undefined
+            break
+          }
+          if (!isOpen) await onOpen?.(named)
+          isOpen = tries.hasBegun = true
+          if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
+          yield frame
+        }
+        throw new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
+      } catch (error) {
+        await this.#recover(error, tries, signal)
+      }
+    }
+  }
+
+  /**
+   * Waits for the time of another try, or throws the error if that is of no use. A stream that has begun has no time limit.
+   * @typedef {{ count: number, since?: number, hasNewToken?: boolean, isUnknown?: boolean, hasBegun?: boolean }} Tries
+   * @param {unknown} error @param {Tries} tries @param {AbortSignal} [signal]
+   */
+  async #recover(error, tries, signal) {
+    signal?.throwIfAborted()
+    if (!(error instanceof StarciteError)) throw error
+    const isStale = error.status === 401 && typeof this.#options.token === "function" && !tries.hasNewToken
+    if (isStale) return void (tries.hasNewToken = true)
+    error.isUnknown = tries.isUnknown ||= error.isUnknown
+    tries.since ??= Date.now()
+    const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
+    const isLate = tries.since + this.#options.retryMs < Date.now() + wait
+    if (!isPassing(error) || (isLate && (!tries.hasBegun || error.code === "no_token"))) throw error
+    await pause(wait, signal)
+  }
+
+  /** Asks for a token, once for all who wait for it. @param {() => string | Promise<string>} token */
+  #ask(token) {
+    return (this.#token ??= (async () => token())().catch(cause => {
+      this.#token = undefined
+      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
+    }))
+  }
+
+  /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
+  async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
+    const asked = typeof given === "function" ? this.#ask(given) : given
+    const token = await unless(signal, Promise.resolve(asked))
+    const text = typeof body === "object" ? JSON.stringify(body) : body
+    const search = new URLSearchParams()
+    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
+    /** @type {Record<string, string>} */
+    const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
+    if (token !== undefined) headers.authorization = `Bearer ${token}`
+    if (upload) headers["content-type"] = "application/x-ndjson"
+    const content = upload?.body(silenceMs) ?? text
+    // `fetch` would keep a copy of the stream for a redirect or a prompt.
+    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
+
+    const [request, cut] = [`${method} ${path}`, new AbortController()]
+    /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
+    const within = (promise, ms = silenceMs) => {
+      const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
+      return unless(signal, promise).finally(() => clearTimeout(timer))
+    }
+    let refusal = ""
+    /** @type {Response} */ let response
+    signal?.throwIfAborted()
+    try {
+      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      // The server owes no response before the end of the body.
+      if (upload) await Promise.race([sent, upload.ended])
+      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(request, cut.signal)]) : sent
+      // A slow line may take a second for 50 KB.
+      response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
+      this.#noteBody(response)
+      if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
+      onLife?.(response.headers.get("starcite-created-at") ?? undefined)
+      for await (const piece of bodyText(response, within)) {
+        if (response.ok) yield piece
+        else refusal += piece
+      }
+      // So the server tells an EventSource that nothing follows.
+      if (response.status === 204 && accept) yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      if (response.ok) return
+    } catch (/** @type {any} */ cause) {
+      signal?.throwIfAborted()
+      if (cause instanceof StarciteError) throw cause
+      const message = `The server has not answered: ${cause.cause ?? cause}`
+      throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
+    } finally {
+      cut.abort()
+    }
+    // Others may have asked for another one by now.
+    if (response.status === 401 && this.#token === asked) this.#token = undefined
+    const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
+    throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
+  }
+
+  /** @param {Response} response */
+  #noteBody(response) {
+    if (response.ok && response.status !== 204) this.#canStream ||= hasBody(response)
+  }
+
+  /**
+   * Rejects if `fetch` cannot stream, and never resolves. Such a `fetch` waits for the end of the
+   * response, so only a request that ends can tell it from a silent server.
+   * @param {string} request @param {AbortSignal} signal @returns {Promise<never>}
+   */
+  async #failUnlessStreaming(request, signal) {
+    const { url, fetch = globalThis.fetch } = this.#options
+    if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
+    if (this.#canStream === undefined) {
+      // If this request fails, the stream's own will report why.
+      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
+    }
+    if (this.#canStream === false) throw noStreaming(request)
+    return new Promise(() => {})
+  }
+}
+
+/** @param {string} request */
+function noStreaming(request) {
+  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
+  return new StarciteError("no_streaming", message, request)
+}
+
+/** React Native's responses, for example, have only `text()`. @param {Response} response */
+const hasBody = response => typeof response.body?.getReader === "function"
+
+/**
+ * The text of a response, as it arrives.
+ * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
+ * @returns {AsyncGenerator<string, void, void>}
+ */
+async function* bodyText(response, within) {
+  if (!response.body || !hasBody(response)) return yield await within(response.text())
+  const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
+  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
+}
+
+/** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
+async function* frames(pieces) {
+  let [frame, partial] = [/** @type {Record<string, string | undefined>} */ ({}), ""]
+  for await (const piece of pieces) {
+    const lines = piece.split("\n")
+    lines[0] = partial + lines[0]
+    partial = lines.pop() ?? ""
+    for (const line of lines) {
+      const colon = line.indexOf(":")
+      if (line) frame[line.slice(0, colon) || "comment"] = line.slice(colon + 1).trimStart()
+      else yield frame
+      if (!line) frame = {}
+    }
+  }
+}

@@ -1,0 +1,65 @@
+// The error of the client, and what a failed response means.
+import { parsed } from "./wire.js"
+
+/** The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams. */
+export const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
+
+/** The server's codes with a status from 500 on after which nothing was carried out. */
+const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
+
+/** Why something failed. Programs branch on `code`; `message` is for people. */
+export class StarciteError extends Error {
+  name = "StarciteError"
+  /** The HTTP status; 0 without an answer. */
+  status = 0
+  /** Whether the request may have been carried out all the same. */
+  isUnknown = false
+  /** What else the server said, such as the `active` run of `run_active`. @type {Record<string, any>} */
+  details = {}
+  /** For how long the server wants to be left alone. */
+  retryAfterMs = 0
+
+  /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
+  constructor(code, message, request, { cause, ...more } = {}) {
+    super(message, { cause })
+    /**
+     * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
+     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     */
+    this.code = code
+    /** What failed, such as `POST /v1/sessions/ses_1/append`. */
+    this.request = request
+    Object.assign(this, more)
+  }
+}
+
+/** The error for a response that is no success. @param {string} request @param {number} status @param {string} text */
+export function refused(request, status, text) {
+  const body = parsed(text) ?? {}
+  const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
+  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
+  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
+  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
+  if (error === "resume_invalidated") details.next_cursor ??= 0
+  const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
+  return new StarciteError(error, message, request, { status, isUnknown, details })
+}
+
+/** A proxy does not know what the server did. @param {string} request @param {number} status @param {string} text */
+export function foreign(request, status, text) {
+  const message = `A proxy has answered, and not the server: ${status} ${text.slice(0, 200)}`
+  return new StarciteError("no_answer", message, request, { status, isUnknown: true })
+}
+
+/** Whether the server has refused a request for its content. @param {unknown} error */
+export const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
+
+/** Whether the same request may succeed later. @param {StarciteError} error */
+export const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+
+/** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
+export function kindOf(value) {
+  const isNamed = value === undefined || value === null || typeof value === "number"
+  return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
+}
