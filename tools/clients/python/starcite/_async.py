@@ -7,17 +7,19 @@ import json
 import random
 import secrets
 from asyncio import wrap_future
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from inspect import isawaitable
+from ssl import SSLContext
 from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Callable, Literal, cast
 from urllib.parse import quote
 from weakref import WeakKeyDictionary
 
+import anyio
 import httpx
 
 from . import _core as core
@@ -26,8 +28,10 @@ from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_s
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
+from ._local import Local, async_current_owner, current_owner
 from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request, Upload
 from ._text import Parts
+from ._timeouts import is_timeout
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -39,6 +43,10 @@ PAGE_EVENTS_MAX = 1_000
 IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
+#: How many interrupted runs a client remembers.
+ABANDONED_RUNS_MAX = 1_000
+# Async only: how long the end of a run may delay the timeout that has cancelled it.
+TIMEOUT_END_SECONDS = 2.0
 
 
 class AsyncStarcite:
@@ -48,7 +56,9 @@ class AsyncStarcite:
     expired. Requests are repeated for `retry_seconds`, where that cannot do anything twice.
 
     With `stream_uploads`, `run.pipe` writes through a streamed request, which takes less CPU than batches. Every proxy
-    on the way must then pass on a request's body as it arrives."""
+    on the way must then pass on a request's body as it arrives.
+
+    A client and its handles work after a fork and in any event loop. Each has its own connections and producers."""
 
     def __init__(
         self, url: str, token: core.AsyncToken = None, *, retry_seconds: float = 60.0, stream_uploads: bool = False
@@ -56,48 +66,14 @@ class AsyncStarcite:
         self._token, self._retry_seconds, self._streams_uploads = token, retry_seconds, stream_uploads
         self._known_token: str | None = None
         self._has_token = token is not None
-        self._url, self._tls = url, httpx.create_ssl_context()
-        self._http = self._connect()
-        #: The pools that no run is appending through. The main pool is used first, because it has a warm connection.
-        #: An upload must know its connection, so it needs a pool that has only one.
-        self._idle = deque([] if stream_uploads else [self._http])
-        #: The network stream of each such pool.
-        self._connections: WeakKeyDictionary[httpx.AsyncClient, Any] = WeakKeyDictionary()
-
-    def _connect(self) -> httpx.AsyncClient:
-        headers = {"user-agent": f"starcite-python/{core.VERSION}"}
-        return httpx.AsyncClient(base_url=self._url, headers=headers, verify=self._tls)
-
-    @asynccontextmanager
-    async def _pool(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
-        """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
-        connections for each waiting request, and assigns the same idle one to all of them."""
-        if not is_for_run or self._http.is_closed:
-            yield self._http
-            return
-        try:
-            http = self._idle.pop()
-        except IndexError:
-            http = self._connect()
-            # A load balancer may choose the node by a cookie.
-            http.cookies = self._http.cookies.jar
-        try:
-            yield http
-        finally:
-            if http is self._http:
-                self._idle.append(http)
-            elif len(self._idle) < IDLE_POOLS_MAX and not self._http.is_closed:
-                self._idle.appendleft(http)
-            else:
-                await http.aclose()
-
-    async def _trace(self, http: httpx.AsyncClient, event: str, details: Mapping[str, Any]) -> None:
-        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
-            self._connections[http] = details["return_value"]
-
-    def _has_input(self, http: httpx.AsyncClient) -> bool:
-        """Whether the pool's connection has a response or has ended. httpx reads only after it has sent the body."""
-        return http in self._connections and bool(self._connections[http].get_extra_info("is_readable"))
+        self._has_fetched_token = self._is_closed = False
+        tls = Local(current_owner, httpx.create_ssl_context)
+        # Loading the certificates would block the first request's event loop.
+        tls.get()
+        self._connect = partial(_connect, httpx.URL(url), tls)
+        self._pools = Local(async_current_owner, partial(_AsyncPools, self._connect, stream_uploads))
+        #: By session, the runs that were interrupted here and may still be active.
+        self._abandoned: OrderedDict[str, int] = OrderedDict()
 
     async def __aenter__(self) -> AsyncStarcite:
         return self
@@ -106,11 +82,9 @@ class AsyncStarcite:
         await self.close()
 
     async def close(self) -> None:
-        """Ends the connections."""
-        await self._http.aclose()
-        with suppress(IndexError):
-            while True:
-                await self._idle.pop().aclose()
+        """Ends the connections. Those of another event loop end with that loop."""
+        self._is_closed = True
+        await self._pools.get().close()
 
     def session(self, id: str) -> AsyncSession:
         """A session that is there. Sends nothing."""
@@ -190,12 +164,13 @@ class AsyncStarcite:
         path = feed_path(name)
         settings = feed_settings(types, lease_seconds, start=start, inherited=inherited, pattern=pattern)
         await self._request("PUT", path, settings)
-        claim = {"worker": worker or secrets.token_hex(12), "wait_ms": WAIT_SECONDS * 1000}
+        names = Local(current_owner, partial(secrets.token_hex, 12))
         while True:
+            claim = {"worker": worker or names.get(), "wait_ms": WAIT_SECONDS * 1000}
             try:
                 batch = await self._request("POST", f"{path}/claim", claim, seconds=WAIT_SECONDS + core.ANSWER_SECONDS)
             except StarciteError as error:
-                if error.code != "already_claimed" and error.status not in core.PASSING:
+                if error.code != "already_claimed" and not core.is_unavailable(error):
                     raise
                 await asyncio.sleep(0.1)
                 continue
@@ -221,24 +196,45 @@ class AsyncStarcite:
         """Has the server make a token for a user or an agent."""
         return cast(t.IssuedToken, await self._request("POST", "/v1/auth/issue", wanted))
 
-    async def _ask_token(self) -> str | None:
-        if self._known_token is None:
-            token = self._token() if callable(self._token) else self._token
-            # Async only
-            if isawaitable(token):
-                token = await token
+    async def _ask_token(self, request: str, tries: core.Tries) -> str | None:
+        if not callable(self._token):
+            return core.checked_token(request, self._token)
+        while (token := self._known_token) is None:
+            try:
+                fetched = self._token()
+                # Async only
+                if isawaitable(fetched):
+                    fetched = await fetched
 
-            self._known_token = token
-        return self._known_token
+            except Exception as error:
+                # A function that has never worked is more likely wrong than unavailable.
+                if not self._has_fetched_token:
+                    raise
+                await asyncio.sleep(tries.pause_for_token(error))
+                continue
+            try:
+                token = self._known_token = core.checked_token(request, fetched)
+            except StarciteError as error:
+                await asyncio.sleep(tries.pause_for_token(error))
+            else:
+                self._has_fetched_token = True
+                break
+        return token
 
     async def _recover(self, error: StarciteError, tries: core.Tries, token: str | None) -> None:
         """Waits until the next try, or raises the error."""
-        if error.status == 401 and callable(self._token) and not tries.has_new_token:
-            tries.has_new_token = True
-            if self._known_token == token:
+        if callable(self._token):
+            # An error page of one line fits into a header, so only the server rejects it.
+            is_malformed = core.is_malformed_token(token)
+            if (error.status == 401 or is_malformed) and self._known_token == token:
                 self._known_token = None
-        else:
-            await asyncio.sleep(tries.pause(error))
+            if is_malformed and error.status in (401, 431):
+                await asyncio.sleep(tries.pause_for_token(core.no_token(error.request)))
+                return
+            if error.status == 401 and not tries.has_new_token:
+                tries.has_new_token = True
+                return
+        await asyncio.sleep(tries.pause(error))
 
     async def _request(
         self, method: str, path: str, body: bytes | Mapping[str, Any] | None = None, **options: Any
@@ -262,16 +258,18 @@ class AsyncStarcite:
     ) -> tuple[Any, httpx.Headers]:
         """The same with the headers of the response."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        tries = core.Tries(self._retry_seconds, is_repeatable)
+        tries, pools = core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
         while True:
-            token = lease_token or await self._ask_token()
+            token = lease_token or await self._ask_token(f"{method} {path}", tries)
+            if self._is_closed:
+                raise RuntimeError("Cannot send a request, as the client has been closed.")
             headers, timeout = core.headers(token), seconds or core.ANSWER_SECONDS
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
             try:
-                async with self._pool(is_for_run) as http:
-                    sent = content if upload is None else upload.next(partial(self._has_input, http))
-                    traced = {"trace": partial(self._trace, http)} if is_for_run and self._streams_uploads else None
+                async with pools.borrow(is_for_run) as http:
+                    sent = content if upload is None else upload.next(partial(pools.has_input, http))
+                    traced = {"trace": partial(pools.trace, http)} if is_for_run and self._streams_uploads else None
                     response = await http.request(
                         method, path, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
                     )
@@ -300,17 +298,17 @@ class AsyncStarcite:
         tries.is_endless = is_endless
         last_id: str | None = None
         while True:
-            token = await self._ask_token()
+            token, owner = await self._ask_token(request, tries), async_current_owner()
             headers, timeout = core.headers(token, "text/event-stream", last_id), core.SILENCE_SECONDS
-            if self._http.is_closed:
+            if self._is_closed:
                 raise StarciteError(request, "closed", "the client was closed")
             try:
                 # The garbage collector may close an abandoned stream at any time, even while a request holds the lock
                 # of its connections. So each stream has connections of its own.
-                async with (
-                    self._connect() as http,
-                    http.stream("GET", path, params=query, headers=headers, timeout=timeout) as response,
-                ):
+                async with AsyncExitStack() as connection:
+                    http = await connection.enter_async_context(self._connect())
+                    opened = http.stream("GET", path, params=query, headers=headers, timeout=timeout)
+                    response = await connection.enter_async_context(opened)
                     if response.status_code == 204:
                         if session is not None:
                             await session._bind_life(query, response.headers)
@@ -335,12 +333,94 @@ class AsyncStarcite:
                             last_id = message.get("id", last_id)
                             if "data" in message:
                                 yield json.loads(message["data"])
+                        if owner != async_current_owner():
+                            # The new owner of the iterator reconnects, and leaves this connection to the old one.
+                            connection.pop_all()
+                            break
                 error = StarciteError(request, "connection_lost", "the stream ended")
             except httpx.TransportError as broken:
                 error = core.lost(request, broken)
             except StarciteError as refused:
                 error = refused
             await self._recover(error, tries, token)
+
+
+def _connect(url: httpx.URL, tls: Local[SSLContext]) -> httpx.AsyncClient:
+    headers = {"user-agent": f"starcite-python/{core.VERSION}"}
+    return httpx.AsyncClient(base_url=url, headers=headers, verify=tls.get())
+
+
+class _AsyncPools:
+    """The connections of one process or event loop."""
+
+    def __init__(self, connect: Callable[[], httpx.AsyncClient], stream_uploads: bool) -> None:
+        self._connect, self._main = connect, connect()
+        #: The pools that no run is appending through. The main pool is used first, because it has a warm connection.
+        #: An upload must know its connection, so it needs a pool that has only one.
+        self._idle = deque([] if stream_uploads else [self._main])
+        #: The network stream of each such pool.
+        self._connections: WeakKeyDictionary[httpx.AsyncClient, Any] = WeakKeyDictionary()
+        # Async only
+        self._closer: AsyncGenerator[None, None] | None = None
+
+    @asynccontextmanager
+    async def borrow(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
+        """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
+        connections for each waiting request, and assigns the same idle one to all of them."""
+        if self._main.is_closed:
+            # The application's own cleanup can follow that of the pools.
+            async with self._connect() as http:
+                yield http
+            return
+        # Async only
+        if self._closer is None:
+            self._closer = self._close_with_loop()
+            await self._closer.__anext__()
+
+        if not is_for_run:
+            yield self._main
+            return
+        try:
+            http = self._idle.pop()
+        except IndexError:
+            http = self._connect()
+            # A load balancer may choose the node by a cookie.
+            http.cookies = self._main.cookies.jar
+        try:
+            yield http
+        finally:
+            if http is self._main:
+                self._idle.append(http)
+            elif len(self._idle) < IDLE_POOLS_MAX and not self._main.is_closed:
+                self._idle.appendleft(http)
+            else:
+                await http.aclose()
+
+    async def trace(self, http: httpx.AsyncClient, event: str, details: Mapping[str, Any]) -> None:
+        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
+            self._connections[http] = details["return_value"]
+
+    def has_input(self, http: httpx.AsyncClient) -> bool:
+        """Whether the pool's connection has a response or has ended. httpx reads only after it has sent the body."""
+        return http in self._connections and bool(self._connections[http].get_extra_info("is_readable"))
+
+    async def close(self) -> None:
+        await self._main.aclose()
+        with suppress(IndexError):
+            while True:
+                await self._idle.pop().aclose()
+        # Async only
+        if (closer := self._closer) is not None:
+            self._closer = None
+            await closer.aclose()
+
+    # Async only: a loop has no hook for its shutdown, but it closes its async generators then.
+    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+        try:
+            yield
+        finally:
+            self._closer = None
+            await self.close()
 
 
 class _AsyncLease:
@@ -353,7 +433,11 @@ class _AsyncLease:
         self._held_until, self._has_ended = monotonic() + self._seconds, False
         #: The cursor of the last change that the worker has handled.
         self.through: str | None = None
-        self._renewals = AsyncRepeated(self._renew, min(ACK_SECONDS, self._seconds / 3))
+        #: The last such cursor that the server has received. It counts even after the lease has ended.
+        self._reported: str | None = None
+        self._owner, self._ack_seconds = current_owner(), min(ACK_SECONDS, self._seconds / 3)
+        self._ack_due_at = monotonic() + self._ack_seconds
+        self._renewals = AsyncRepeated(self._renew, self._ack_seconds)
 
     async def _acknowledge(self, done: bool) -> None:
         body, sent_at = {**self._wake, "through": self.through, "done": done}, monotonic()
@@ -361,31 +445,42 @@ class _AsyncLease:
             await self._client._request("POST", f"{self._path}/ack", body, lease_token=self._token)
         except StarciteError as error:
             if error.code == "fenced":
-                self._has_ended = True
-            elif error.status not in core.PASSING:
+                self._has_ended, self._reported = True, body["through"]
+            elif not core.is_unavailable(error):
                 raise
         else:
-            self._held_until = sent_at + self._seconds
+            self._held_until, self._reported = sent_at + self._seconds, body["through"]
+        self._ack_due_at = monotonic() + self._ack_seconds
 
     async def _renew(self) -> None:
-        # httpx raises RuntimeError once the client is closed. The next request of the loop reports any lasting error.
+        # A closed client raises RuntimeError. The next request of the loop reports any lasting error.
         with suppress(StarciteError, RuntimeError):
             await self._acknowledge(False)
 
     async def is_held(self) -> bool:
         """Whether no other worker can have the batch."""
-        if not self._has_ended and self._held_until <= monotonic():
+        if self._is_inherited():
+            return False
+        # A worker that blocks its event loop also blocks the renewals in the background.
+        if not self._has_ended and min(self._ack_due_at, self._held_until) <= monotonic():
             await self._acknowledge(False)
         return not self._has_ended and monotonic() < self._held_until
 
+    def _is_inherited(self) -> bool:
+        """Whether this is a forked child, which leaves the batch to its parent."""
+        return self._owner != current_owner()
+
     async def finish(self) -> None:
-        await self._acknowledge(True)
+        if not self._is_inherited():
+            await self._acknowledge(True)
         self._has_ended = True
 
     async def close(self) -> None:
         """Hands the rest of the batch to the next worker. If that fails, the lease expires."""
+        if self._is_inherited():
+            return
         self._renewals.close()
-        if self._has_ended:
+        if self._has_ended and self._reported == self.through:
             return
         body, headers = {**self._wake, "through": self.through}, core.headers(self._token)
         # The garbage collector may call this while a request holds the lock of the client's connections.
@@ -435,8 +530,7 @@ class _AsyncWriter:
 
     def __init__(self, client: AsyncStarcite, session: str, run: int | None = None) -> None:
         self._client, self._session, self._run = client, session, run
-        self._outbox, self._is_for_run = Outbox(run), run is not None
-        self._sending: asyncio.Task[None] | None = None
+        self._outboxes, self._is_for_run = Local(async_current_owner, partial(Outbox, run)), run is not None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
 
@@ -452,13 +546,13 @@ class _AsyncWriter:
         # An upload has no epoch and no keys.
         if not self._client._streams_uploads or "producer_epoch" in event or "idempotency_key" in event:
             return self.put(event)
-        if (upload := self._outbox.upload) is not None and upload.add(event):
+        if (upload := self._outboxes.get().upload) is not None and upload.add(event):
             return upload
         upload = Upload()
         return self._enqueue(upload) if upload.add(event) else self.put(event)
 
     def end_upload(self) -> None:
-        self._outbox.end_upload()
+        self._outboxes.get().end_upload()
 
     def put_batch(self, events: Iterable[t.BatchEvent], key: str | None, expected_seq: int | None) -> Pending:
         """Takes events that stay in one request."""
@@ -471,32 +565,33 @@ class _AsyncWriter:
         return self._enqueue(Pending(batch, producer=key, expected_seq=expected_seq))
 
     def _enqueue(self, pending: Pending) -> Pending:
-        if self._outbox.put(pending):
-            self._sending = async_start(self._send)
+        outbox = self._outboxes.get()
+        if outbox.put(pending):
+            outbox.sender = async_start(partial(self._send, outbox))
         return pending
 
     async def flush(self) -> None:
         """Waits until the server has answered all that was put."""
         self.end_upload()
-        if self._sending is not None:
-            await asyncio.wait([self._sending])
+        if (sender := self._outboxes.get().sender) is not None:
+            await asyncio.wait([sender])
 
-    async def _send(self) -> None:
-        while (request := self._outbox.next()) is not None:
+    async def _send(self, outbox: Outbox) -> None:
+        while (request := outbox.next()) is not None:
             if isinstance(request, Upload):
-                await self._send_upload(request)
+                await self._send_upload(outbox, request)
                 continue
             try:
                 answer = await self._post(request)
                 receipts, stops = answer["events"], answer.get("stop", False)
             except BaseException as error:
                 # Also where the process is being ended: others wait for these events.
-                self._outbox.refused(error)
+                outbox.refused(error)
             else:
                 self.is_stopped = self.is_stopped or stops
-                self._outbox.stored(receipts)
+                outbox.stored(receipts)
 
-    async def _send_upload(self, upload: Upload) -> None:
+    async def _send_upload(self, outbox: Outbox, upload: Upload) -> None:
         path, query = session_path(self._session, "append"), parameters(run=self._run, producer_id=upload.id)
         try:
             body = _AsyncUploadBody(upload)
@@ -504,10 +599,10 @@ class _AsyncWriter:
             count, stops = answer["events"], answer.get("stop", False)
         except BaseException as error:
             count = error.details.get("events", 0) if isinstance(error, StarciteError) else 0
-            self._outbox.uploaded(upload, count, error)
+            outbox.uploaded(upload, count, error)
         else:
             self.is_stopped = self.is_stopped or stops
-            self._outbox.uploaded(upload, count)
+            outbox.uploaded(upload, count)
 
     async def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
@@ -802,17 +897,20 @@ class AsyncSession:
 
 
 class AsyncRun:
-    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises, or `stopped`
-    if a reader has asked for it."""
+    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises or times
+    out, or `stopped` if a reader has asked for it. After Ctrl+C or another cancellation, it ends as `lost`."""
 
     def __init__(self, session: AsyncSession, fields: Mapping[str, Any]) -> None:
         self._session, self._fields = session, fields
 
     async def __aenter__(self) -> AsyncRun:
-        # The key lets the server recognize a repetition.
-        wanted = {"idempotency_key": secrets.token_urlsafe(12), **self._fields}
-        begun = await self._session._ask("POST", "runs", body=wanted)
+        begin: Callable[[], Any] = self._begin
+        # Async only
+        begin = self._begin_shielded
+
+        begun = await begin()
         self.id: int = begun["run"]
+        self._owner = current_owner()
         self._writer = _AsyncWriter(self._session._client, self._session.id, self.id)
         self._renewing = AsyncRepeated(self._renew, (self._fields.get("ttl_seconds") or 30) / 3)
         # Async only
@@ -824,18 +922,66 @@ class AsyncRun:
     async def __aexit__(
         self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None
     ) -> bool:
-        self._renewing.close()
-        # Async only
-        if self._block.was_ended_by(error):
-            error = None
-        self._watching.cancel()
-        await asyncio.wait([self._watching])
-
-        if isinstance(error, RunStopped):
-            error = None
-        if error is not None and not isinstance(error, Exception):
-            # The process is being ended. The server says that the run is lost, and another worker takes over.
+        if self._owner != current_owner():
+            # A forked child leaves the run to its parent.
             return False
+        self._renewing.close()
+        try:
+            # Async only
+            if self._block.was_ended_by(error):
+                error = None
+            self._watching.cancel()
+            await asyncio.wait([self._watching])
+
+            if error is None or isinstance(error, Exception):
+                return await self._end(None if isinstance(error, RunStopped) else error)
+        except BaseException as interruption:
+            if not isinstance(interruption, Exception):
+                await self._abandon(interruption)
+            raise
+        await self._abandon(error)
+        return False
+
+    async def _begin(self) -> Any:
+        # The key lets the server recognize a repetition.
+        wanted = {"idempotency_key": secrets.token_urlsafe(12), **self._fields}
+        if (abandoned := self._session._client._abandoned.pop(self._session.id, None)) is not None:
+            try:
+                # The renewal ensures that the takeover ends this run, and not that of another worker.
+                await self._session._ask("POST", "runs", abandoned, "renew")
+                wanted["takeover"] = True
+            except StarciteError as error:
+                if core.is_unavailable(error):
+                    raise
+        return await self._session._ask("POST", "runs", body=wanted)
+
+    # Async only: the server may start the run although a timeout cancels the request.
+    async def _begin_shielded(self) -> Any:
+        beginning = asyncio.ensure_future(self._begin())
+        try:
+            return await asyncio.shield(beginning)
+        except asyncio.CancelledError as error:
+            with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
+                if await is_timeout(error):
+                    await self._session._ask("POST", "runs", (await beginning)["run"], "end", body={"status": "failed"})
+            raise
+        finally:
+            beginning.cancel()
+
+    async def _abandon(self, error: BaseException) -> None:
+        """Leaves the run active, since the process may be ending. It is then lost, and another worker resumes it."""
+        abandoned = self._session._client._abandoned
+        abandoned[self._session.id] = self.id
+        if len(abandoned) > ABANDONED_RUNS_MAX:
+            abandoned.popitem(last=False)
+        # Async only: the process outlives a timeout. Without the shield, anyio would cancel each further await.
+        if isinstance(error, asyncio.CancelledError):
+            with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
+                if await is_timeout(error):
+                    await self._end(error)
+
+    async def _end(self, error: BaseException | None) -> bool:
+        """Returns whether the with-statement ends without an error."""
         await self._writer.flush()
         status = "failed" if error else "stopped" if self.is_stopped else "done"
         try:

@@ -48,8 +48,8 @@ AsyncToken = Union[str, Callable[[], Union[str, Awaitable[str]]], None]
 
 
 class StarciteError(Exception):
-    """A request that failed. Programs branch on `code`: docs/reference/errors.md lists the server's codes, and
-    `connection_lost` says that no answer came."""
+    """A request that failed. Programs branch on `code`: docs/reference/errors.md lists the server's codes.
+    `connection_lost` says that no answer came, `no_token` that the token is unusable, and `bad_url` that the URL is."""
 
     def __init__(
         self,
@@ -93,10 +93,37 @@ class RunStopped(Exception):
 def lost(request: str, error: Exception) -> StarciteError:
     """The error of a request without an answer."""
     text = f"{type(error).__name__}: {error}".rstrip(": ")
+    if isinstance(error, httpx.UnsupportedProtocol):
+        return StarciteError(request, "bad_url", text)
     failure = StarciteError(request, "connection_lost", text)
     # Nothing was sent where there was no connection.
     failure.may_be_done = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))
     return failure
+
+
+def is_unavailable(error: StarciteError) -> bool:
+    """Whether the server or the network has failed, so that the same request may succeed later."""
+    return error.status in PASSING and error.code not in ("no_token", "bad_url")
+
+
+def checked_token(request: str, token: object) -> str | None:
+    """The token without surrounding whitespace. Raises `no_token` if a header cannot hold it."""
+    if not token:
+        return None
+    text = str(token).strip()
+    if not (text.isascii() and text.isprintable()):
+        raise no_token(request)
+    return text
+
+
+def is_malformed_token(token: str | None) -> bool:
+    """Whether it has characters that RFC 6750 allows in no bearer token."""
+    return token is not None and not re.fullmatch(r"[\w.~+/=-]+", token)
+
+
+def no_token(request: str) -> StarciteError:
+    """The message omits the text, which may contain a secret."""
+    return StarciteError(request, "no_token", "the token has invalid characters; it may be an endpoint's error page")
 
 
 def refusal(request: str, response: httpx.Response) -> StarciteError:
@@ -164,6 +191,7 @@ class Tries:
     def reset(self) -> None:
         """Forgets the failures so far, since the server has answered."""
         self._count, self._end = 0, 0.0
+        self._token_count, self._token_end = 0, 0.0
         #: Whether a new token was asked for.
         self.has_new_token = False
 
@@ -171,16 +199,32 @@ class Tries:
         """Seconds until the next try: more after each failure, and never the same for all clients. Raises the error if
         another try does not help, may do the same twice, or comes too late."""
         error.may_be_done = self._may_be_done = error.may_be_done or self._may_be_done
-        if error.status not in PASSING or (error.may_be_done and not self._is_repeatable):
+        if not is_unavailable(error) or (error.may_be_done and not self._is_repeatable):
             raise error
         now = time.monotonic()
         if self._count == 0:
             self._end = now + self._seconds
-        pause = max(error.retry_after, min(0.05 * 2 ** min(self._count, 6), 2.0)) * random.uniform(1.0, 1.5)
+        pause = _backoff(self._count, error.retry_after)
         if self._end < now + pause and not self.is_endless:
             raise error
         self._count += 1
         return pause
+
+    def pause_for_token(self, error: Exception) -> float:
+        """Seconds until the token function is called again. Raises an error that lasts, even in an endless stream."""
+        now, pause = time.monotonic(), _backoff(self._token_count)
+        if self._token_count == 0:
+            self._token_end = now + self._seconds
+        if self._token_end < now + pause:
+            if isinstance(error, StarciteError):
+                error.may_be_done = self._may_be_done
+            raise error
+        self._token_count += 1
+        return pause
+
+
+def _backoff(failures: int, seconds_min: float = 0.0) -> float:
+    return max(seconds_min, min(0.05 * 2.0 ** min(failures, 6), 2.0)) * random.uniform(1.0, 1.5)
 
 
 class Decoder:

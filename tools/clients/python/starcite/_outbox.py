@@ -126,6 +126,8 @@ class Outbox:
         self._calls: list[Pending] = []
         #: The latest call, if that is an upload.
         self.upload: Upload | None = None
+        #: The latest task or thread that has sent its requests.
+        self.sender: Any = None
         self._is_busy = False
         self._most = BATCH_EVENTS_MAX
         self._begin()

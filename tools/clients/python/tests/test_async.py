@@ -53,20 +53,6 @@ def test_a_worker_that_was_replaced_is_told_at_once(shared_server: Server) -> No
     with_session(shared_server.url, test)
 
 
-def test_a_run_whose_process_is_interrupted_is_left_to_others(shared_server: Server) -> None:
-    async def test(chat: AsyncSession) -> None:
-        async def work() -> None:
-            async with chat.run():
-                await asyncio.sleep(5)
-
-        with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(work(), 0.3)
-        # It is lost after its `ttl_seconds`, so that another worker goes on.
-        assert "run" in await chat.get()
-
-    with_session(shared_server.url, test)
-
-
 def test_appends_made_together_are_one_request_in_order(shared_server: Server) -> None:
     async def test(chat: AsyncSession) -> None:
         receipts = await asyncio.gather(*(chat.append("n", {"n": n}) for n in range(500)))

@@ -1,0 +1,183 @@
+"""How a cancelled run ends: as `failed` after a timeout, and as `lost` when its process ends."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import AsyncIterator, Awaitable, Coroutine
+from pathlib import Path
+from typing import Any, Callable
+
+import anyio
+import pytest
+from conftest import Network, Server
+from gateway import Gateway
+
+from starcite import AsyncSession, AsyncStarcite, Starcite
+
+Work = Coroutine[Any, Any, None]
+#: A run must end as `failed` whether the timeout comes during its start or later.
+SECONDS = 0.2
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine can exceed the usual time for the end of a run."""
+    monkeypatch.setattr("starcite._async.TIMEOUT_END_SECONDS", 60)
+
+
+async def hang(chat: AsyncSession, started: asyncio.Event | None = None) -> None:
+    async with chat.run(ttl_seconds=3600) as run:
+        await run.append("token", {"text": "Well"})
+        if started:
+            started.set()
+        await asyncio.Event().wait()
+
+
+async def statuses(chat: AsyncSession) -> list[str]:
+    return [event["payload"]["status"] for event in (await chat.events(types="run.ended"))["events"]]
+
+
+async def wait_for(work: Work) -> None:
+    await asyncio.wait_for(work, SECONDS)
+
+
+async def nested(work: Work) -> None:
+    await asyncio.wait_for(asyncio.gather(asyncio.wait_for(work, 3600)), SECONDS)
+
+
+async def in_generator(work: Work) -> None:
+    async def parts() -> AsyncIterator[None]:
+        await asyncio.wait_for(work, SECONDS)
+        yield None
+
+    await parts().__anext__()
+
+
+async def fail_after(work: Work) -> None:
+    with anyio.fail_after(SECONDS):
+        await work
+
+
+LIMITS = [wait_for, nested, in_generator, fail_after]
+
+if sys.version_info >= (3, 11):
+
+    async def timeout(work: Work) -> None:
+        async with asyncio.timeout(SECONDS):
+            await work
+
+    async def task_group(work: Work) -> None:
+        async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as tasks:
+            tasks.create_task(work)
+
+    LIMITS += [timeout, task_group]
+
+
+@pytest.mark.parametrize("limit", LIMITS)
+def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable[[Work], Awaitable[None]]) -> None:
+    async def test() -> None:
+        chat = await AsyncStarcite(shared_server.url).create()
+        with pytest.raises((TimeoutError, asyncio.TimeoutError)):
+            await limit(hang(chat))
+        assert await statuses(chat) == ["failed"]
+        async with chat.run():
+            pass
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize(("request_end", "status"), [("/runs", "failed"), ("/append", "failed"), ("/end", "done")])
+def test_a_timeout_during_a_request_frees_the_chat(gateway: Gateway, request_end: str, status: str) -> None:
+    async def test() -> None:
+        chat, loop = await AsyncStarcite(gateway.url).create(), asyncio.get_running_loop()
+        scope, has_expired = anyio.CancelScope(), threading.Event()
+
+        def expire() -> None:
+            scope.deadline = loop.time()
+            has_expired.set()
+
+        def hold(path: str, _: int) -> bool:
+            if path.endswith(request_end):
+                loop.call_soon_threadsafe(expire)
+                has_expired.wait()
+            return True
+
+        gateway.after = hold
+        with scope:
+            async with chat.run() as run:
+                await run.append("token", {})
+        assert scope.cancelled_caught
+        assert await statuses(chat) == [status]
+
+    asyncio.run(test())
+
+
+def test_a_silent_server_does_not_hold_up_a_timeout(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("starcite._async.TIMEOUT_END_SECONDS", 0.1)
+
+    async def test() -> None:
+        chat, started = await AsyncStarcite(network.url, retry_seconds=3600).create(), asyncio.Event()
+        task = asyncio.ensure_future(hang(chat, started))
+        await started.wait()
+        network.is_silent = True
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(task, 0.01)
+        network.is_silent = False
+
+    asyncio.run(test())
+
+
+def test_another_cancellation_leaves_the_run_until_its_client_retries(shared_server: Server) -> None:
+    async def test() -> None:
+        chat, started = await AsyncStarcite(shared_server.url).create(), asyncio.Event()
+        task = asyncio.ensure_future(asyncio.wait_for(hang(chat, started), 3600))
+        await started.wait()
+        task.cancel()
+        await asyncio.wait([task])
+        assert await statuses(chat) == []
+        async with chat.run():
+            pass
+        assert await statuses(chat) == ["lost", "done"]
+
+    asyncio.run(test())
+
+
+WORKER = """
+import asyncio, signal, sys
+from starcite import AsyncStarcite
+
+async def work(chat):
+    async with chat.run(ttl_seconds=3600):
+        print(flush=True)
+        await asyncio.sleep(3600)
+
+async def main():
+    loop, left = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
+    loop.add_signal_handler(signal.SIGUSR1, left.set)
+    task = asyncio.ensure_future(asyncio.wait_for(work(AsyncStarcite(sys.argv[1]).session(sys.argv[2])), 3600))
+    try:
+        await left.wait()
+    except asyncio.CancelledError:
+        task.cancel()
+        await asyncio.wait([task])
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1], ids=["ctrl-c", "handler", "return"])
+def test_a_process_that_ends_leaves_its_run_to_be_lost(shared_server: Server, how: signal.Signals) -> None:
+    with Starcite(shared_server.url) as starcite:
+        chat = starcite.create()
+        command = [sys.executable, "-c", WORKER, shared_server.url, chat.id]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=Path(__file__).parent.parent) as worker:
+            assert worker.stdout
+            assert worker.stdout.readline()
+            worker.send_signal(how)
+        assert "run" in chat.get()
