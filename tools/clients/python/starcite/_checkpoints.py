@@ -12,14 +12,41 @@ from typing import Any
 
 from ._async import PAGE_EVENTS_MAX
 from ._core import StarciteError, session_path
-from ._stores import ignoring
+from ._parts import REFERENCE, Assembly, fits, split
+from ._stores import batches, ignoring
 from ._sync import Session
-from .types import Event
+from .types import BatchEvent, Event
 
 #: The changed values of a checkpoint directly precede it, in an event that readers skip until they need it.
 VALUES, CHECKPOINT, WRITES = "langgraph.values", "langgraph.checkpoint", "langgraph.writes"
+PART = "langgraph.part"
+#: The members that readers need without the parts of an event.
+KEPT = {
+    VALUES: (),
+    CHECKPOINT: ("id", "parent_id", "versions", "newest", "floor", "changed", "unchanged"),
+    WRITES: ("id",),
+}
 #: Usually enough for the newest checkpoint and its writes. Each further page is four times as long.
 FIRST_PAGE_EVENTS = 4
+
+
+class Append:
+    """Events that the server stores together, and the parts of those that exceed a request."""
+
+    def __init__(self, events: list[BatchEvent]) -> None:
+        self._events = [*events]
+        self._parts: list[BatchEvent] = []
+        for place, event in enumerate(events):
+            if fits(*self._events):
+                break
+            parts, self._events[place] = split(event, PART, KEPT[event["type"]])
+            self._parts += parts
+
+    def send(self, session: Session, after_seq: int = 0) -> bool:
+        """Returns false if the session was replaced since it had `after_seq`, or between two requests."""
+        created_at = session.get()["created_at"] if self._parts else None
+        seqs = [session.append_batch(batch)[0]["seq"] for batch in [*batches(self._parts), self._events]]
+        return after_seq < seqs[0] and (created_at is None or created_at == session.get()["created_at"])
 
 
 class CheckpointReader:
@@ -70,8 +97,12 @@ class CheckpointReader:
     def writes(self, checkpoint: Event) -> list[dict[str, Any]]:
         """The pending writes of a checkpoint, in the order in which LangGraph applies them."""
         kept: dict[tuple[str, int], dict[str, Any]] = {}
-        for event in reversed(self._writes.get(checkpoint["payload"]["id"], [])):
-            task = event["payload"]
+        # After a deletion between its requests, a writer sends the same parts again. Only its last event is whole.
+        events = {
+            event["payload"].get(REFERENCE, {}).get("id", event["seq"]): event
+            for event in reversed(self._writes.get(checkpoint["payload"]["id"], []))
+        }
+        for task in map(self.payload, events.values()):
             for write in task["writes"]:
                 key = (task["task_id"], write["index"])
                 # The first result of a task counts, but its last error or interrupt.
@@ -86,12 +117,19 @@ class CheckpointReader:
         self._values = {seq: self._values.get(seq) or self._read_values(seq) for seq in set(seqs.values())}
         return {name: self._values[seq][name] for name, seq in seqs.items()}
 
+    def payload(self, event: Event) -> dict[str, Any]:
+        """The whole payload, also of an event that has parts."""
+        assembly = Assembly(self._session.id, event, PART)
+        while query := assembly.next_query():
+            assembly.add(self._session.events(created_at=self._created_at, **query))
+        return assembly.payload()
+
     def _read_values(self, seq: int) -> dict[str, Any]:
         events = self._session.events(cursor=seq - 1, limit=1, created_at=self._created_at)["events"]
         if not events or events[0]["type"] != VALUES:
             text = f"a checkpoint needs the values in event {seq}, which is not of type {VALUES}"
             raise StarciteError(f"GET {session_path(self._session.id, 'events')}", "values_missing", text)
-        return events[0]["payload"]
+        return self.payload(events[0])
 
     def _is_complete(self, id: str) -> bool:
         return self._complete_from is not None and id >= self._complete_from

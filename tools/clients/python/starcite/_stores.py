@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from urllib.parse import quote
 
 from ._core import StarciteError
@@ -20,6 +21,10 @@ GONE = ("session_not_found", "resume_invalidated")
 def session_id(prefix: str, *names: str) -> str:
     """A different id for each list of names. The client for JavaScript escapes the same characters."""
     return ":".join(quote(name, safe="!'()*") for name in (prefix, *names))
+
+
+def parse_time(text: str) -> datetime:
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 @contextmanager

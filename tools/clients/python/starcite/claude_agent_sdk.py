@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-import secrets
-from collections.abc import AsyncIterator, Iterator
-from datetime import datetime
+from collections.abc import AsyncIterator
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, cast
+from weakref import WeakValueDictionary
 
 from claude_agent_sdk import (
     SessionKey,
@@ -24,12 +23,12 @@ from claude_agent_sdk import (
 
 from . import types as t
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
-from ._core import StarciteError
-from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
+from ._local import async_current_owner
+from ._parts import PART_CHARACTERS, is_too_deep, parts_of
+from ._stores import GONE, HANDLES_MAX, batches, ignoring, parse_time, session_id
+from ._ttl import Ttl
 
 ENTRY, PART = "claude.entry", "claude.part"
-#: A longer entry, such as one with a PDF, is stored as several events.
-PART_CHARACTERS = 1_000_000
 
 
 class StarciteSessionStore(SessionStore):
@@ -40,8 +39,10 @@ class StarciteSessionStore(SessionStore):
     def __init__(self, starcite: AsyncStarcite, *, prefix: str = "claude", ttl_seconds: int | None = None) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteSessionStore needs an AsyncStarcite, not {type(starcite).__name__}")
-        self._starcite, self._prefix, self._ttl_seconds = starcite, prefix, ttl_seconds
-        self._writer = lru_cache(HANDLES_MAX)(lambda id: (starcite.session(id), asyncio.Lock()))
+        self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
+        self._handle = lru_cache(HANDLES_MAX)(starcite.session)
+        #: By process, event loop and session. A lock exists only while a call uses it.
+        self._locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
 
     def session(self, key: SessionKey) -> AsyncSession:
         """The session that holds a transcript. Sends nothing."""
@@ -49,33 +50,30 @@ class StarciteSessionStore(SessionStore):
         return self._starcite.session(session_id(self._prefix, key["project_key"], key["session_id"], *subpath))
 
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
-        session, lock = self._writer(self.session(key).id)
+        if not entries:
+            return
+        session = self._handle(self.session(key).id)
+        requests = [*batches(event for entry in entries for event in _events(entry))]
         # Without the lock, a later call could overtake one that is creating the session.
-        async with lock:
-            for batch in batches(event for entry in entries for event in _events(entry)):
-                try:
+        lock = self._locks.setdefault((async_current_owner(), session.id), asyncio.Lock())
+        async with lock, self._ttl.async_applying(session):
+            with ignoring("session_not_found"):
+                for batch in requests:
                     await session.append_batch(batch)
-                except StarciteError as error:
-                    if error.code != "session_not_found":
-                        raise
-                    kind = "subagent" if key.get("subpath") else "main"
-                    metadata = {**key, "store": self._prefix, "transcript": kind}
-                    await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl_seconds)
-                    await session.append_batch(batch)
+                return
+            metadata = {**key, "store": self._prefix, "transcript": "subagent" if key.get("subpath") else "main"}
+            await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds)
+            for batch in requests:
+                await session.append_batch(batch)
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
-        # The SDK resends batches and replays whole transcripts, long after the server has forgotten their keys.
-        entries: dict[str | int, SessionStoreEntry] = {}
         with ignoring(*GONE):
-            async for entry in _entries(self.session(key)):
-                uuid = entry.get("uuid")
-                entries.setdefault(uuid if uuid and isinstance(uuid, str) else len(entries), entry)
-            return [*entries.values()] or None
+            return await _last_copies(_entries(self.session(key))) or None
         return None
 
     async def list_sessions(self, project_key: str) -> list[SessionStoreListEntry]:
         return [
-            {"session_id": key["session_id"], "mtime": _epoch_ms(record["last_event_at"])}
+            {"session_id": key["session_id"], "mtime": int(parse_time(record["last_event_at"]).timestamp() * 1000)}
             async for key, record in self._list(transcript="main", project_key=project_key)
             if record["last_seq"]
         ]
@@ -104,15 +102,30 @@ class StarciteSessionStore(SessionStore):
                 yield key, record
 
 
-def _events(entry: SessionStoreEntry) -> Iterator[t.BatchEvent]:
+def _events(entry: SessionStoreEntry) -> list[t.BatchEvent]:
     text = json.dumps(entry, separators=(",", ":"))
-    if len(text) <= PART_CHARACTERS:
-        yield {"type": ENTRY, "payload": entry}
-        return
-    id = secrets.token_urlsafe(12)
-    for start in range(0, len(text), PART_CHARACTERS):
-        end = start + PART_CHARACTERS
-        yield {"type": PART, "payload": {"id": id, "text": text[start:end], "is_last": end >= len(text)}}
+    if len(text) > PART_CHARACTERS or is_too_deep(entry):
+        return parts_of(text, PART)
+    return [{"type": ENTRY, "payload": entry}]
+
+
+async def _last_copies(entries: AsyncIterator[SessionStoreEntry]) -> list[SessionStoreEntry]:
+    """The last copy of each `uuid`, at the place where its content first appears.
+
+    The SDK resumes at the latest entry of a file, so a rewritten entry must move. The SDK also resends batches and
+    replays whole transcripts, which must move nothing."""
+    distinct: list[SessionStoreEntry] = []
+    places: dict[str | int, list[int]] = {}
+    last: dict[str | int, int] = {}
+    async for entry in entries:
+        uuid, end = entry.get("uuid"), len(distinct)
+        key = uuid if uuid and isinstance(uuid, str) else end
+        known = places.setdefault(key, [])
+        last[key] = next((place for place in known if distinct[place] == entry), end)
+        if last[key] == end:
+            known.append(end)
+            distinct.append(entry)
+    return [distinct[place] for place in sorted(last.values())]
 
 
 async def _entries(session: AsyncSession) -> AsyncIterator[SessionStoreEntry]:
@@ -131,7 +144,3 @@ async def _entries(session: AsyncSession) -> AsyncIterator[SessionStoreEntry]:
             if payload["is_last"]:
                 yield json.loads("".join(parts.pop(payload["id"])))
         cursor, created_at = page["next_cursor"], page["created_at"]
-
-
-def _epoch_ms(time: str) -> int:
-    return int(datetime.fromisoformat(time.replace("Z", "+00:00")).timestamp() * 1000)

@@ -5,14 +5,18 @@ graph = builder.compile(checkpointer=StarciteSaver(Starcite("http://127.0.0.1:40
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 import heapq
-from asyncio import to_thread
+import zlib
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from functools import lru_cache
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from contextvars import copy_context
+from functools import lru_cache, partial
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple, TypeVar
 
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import (
@@ -29,13 +33,23 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from ._checkpoints import CHECKPOINT, VALUES, WRITES, CheckpointReader, value_seqs
+from ._channel_versions import next_version, with_plain_versions
+from ._checkpoints import CHECKPOINT, VALUES, WRITES, Append, CheckpointReader, value_seqs
 from ._core import StarciteError, session_path
+from ._local import Local, async_current_owner
 from ._stores import GONE, HANDLES_MAX, ignoring, session_id
 from ._sync import Session, Starcite
+from ._ttl import Ttl
 from .types import BatchEvent, Event, SessionInput
 
 PUT_ATTEMPTS_MAX = 5
+#: The server compresses smaller values better, together with their neighbors.
+COMPRESSED_BYTES_MIN = 1_024
+#: For each event loop. Further callers wait for a thread.
+THREADS_MAX = 32
+
+T = TypeVar("T")
+_executor = Local(async_current_owner, lambda: ThreadPoolExecutor(THREADS_MAX, "starcite"))
 
 
 class _Namespace(NamedTuple):
@@ -55,11 +69,13 @@ class _Namespace(NamedTuple):
         return {"configurable": {**self._asdict(), "checkpoint_id": checkpoint_id}}
 
 
-class StarciteSaver(BaseCheckpointSaver[int]):
+class StarciteSaver(BaseCheckpointSaver[Any]):
     """Keeps each namespace of a thread in a session whose id begins with `prefix`.
 
     LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such search would read the
-    whole thread. The server deletes a session `ttl_seconds` after its last event."""
+    whole thread. The server deletes a session `ttl_seconds` after its last event.
+
+    With `compress`, values take less space, and the client of version 0.3.0 cannot read them."""
 
     def __init__(
         self,
@@ -68,11 +84,12 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         prefix: str = "langgraph",
         ttl_seconds: int | None = None,
         serde: SerializerProtocol | None = None,
+        compress: bool = False,
     ) -> None:
         if not isinstance(starcite, Starcite):
             raise TypeError(f"StarciteSaver needs a Starcite, also for async graphs, not {type(starcite).__name__}")
         super().__init__(serde=serde)
-        self._starcite, self._prefix, self._ttl_seconds = starcite, prefix, ttl_seconds
+        self._starcite, self._prefix, self._ttl, self._compress = starcite, prefix, Ttl(ttl_seconds), compress
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
@@ -105,7 +122,7 @@ class StarciteSaver(BaseCheckpointSaver[int]):
             for checkpoint in [reader.find(only_id)] if only_id else reader.newest_first():
                 if checkpoint is None or (before_id and checkpoint["payload"]["id"] >= before_id):
                     continue
-                metadata = self._load(checkpoint["payload"]["metadata"]) if filter else {}
+                metadata = self._load(reader.payload(checkpoint)["metadata"]) if filter else {}
                 if all(metadata.get(name) == value for name, value in (filter or {}).items()):
                     yield namespace, reader, checkpoint
 
@@ -120,51 +137,15 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         metadata: CheckpointMetadata,
         new_versions: ChannelVersions,
     ) -> RunnableConfig:
-        namespace, parent_id = _Namespace.of(config), get_checkpoint_id(config)
-        values, versions = checkpoint["channel_values"], checkpoint["channel_versions"]
-        fixed = {
-            "id": checkpoint["id"],
-            "parent_id": parent_id,
-            "versions": versions,
-            "checkpoint": self._dump({**checkpoint, "channel_values": {}}),
-            "metadata": self._dump(get_checkpoint_metadata(config, metadata)),
-        }
-        session = self._session(namespace)
-        # The event names seqs. If the thread is deleted meanwhile, they are void, and the loop begins again.
-        for _ in range(PUT_ATTEMPTS_MAX):
-            with ignoring(*GONE):
-                reader = CheckpointReader(session)
-                parent = reader.find(parent_id) if parent_id else None
-                old_versions, seqs = (parent["payload"]["versions"], value_seqs(parent)) if parent else ({}, {})
-                same = {name for name in versions.keys() - new_versions if old_versions.get(name) == versions[name]}
-                changed = {name: self._dump(values[name]) for name in values if name not in same}
-                unchanged = {name: seq for name, seq in seqs.items() if name in same}
-                payload = {**fixed, **reader.bounds(checkpoint["id"]), "changed": [*changed], "unchanged": unchanged}
-                events: builtins.list[BatchEvent] = [{"type": VALUES, "payload": changed}] if changed else []
-                receipts = session.append_batch([*events, {"type": CHECKPOINT, "payload": payload}])
-                if receipts[0]["seq"] > reader.last_seq:
-                    return namespace.config(checkpoint["id"])
-            self._starcite.open(session.id, **self._fields(namespace))
-        text = f"the session was deleted during each of {PUT_ATTEMPTS_MAX} attempts to store a checkpoint"
-        raise StarciteError(f"POST {session_path(session.id, 'append')}", "session_not_found", text, 404)
+        return self._prepare_put(config, checkpoint, metadata, new_versions)()
 
     def put_writes(
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        namespace, id = _Namespace.of(config), get_checkpoint_id(config)
-        if not id:
-            raise ValueError("writes belong to a checkpoint, but the config has no `checkpoint_id`")
-        dumped = [
-            {"index": WRITES_IDX_MAP.get(channel, index), "channel": channel, "value": self._dump(value)}
-            for index, (channel, value) in enumerate(writes)
-        ]
-        payload = {"id": id, "task_id": task_id, "task_path": task_path, "writes": dumped}
-        session = self._session(namespace)
-        with ignoring("session_not_found"):
-            session.append(WRITES, payload)
-            return
-        self._starcite.open(session.id, **self._fields(namespace))
-        session.append(WRITES, payload)
+        self._prepare_writes(config, writes, task_id, task_path)()
+
+    def get_next_version(self, current: Any, channel: None = None) -> Any:
+        return next_version(current)
 
     def delete_thread(self, thread_id: str) -> None:
         for namespace in self._namespaces(str(thread_id)):
@@ -202,7 +183,7 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         return histories
 
     async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
-        return await to_thread(self.get_tuple, config)
+        return await _in_thread(partial(self.get_tuple, config))
 
     async def alist(
         self,
@@ -213,7 +194,7 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         limit: int | None = None,
     ) -> AsyncIterator[CheckpointTuple]:
         tuples = self.list(config, filter=filter, before=before, limit=limit)
-        while found := await to_thread(lambda: next(tuples, None)):
+        while found := await _in_thread(lambda: next(tuples, None)):
             yield found
 
     async def aput(
@@ -223,30 +204,112 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         metadata: CheckpointMetadata,
         new_versions: ChannelVersions,
     ) -> RunnableConfig:
-        return await to_thread(self.put, config, checkpoint, metadata, new_versions)
+        if self._is_overridden("put"):
+            return await _in_thread(partial(self.put, config, checkpoint, metadata, new_versions))
+        return await _in_thread(self._prepare_put(config, checkpoint, metadata, new_versions))
 
     async def aput_writes(
         self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
     ) -> None:
-        await to_thread(self.put_writes, config, writes, task_id, task_path)
+        if self._is_overridden("put_writes"):
+            await _in_thread(partial(self.put_writes, config, writes, task_id, task_path))
+        else:
+            await _in_thread(self._prepare_writes(config, writes, task_id, task_path))
 
     async def adelete_thread(self, thread_id: str) -> None:
-        await to_thread(self.delete_thread, thread_id)
+        await _in_thread(partial(self.delete_thread, thread_id))
 
     async def acopy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
-        await to_thread(self.copy_thread, source_thread_id, target_thread_id)
+        await _in_thread(partial(self.copy_thread, source_thread_id, target_thread_id))
 
     async def aget_delta_channel_history(
         self, *, config: RunnableConfig, channels: Sequence[str]
     ) -> Mapping[str, DeltaChannelHistory]:
-        return await to_thread(self.get_delta_channel_history, config=config, channels=channels)
+        return await _in_thread(partial(self.get_delta_channel_history, config=config, channels=channels))
+
+    def _is_overridden(self, method: str) -> bool:
+        """An application that overrides a blocking method expects async graphs to call it too."""
+        return getattr(getattr(self, method), "__func__", None) is not getattr(StarciteSaver, method)
+
+    def _prepare_put(
+        self,
+        config: RunnableConfig,
+        checkpoint: Checkpoint,
+        metadata: CheckpointMetadata,
+        new_versions: ChannelVersions,
+    ) -> Callable[[], RunnableConfig]:
+        """Serializes at once, because the next node may change the values in place. The result sends the requests."""
+        namespace, parent_id = _Namespace.of(config), get_checkpoint_id(config)
+        # Only the parent's event shows which values are stored already.
+        values = {name: self._serialize(value) for name, value in checkpoint["channel_values"].items()}
+        checkpoint = with_plain_versions(checkpoint)
+        id, versions = checkpoint["id"], checkpoint["channel_versions"]
+        inherited = versions.keys() - new_versions
+        fixed = {
+            "id": id,
+            "parent_id": parent_id,
+            "versions": versions,
+            "checkpoint": self._encode(self._serialize({**checkpoint, "channel_values": {}})),
+            "metadata": self._encode(self._serialize(get_checkpoint_metadata(config, metadata))),
+        }
+
+        def attempt(session: Session) -> bool:
+            reader = CheckpointReader(session)
+            parent = reader.find(parent_id) if parent_id else None
+            old_versions, seqs = (parent["payload"]["versions"], value_seqs(parent)) if parent else ({}, {})
+            same = {name for name in inherited if old_versions.get(name) == versions[name]}
+            unchanged = {name: seq for name, seq in seqs.items() if name in same}
+            changed = {name: self._encode(value) for name, value in values.items() if name not in unchanged}
+            payload = {**fixed, **reader.bounds(id), "changed": [*changed], "unchanged": unchanged}
+            events: builtins.list[BatchEvent] = [{"type": VALUES, "payload": changed}] if changed else []
+            return Append([*events, {"type": CHECKPOINT, "payload": payload}]).send(session, reader.last_seq)
+
+        def store() -> RunnableConfig:
+            with self._ttl.applying(self._session(namespace)):
+                self._store(namespace, attempt)
+            return namespace.config(id)
+
+        return store
+
+    def _prepare_writes(
+        self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str
+    ) -> Callable[[], None]:
+        """The same for a task's writes."""
+        namespace, id = _Namespace.of(config), get_checkpoint_id(config)
+        if not id:
+            raise ValueError("writes belong to a checkpoint, but the config has no `checkpoint_id`")
+        values = [(channel, self._serialize(value)) for channel, value in writes]
+
+        def store() -> None:
+            dumped = [
+                {"index": WRITES_IDX_MAP.get(channel, index), "channel": channel, "value": self._encode(value)}
+                for index, (channel, value) in enumerate(values)
+            ]
+            payload = {"id": id, "task_id": task_id, "task_path": task_path, "writes": dumped}
+            # No checkpoint follows a step that ends with an interrupt or an error.
+            may_end_step = any(channel in WRITES_IDX_MAP for channel, _ in values)
+            with self._ttl.applying(self._session(namespace)) if may_end_step else nullcontext():
+                self._store(namespace, Append([{"type": WRITES, "payload": payload}]).send)
+
+        return store
+
+    def _store(self, namespace: _Namespace, attempt: Callable[[Session], bool]) -> None:
+        """Events refer to earlier ones. If the thread is deleted meanwhile, the next attempt begins again."""
+        session = self._session(namespace)
+        for _ in range(PUT_ATTEMPTS_MAX):
+            with ignoring(*GONE):
+                if attempt(session):
+                    return
+            self._starcite.open(session.id, **self._fields(namespace))
+        text = f"the session was deleted during each of {PUT_ATTEMPTS_MAX} attempts to store a step"
+        raise StarciteError(f"POST {session_path(session.id, 'append')}", "session_not_found", text, 404)
 
     def _session(self, namespace: _Namespace) -> Session:
         names = namespace if namespace.checkpoint_ns else [namespace.thread_id]
         return self._handle(session_id(self._prefix, *names))
 
     def _fields(self, namespace: _Namespace) -> SessionInput:
-        return {"metadata": {"store": self._prefix, **namespace._asdict()}, "ttl_seconds": self._ttl_seconds}
+        return {"metadata": {"store": self._prefix, **namespace._asdict()}, "ttl_seconds": self._ttl.seconds}
 
     def _namespaces(self, thread_id: object) -> builtins.list[_Namespace]:
         """Those of a thread, or of all threads. The top graph is last: an interrupted copy does not look whole."""
@@ -257,7 +320,7 @@ class StarciteSaver(BaseCheckpointSaver[int]):
         return sorted(found, reverse=True)
 
     def _tuple(self, namespace: _Namespace, reader: CheckpointReader, event: Event) -> CheckpointTuple:
-        payload = event["payload"]
+        payload = reader.payload(event)
         checkpoint = self._load(payload["checkpoint"])
         checkpoint["channel_values"] = {name: self._load(value) for name, value in reader.values(event).items()}
         return CheckpointTuple(
@@ -271,9 +334,24 @@ class StarciteSaver(BaseCheckpointSaver[int]):
     def _pending(self, write: Mapping[str, Any]) -> PendingWrite:
         return write["task_id"], write["channel"], self._load(write["value"])
 
-    def _dump(self, value: object) -> dict[str, str]:
+    def _serialize(self, value: object) -> tuple[str, bytes]:
         type, data = self.serde.dumps_typed(value)
+        # The serializer returns a `bytearray` without copying it.
+        return type, bytes(data)
+
+    def _encode(self, serialized: tuple[str, bytes]) -> dict[str, str]:
+        type, data = serialized
+        if self._compress and len(data) >= COMPRESSED_BYTES_MIN:
+            compressed = zlib.compress(data, zlib.Z_BEST_SPEED)
+            if len(compressed) < len(data):
+                return {"type": type, "zlib": b64encode(compressed).decode()}
         return {"type": type, "base64": b64encode(data).decode()}
 
     def _load(self, dumped: Mapping[str, str]) -> Any:
-        return self.serde.loads_typed((dumped["type"], b64decode(dumped["base64"])))
+        data = zlib.decompress(b64decode(dumped["zlib"])) if "zlib" in dumped else b64decode(dumped["base64"])
+        return self.serde.loads_typed((dumped["type"], data))
+
+
+async def _in_thread(function: Callable[[], T]) -> T:
+    """Avoids the loop's default executor, which a graph's blocking nodes can fill."""
+    return await asyncio.get_running_loop().run_in_executor(_executor.get(), copy_context().run, function)

@@ -11,10 +11,10 @@ from contextvars import ContextVar
 from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
-from pydantic import ConfigDict, TypeAdapter
+from pydantic import ConfigDict, TypeAdapter, ValidationError
 from pydantic_ai.conversation_store import (
     ConversationConflict,
     ConversationDetails,
@@ -25,10 +25,14 @@ from pydantic_ai.conversation_store import (
 from pydantic_ai.messages import ModelMessagesTypeAdapter
 
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
+from ._parts import REFERENCE, Assembly, fits, split
 from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
+from ._ttl import Ttl
 from .types import BatchEvent, Event
 
-ENTRY = "pydantic_ai.entry"
+T = TypeVar("T")
+
+ENTRY, PART = "pydantic_ai.entry", "pydantic_ai.part"
 #: The newest event of these types is the conversation's record. Entries count only once a record names them.
 SAVED, UPDATED, DELETED = RECORD_TYPES = ("pydantic_ai.saved", "pydantic_ai.updated", "pydantic_ai.deleted")
 
@@ -58,7 +62,7 @@ class StarciteConversationStore(ConversationStore):
     def __init__(self, starcite: AsyncStarcite, *, prefix: str = "pydantic-ai", ttl_seconds: int | None = None) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteConversationStore needs an AsyncStarcite, not {type(starcite).__name__}")
-        self._starcite, self._prefix, self._ttl_seconds = starcite, prefix, ttl_seconds
+        self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def session(self, conversation_id: str) -> AsyncSession:
@@ -83,7 +87,8 @@ class StarciteConversationStore(ConversationStore):
             # A fork of a session inherits the metadata, but is no conversation.
             if last is None or session["id"] != self.session(id).id:
                 continue
-            record = _record(last) if last["type"] in RECORD_TYPES else (await self._state(id)).record
+            is_record = last["type"] in (SAVED, UPDATED) and REFERENCE not in last["payload"]
+            record = _record(last["payload"]) if is_record else (await self._state(id)).record
             if record is not None and scope in (None, record.scope):
                 records[id] = record
                 # Other events move a session to the front, although its conversation is no newer.
@@ -105,7 +110,7 @@ class StarciteConversationStore(ConversationStore):
         if conversation_id is None:
             raise LookupError(f"to read the entry {head_id!r}, call `read_record` for its conversation first")
         payloads = await self._chain(conversation_id, head_id, limit)
-        messages = ModelMessagesTypeAdapter.validate_json(json.dumps([payload["message"] for payload in payloads]))
+        messages = _validate(ModelMessagesTypeAdapter, [payload["message"] for payload in payloads])
         return [
             ConversationEntry(id=payload["id"], parent_id=payload["parent_id"], message=message)
             for payload, message in zip(payloads, messages)
@@ -143,7 +148,7 @@ class StarciteConversationStore(ConversationStore):
                 await self._erase(id, state)
             elif state.created_at is None:
                 metadata = {"store": self._prefix, "conversation_id": id}
-                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl_seconds)
+                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds)
             else:
                 if record.scope is not None and (stored is None or stored.scope != record.scope):
                     with ignoring(*GONE):
@@ -194,19 +199,35 @@ class StarciteConversationStore(ConversationStore):
 
     async def _state(self, conversation_id: str) -> _State:
         with ignoring(*GONE):
-            page = await self.session(conversation_id).events(last=1, types=RECORD_TYPES)
+            session = self.session(conversation_id)
+            page = await session.events(last=1, types=RECORD_TYPES)
             state = _State(last_seq=page["last_seq"], created_at=page["created_at"])
             for event in page["events"]:
-                return state._replace(record=_record(event), is_deleted=event["type"] == DELETED)
+                is_deleted = event["type"] == DELETED
+                record = None if is_deleted else _record(await _payload(session, page["created_at"], event))
+                return state._replace(record=record, is_deleted=is_deleted)
             return state
         return _State()
 
     async def _commit(self, conversation_id: str, state: _State, events: list[BatchEvent]) -> bool:
-        """Appends the events, and returns false if the session has changed since `state`."""
-        seq = state.last_seq
-        with ignoring("expected_seq_conflict", *GONE):
-            for batch in batches(events):
-                seq = (await self.session(conversation_id).append_batch(batch, expected_seq=seq))[-1]["seq"]
+        """Appends the events, and returns false if the record has changed since `state`."""
+        session, seq = self.session(conversation_id), state.last_seq
+        divided = [([], event) if fits(event) else split(event, PART, ("id", "parent_id")) for event in events]
+        with ignoring(*GONE):
+            async with self._ttl.async_applying(session):
+                # Parts need no condition, so the events of a run cannot make the store send them again.
+                for batch in batches(part for parts, _ in divided for part in parts):
+                    await session.append_batch(batch)
+                    seq += len(batch)
+                for batch in batches(event for _, event in divided):
+                    while True:
+                        with ignoring("expected_seq_conflict"):
+                            seq = (await session.append_batch(batch, expected_seq=seq))[-1]["seq"]
+                            break
+                        page = await session.events(last=1, types=RECORD_TYPES, created_at=state.created_at)
+                        if any(event["seq"] > state.last_seq for event in page["events"]):
+                            return False
+                        seq = page["last_seq"]
             return True
         return False
 
@@ -223,7 +244,7 @@ class StarciteConversationStore(ConversationStore):
             while True:
                 for event in reversed(page["events"]):
                     if event["payload"]["id"] == wanted:
-                        chain.append(event["payload"])
+                        chain.append(await _payload(session, page["created_at"], event))
                         wanted = event["payload"]["parent_id"]
                         if wanted is None or len(chain) == limit:
                             return chain[::-1]
@@ -244,5 +265,23 @@ def _event(type: str, record: ConversationRecord) -> BatchEvent:
     return {"type": type, "payload": json.loads(_RECORDS.dump_json([record]))[0]}
 
 
-def _record(event: Event) -> ConversationRecord | None:
-    return None if event["type"] == DELETED else _RECORDS.validate_json(json.dumps([event["payload"]]))[0]
+def _record(payload: dict[str, Any]) -> ConversationRecord:
+    return _validate(_RECORDS, [payload])[0]
+
+
+def _validate(adapter: TypeAdapter[T], value: object) -> T:
+    try:
+        return adapter.validate_json(json.dumps(value))
+    except ValidationError as error:
+        # Pydantic's parser accepts fewer levels than its serializer writes.
+        if error.errors()[0]["type"] != "json_invalid":
+            raise
+        return adapter.validate_python(value)
+
+
+async def _payload(session: AsyncSession, created_at: str, event: Event) -> dict[str, Any]:
+    """The whole payload, also of an event that has parts."""
+    assembly = Assembly(session.id, event, PART)
+    while query := assembly.next_query():
+        assembly.add(await session.events(created_at=created_at, **query))
+    return assembly.payload()

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+import multiprocessing
 import os
 import re
 import secrets
 import threading
-from collections.abc import Iterator
+from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
+from typing import Any, Callable
 
 from conftest import Server, leader
 from gateway import Gateway
 from issuer import token
 
 from starcite import Starcite
+from starcite._stores import parse_time
+from starcite._sync import Session
 
 # The gate runs these tests in a copy of the client's folder, from `tools/cli`.
 TOOLS = Path(os.environ.get("CARGO_MANIFEST_DIR", Path(__file__).parents[2])).parent
@@ -26,11 +32,55 @@ def unique() -> str:
     return secrets.token_hex(6)
 
 
-def example(page: str, url: str) -> str:
-    """The first Python program of a guide, for the server at this address."""
+def example(page: str, url: str, place: int = 0) -> str:
+    """A Python program of a guide, for the server at this address."""
     text = (TOOLS.parent / "docs" / "guides" / page).read_text()
-    program: str = re.findall(r"```python\n(.+?)```", text, re.DOTALL)[0]
+    program: str = re.findall(r"```python\n(.+?)```", text, re.DOTALL)[place]
     return program.replace("http://127.0.0.1:4000", url)
+
+
+def nested(levels: int) -> Any:
+    return json.loads('{"child":' * levels + '"[{"' + "}" * levels)
+
+
+def restore(url: str, name: str, id: str) -> None:
+    """Fills a session with events that the client of version 0.3.0 wrote."""
+    lines = Path(__file__).with_name("stored-0.3.0").joinpath(f"{name}.jsonl").read_text().splitlines()
+    with Starcite(url) as starcite:
+        starcite.create(id).append_batch(map(json.loads, lines))
+
+
+def ttl_of(session: Session) -> float | None:
+    record = session.get()
+    start = parse_time(max(record["updated_at"], record["last_event_at"]))
+    return round((parse_time(record["expires_at"]) - start).total_seconds()) if "expires_at" in record else None
+
+
+def check_ttl(url: str, id: str, write: Callable[[int | None], object]) -> None:
+    """`write` changes the session through a store with the given TTL."""
+    with Starcite(url) as starcite:
+        session = starcite.session(id)
+        for configured, expected in [(None, None), (600, 600), (9_000, 9_000), (None, 9_000), (700, 700), (700, 700)]:
+            write(configured)
+            assert ttl_of(session) == expected
+        assert session.get()["version"] == 4, "only a changed TTL needs an update"
+        # In a single record, this time looks like the result of a TTL.
+        fixed = session.update(expires_at=session.get()["expires_at"])["expires_at"]
+        for configured in (9_000, 600):
+            write(configured)
+            assert session.get()["expires_at"] == fixed
+
+
+def in_loops_and_children(work: Callable[[int], Coroutine[Any, Any, None]]) -> None:
+    """Runs `work` with 0 to 4: in two event loops, in two forked children, and in the parent again."""
+    for n in (0, 1):
+        asyncio.run(work(n))
+    for n in (2, 3):
+        child = multiprocessing.get_context("fork").Process(target=lambda n: asyncio.run(work(n)), args=[n])
+        child.start()
+        child.join()
+        assert child.exitcode == 0
+    asyncio.run(work(4))
 
 
 def user_token(url: str, user: str, scopes: str = "create read append delete") -> str:

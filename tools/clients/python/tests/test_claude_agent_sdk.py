@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
+import uuid
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -14,11 +16,11 @@ import pytest
 from claude_agent_sdk import SessionKey
 from claude_agent_sdk.testing import run_session_store_conformance
 from conftest import Server
-from frameworks import example, losing_leader, unique, user_token
+from frameworks import check_ttl, example, in_loops_and_children, losing_leader, nested, restore, unique, user_token
 from issuer import token
 
 from starcite import AsyncStarcite, StarciteError
-from starcite.claude_agent_sdk import PART, StarciteSessionStore
+from starcite.claude_agent_sdk import ENTRY, PART, StarciteSessionStore
 
 pytestmark = pytest.mark.anyio
 KEY: SessionKey = {"project_key": "project", "session_id": "session"}
@@ -93,6 +95,61 @@ async def test_a_killed_leader_loses_and_doubles_nothing(cluster: list[Server]) 
             for n in range(0, 12, 2):
                 await store.append(KEY, [entry(n=n), entry(n=n + 1)])
             assert await store.load(KEY) == [entry(n=n) for n in range(12)]
+
+
+async def test_only_an_entry_that_is_too_deep_has_parts(store: StarciteSessionStore) -> None:
+    entries = [entry(tree=nested(levels)) for levels in (60, 61, 500)]
+    await store.append(KEY, entries)
+    assert await store.load(KEY) == entries
+    assert [event["type"] for event in (await store.session(KEY).events())["events"]] == [ENTRY, PART, PART]
+
+
+@pytest.mark.parametrize(
+    "links",
+    [
+        [("old", None), ("question", "old"), ("summary", None), ("question", "summary"), ("answer", "question")],
+        [("summary", None), ("question", "summary"), ("other", "summary"), ("question", "summary")],
+    ],
+)
+async def test_rewritten_entries_read_as_in_the_local_file(
+    store: StarciteSessionStore, links: list[tuple[str, str | None]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CLAUDE_CONFIG_DIR", str(tmp_path))
+    id, directory = str(uuid.uuid4()), str(tmp_path)
+    file = tmp_path / "projects" / claude_agent_sdk.project_key_for_directory(directory) / f"{id}.jsonl"
+    file.parent.mkdir(parents=True)
+    entries = (entry(uuid=name, parentUuid=parent, n=n) for n, (name, parent) in enumerate(links))
+    file.write_text("".join(json.dumps(one) + "\n" for one in entries))
+    local = claude_agent_sdk.get_session_messages(id, directory=directory)
+    assert [message.uuid for message in local[:2]] == ["summary", "question"]
+    for _ in range(2):
+        await claude_agent_sdk.import_session_to_store(id, store, directory=directory)
+        assert await claude_agent_sdk.get_session_messages_from_store(store, id, directory=directory) == local
+
+
+def test_a_ttl_applies_from_the_next_entry(shared_server: Server) -> None:
+    async def write(ttl: int | None) -> None:
+        async with AsyncStarcite(shared_server.url) as starcite:
+            await StarciteSessionStore(starcite, prefix=prefix, ttl_seconds=ttl).append(KEY, [entry()])
+
+    prefix = unique()
+    check_ttl(shared_server.url, f"{prefix}:project:session", lambda ttl: asyncio.run(write(ttl)))
+
+
+def test_one_store_serves_several_loops_and_children(shared_server: Server) -> None:
+    store = StarciteSessionStore(AsyncStarcite(shared_server.url), prefix=unique())
+
+    async def write(n: int) -> None:
+        await asyncio.gather(*(store.append(KEY, [entry(n=2 * n + more)]) for more in (0, 1)))
+
+    in_loops_and_children(write)
+    assert asyncio.run(store.load(KEY)) == [entry(n=n) for n in range(10)]
+
+
+async def test_a_transcript_of_version_0_3_0_continues(shared_server: Server, store: StarciteSessionStore) -> None:
+    restore(shared_server.url, "claude", store.session(KEY).id)
+    await store.append(KEY, [entry(uuid="2")])
+    assert await store.load(KEY) == [entry(uuid="1", text="old"), entry(title="a"), entry(uuid="2")]
 
 
 def test_the_example_of_the_guide_resumes_a_session(

@@ -9,16 +9,16 @@ from dataclasses import replace
 
 import pytest
 from conftest import Server
-from frameworks import example, losing_leader, unique, user_token
+from frameworks import check_ttl, example, in_loops_and_children, losing_leader, nested, restore, unique, user_token
 from gateway import Gateway
 from issuer import token
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, UserError, models
 from pydantic_ai.conversation import Conversation
 from pydantic_ai.conversation_store import ConversationConflict, ConversationStore, InMemoryConversationStore
-from pydantic_ai.messages import ModelMessage, ModelRequest, UserPromptPart
+from pydantic_ai.messages import ModelMessage, ModelRequest, ToolReturnPart, UserPromptPart
 
-from starcite import AsyncStarcite, StarciteError
-from starcite.pydantic_ai import DELETED, ENTRY, StarciteConversationStore
+from starcite import AsyncStarcite, Starcite, StarciteError
+from starcite.pydantic_ai import DELETED, ENTRY, PART, StarciteConversationStore
 
 pytestmark = pytest.mark.anyio
 models.ALLOW_MODEL_REQUESTS = False
@@ -177,6 +177,65 @@ async def test_a_token_without_the_scope_deletes_nothing(token_url: str) -> None
             assert texts(await store.load("chat")) == ["one"]
             await other.delete("chat")
             assert await store.load("chat") is None
+
+
+async def test_a_message_can_be_larger_than_a_request(store: StarciteConversationStore) -> None:
+    await say(store, "fits", "語" * 2_660_000)
+    assert (await store.session("fits").get())["last_seq"] == 2
+    photos = [BinaryContent(bytes([255 - n]) * 2_100_000, media_type="application/pdf") for n in range(3)]
+    await store.save(Conversation(conversation_id="chat", messages=[ModelRequest(parts=[UserPromptPart(photos)])]))
+    await say(store, "chat", "Thanks")
+    assert texts(await store.load("chat")) == [photos, "Thanks"]
+
+
+@pytest.mark.parametrize("levels", [57, 58, 70, 230])
+async def test_messages_and_records_can_be_deep(store: StarciteConversationStore, levels: int) -> None:
+    tree, file = nested(levels), BinaryContent(b"\xff\x00", media_type="application/pdf")
+    request = ModelRequest(parts=[ToolReturnPart("page", tree, "call"), UserPromptPart([file])])
+    await store.save(Conversation(conversation_id="chat", messages=[request]))
+    await store.update("chat", metadata=tree)
+    assert [record.metadata for record in await store.list_conversations()] == [tree]
+    assert bool((await store.session("chat").events(types=PART))["events"]) == (levels > 57)
+    await store.fork("chat", new_conversation_id="fork")
+    await store.delete("chat")
+    fork = await store.load("fork")
+    assert fork is not None
+    assert fork.messages[0].parts == request.parts
+
+
+async def test_other_events_do_not_make_a_save_repeat_its_parts(shared_server: Server, gateway: Gateway) -> None:
+    async with AsyncStarcite(gateway.url) as slow:
+        store, tokens = StarciteConversationStore(slow, prefix=unique()), ["a", "b", "c"]
+        request = ModelRequest(parts=[ToolReturnPart("page", nested(70), "call")])
+        with Starcite(shared_server.url) as direct:
+            session = direct.session(store.session("chat").id)
+            gateway.before = lambda path, _: path.endswith("/append") and tokens and session.append(tokens.pop(), {})
+            await store.save(Conversation(conversation_id="chat", messages=[request]))
+            assert len(session.events(types=PART)["events"]) == 1
+        assert texts(await store.load("chat")) == [nested(70)]
+
+
+def test_a_ttl_applies_from_the_next_change(shared_server: Server) -> None:
+    async def write(ttl: int | None) -> None:
+        async with AsyncStarcite(shared_server.url) as starcite:
+            await say(StarciteConversationStore(starcite, prefix=prefix, ttl_seconds=ttl), "chat", "Hello")
+
+    prefix = unique()
+    check_ttl(shared_server.url, f"{prefix}:chat", lambda ttl: asyncio.run(write(ttl)))
+
+
+def test_one_store_serves_several_loops_and_children(shared_server: Server) -> None:
+    store = StarciteConversationStore(AsyncStarcite(shared_server.url), prefix=unique())
+    in_loops_and_children(lambda n: say(store, "chat", str(n)))
+    assert texts(asyncio.run(store.load("chat"))) == list("01234")
+
+
+async def test_a_conversation_of_version_0_3_0_continues(
+    shared_server: Server, store: StarciteConversationStore
+) -> None:
+    restore(shared_server.url, "pydantic-ai", store.session("chat").id)
+    await say(store, "chat", "new")
+    assert texts(await store.load("chat")) == ["old", "new"]
 
 
 def test_the_example_of_the_guide_continues_its_conversation(
