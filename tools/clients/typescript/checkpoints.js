@@ -7,19 +7,53 @@
  * therefore tells readers where to stop. Its `newest` is the greatest id of a checkpoint so far,
  * and all events with that id or a greater one come after its `floor`.
  *
+ * @import { Dumped } from "./checkpoint-values.js"
+ * @import { NewEvent } from "./parts.js"
  * @import { Session } from "./starcite.js"
  * @typedef {{ seq: number, payload: any }} Event
- * @typedef {{ type: string, base64: string }} Dumped
  * @typedef {{ task_id: string, task_path: string, index: number, channel: string, value: Dumped }} Write
  */
 import { compareWritesSortKeys } from "@langchain/langgraph-checkpoint"
+import { REFERENCE, assemble, batches, isTooLarge, split } from "./parts.js"
 import { StarciteError } from "./starcite.js"
 import { ignoreGone } from "./stores.js"
 
 /** The changed values of a checkpoint directly precede it, in an event that readers skip until they need it. */
 export const [VALUES, CHECKPOINT, WRITES] = ["langgraph.values", "langgraph.checkpoint", "langgraph.writes"]
+const PART = "langgraph.part"
+/** The members that readers need without the parts of an event. @type {Record<string, string[]>} */
+const KEPT = { [VALUES]: [], [CHECKPOINT]: ["id", "parent_id", "versions", "newest", "floor", "changed", "unchanged"], [WRITES]: ["id"] }
 /** The first page is usually enough for the newest checkpoint and its writes. Each further page is four times as long. */
 const [FIRST_PAGE_EVENTS, PAGE_EVENTS_MAX] = [4, 1000]
+
+/** Events that the server stores together, and the parts of those that exceed a request. */
+export class Append {
+  #events
+  /** @type {NewEvent[]} */ #parts = []
+
+  /** @param {NewEvent[]} events */
+  constructor(events) {
+    this.#events = [...events]
+    for (const [place, event] of events.entries()) {
+      if (!isTooLarge(this.#events)) break
+      const [parts, referring] = split(event, PART, KEPT[event.type])
+      this.#parts.push(...parts)
+      this.#events[place] = referring
+    }
+  }
+
+  /** Returns false if the session was replaced since it had `afterSeq`, or between two requests. @param {Session} session */
+  async send(session, afterSeq = 0) {
+    const createdAt = this.#parts.length === 0 ? undefined : (await session.get()).created_at
+    const seqs = []
+    for (const batch of [...batches(this.#parts), this.#events]) {
+      // The writes of parallel tasks can share a request, but batches cannot.
+      const [{ seq }] = batch.length === 1 ? [await session.append(batch[0].type, batch[0].payload)] : await session.appendBatch(batch)
+      seqs.push(seq)
+    }
+    return afterSeq < seqs[0] && (!createdAt || createdAt === (await session.get()).created_at)
+  }
+}
 
 /** Reads one incarnation of a session backwards, only as far as its caller needs. */
 export class CheckpointReader {
@@ -78,8 +112,10 @@ export class CheckpointReader {
   async writes(id) {
     await this.find(id)
     /** @type {Map<string, Write>} */ const kept = new Map()
-    for (const { payload } of (this.#writes.get(id) ?? []).toReversed()) {
-      const { task_id, task_path, writes } = payload
+    // After a deletion between its requests, a writer sends the same parts again. Only its last event is whole.
+    const events = new Map(this.#writes.get(id)?.toReversed().map(event => [event.payload[REFERENCE]?.id ?? event.seq, event]))
+    for (const event of events.values()) {
+      const { task_id, task_path, writes } = await this.payload(event)
       for (const write of writes) {
         const key = `${write.index} ${task_id}`
         // The first result of a task counts, but its last error or interrupt.
@@ -102,10 +138,15 @@ export class CheckpointReader {
     return seqs.map(([name, seq]) => [name, /** @type {Record<string, Dumped>} */ (this.#values.get(seq))[name]])
   }
 
+  /** The whole payload, also of an event that has parts. @param {Event} event */
+  payload(event) {
+    return assemble(this.#session, this.#createdAt, event, PART)
+  }
+
   /** @param {number} seq @returns {Promise<Record<string, any>>} */
   async #readValues(seq) {
     const { events } = await this.#session.events({ cursor: seq - 1, limit: 1, createdAt: this.#createdAt })
-    if (events[0]?.type === VALUES) return events[0].payload
+    if (events[0]?.type === VALUES) return this.payload(events[0])
     const message = `A checkpoint needs the values in event ${seq}, which is not of type ${VALUES}`
     throw new StarciteError("values_missing", message, `GET /v1/sessions/${encodeURIComponent(this.#session.id)}/events`)
   }

@@ -5,13 +5,11 @@
  * @typedef {{ projectKey: string, sessionId: string, subpath?: string }} SessionKey
  * @typedef {{ type: string, uuid?: string, [member: string]: unknown }} Entry
  */
+import { PART_LENGTH, batches, isTooDeep, partsOf } from "./parts.js"
 import { Sessions, ignoreGone } from "./stores.js"
+import { Ttl } from "./ttl.js"
 
 const [ENTRY, PART] = ["claude.entry", "claude.part"]
-/** A longer entry, such as one with a PDF, is stored as several events. */
-const PART_LENGTH = 1_000_000
-/** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
-const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_500_000]
 const PAGE_EVENTS_MAX = 1000
 
 /**
@@ -22,19 +20,22 @@ const PAGE_EVENTS_MAX = 1000
  * @param {{ prefix?: string, ttlSeconds?: number }} [options]
  */
 export function createSessionStore(starcite, { prefix = "claude", ttlSeconds } = {}) {
-  const sessions = new Sessions(starcite, prefix, ttlSeconds)
+  const [sessions, ttl] = [new Sessions(starcite, prefix, ttlSeconds), new Ttl(ttlSeconds)]
   /** The latest unfinished `append` of each session. @type {Map<string, Promise<void>>} */
   const appending = new Map()
 
-  /** @param {SessionKey} key @param {Entry[]} entries */
-  async function write(key, entries) {
+  /** @param {SessionKey} key @param {import("./parts.js").NewEvent[]} added */
+  async function write(key, added) {
     const session = sessions.get(names(key))
-    for (const batch of batches(entries)) {
-      if (await session.appendBatch(batch).catch(ignoreGone)) continue
+    const send = async () => {
+      for (const batch of batches(added)) await session.appendBatch(batch)
+    }
+    await ttl.applying(session, async () => {
+      if (await send().then(() => true, ignoreGone)) return
       const { projectKey: project_key, sessionId: session_id, subpath } = key
       await sessions.create(session, { project_key, session_id, subpath, transcript: subpath ? "subagent" : "main" })
-      await session.appendBatch(batch)
-    }
+      await send()
+    })
   }
 
   /** @param {Record<string, string>} wanted */
@@ -60,8 +61,10 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds } =
 
     /** @param {SessionKey} key @param {Entry[]} entries @returns {Promise<void>} */
     async append(key, entries) {
+      if (entries.length === 0) return
+      const added = entries.flatMap(events)
       // Without the queue, a later call could overtake one that is creating the session.
-      const [id, next] = [sessions.id(names(key)), () => write(key, entries)]
+      const [id, next] = [sessions.id(names(key)), () => write(key, added)]
       const written = appending.get(id)?.then(next, next) ?? next()
       appending.set(id, written)
       await written.finally(() => appending.get(id) === written && appending.delete(id))
@@ -69,7 +72,7 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds } =
 
     /** @param {SessionKey} key @returns {Promise<Entry[] | null>} */
     async load(key) {
-      const entries = await read(sessions.get(names(key))).catch(ignoreGone)
+      const entries = await lastCopies(read(sessions.get(names(key)))).catch(ignoreGone)
       return entries?.length ? entries : null
     },
 
@@ -98,37 +101,43 @@ function names({ projectKey, sessionId, subpath }) {
   return subpath ? [projectKey, sessionId, subpath] : [projectKey, sessionId]
 }
 
-/** The events for entries, in as few requests as the server's limits allow. @param {Entry[]} entries */
-function* batches(entries) {
-  let [batch, length] = [/** @type {{ type: string, payload: object }[]} */ ([]), 0]
-  for (const event of entries.flatMap(events)) {
-    const added = JSON.stringify(event).length
-    if (batch.length === BATCH_EVENTS || BATCH_LENGTH < length + added) {
-      yield batch
-      ;[batch, length] = [[], 0]
-    }
-    batch.push(event)
-    length += added
-  }
-  if (batch.length !== 0) yield batch
-}
-
-/** @param {Entry} entry @returns {{ type: string, payload: object }[]} */
+/** @param {Entry} entry */
 function events(entry) {
   const json = JSON.stringify(entry)
-  if (json.length <= PART_LENGTH) return [{ type: ENTRY, payload: entry }]
-  // Python would not join the halves of a surrogate pair that two parts divide.
-  const text = json.replace(/[\ud800-\udfff]/g, half => `\\u${half.charCodeAt(0).toString(16)}`)
-  const [id, count] = [crypto.randomUUID(), Math.ceil(text.length / PART_LENGTH)]
-  return Array.from({ length: count }, (_, n) => ({
-    type: PART,
-    payload: { id, text: text.slice(n * PART_LENGTH, (n + 1) * PART_LENGTH), is_last: n + 1 === count },
-  }))
+  if (PART_LENGTH < json.length) return partsOf(json, PART)
+  const payload = JSON.parse(json)
+  return isTooDeep(payload) ? partsOf(json, PART) : [{ type: ENTRY, payload }]
 }
 
-/** Parts without a last one are left out: their `append` has failed, or has not finished. @param {Session} session */
-async function read(session) {
-  /** @type {Map<string | number, Entry>} */ const entries = new Map()
+/**
+ * The last copy of each `uuid`, at the place where its content first appears.
+ *
+ * The SDK resumes at the latest entry of a file, so a rewritten entry must move. The SDK also
+ * resends batches and replays whole transcripts, which must move nothing.
+ * @param {AsyncIterable<Entry>} entries
+ */
+async function lastCopies(entries) {
+  /** @type {Entry[]} */ const distinct = []
+  /** @type {Map<string | number, { places: number[], last: number }>} */ const copies = new Map()
+  for await (const entry of entries) {
+    const key = entry.uuid && typeof entry.uuid === "string" ? entry.uuid : distinct.length
+    const places = copies.get(key)?.places ?? []
+    const last = places.find(place => JSON.stringify(distinct[place]) === JSON.stringify(entry)) ?? distinct.length
+    if (last === distinct.length) {
+      places.push(last)
+      distinct.push(entry)
+    }
+    copies.set(key, { places, last })
+  }
+  const kept = new Set([...copies.values()].map(({ last }) => last))
+  return distinct.filter((_, place) => kept.has(place))
+}
+
+/**
+ * Parts without a last one are left out: their `append` has failed, or has not finished.
+ * @param {Session} session @returns {AsyncGenerator<Entry, void, void>}
+ */
+async function* read(session) {
   /** @type {Map<string, string>} */ const parts = new Map()
   /** @type {{ next_cursor: number | null, created_at?: string }} */ let place = { next_cursor: 0 }
   while (place.next_cursor !== null) {
@@ -137,12 +146,8 @@ async function read(session) {
     for (const { type, payload } of page.events) {
       if (type === PART) parts.set(payload.id, (parts.get(payload.id) ?? "") + payload.text)
       if (type === PART && !payload.is_last) continue
-      const entry = type === PART ? JSON.parse(parts.get(payload.id) ?? "") : payload
-      // The SDK resends batches and replays whole transcripts, long after the server has forgotten their keys.
-      const key = entry.uuid && typeof entry.uuid === "string" ? entry.uuid : entries.size
-      if (!entries.has(key)) entries.set(key, entry)
+      yield type === PART ? JSON.parse(parts.get(payload.id) ?? "") : payload
     }
     place = page
   }
-  return [...entries.values()]
 }

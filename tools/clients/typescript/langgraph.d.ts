@@ -6,7 +6,8 @@ import type { Starcite } from "./starcite.js";
  *
  * @import { RunnableConfig } from "@langchain/core/runnables"
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
- * @import { Dumped, Event, Write } from "./checkpoints.js"
+ * @import { Dumped, Serialized } from "./checkpoint-values.js"
+ * @import { Event, Write } from "./checkpoints.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { BaseCheckpointSaver } from "@langchain/langgraph-checkpoint";
@@ -19,17 +20,20 @@ export type Namespace = {
  *
  * LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such
  * search would read the whole thread. The server deletes a session `ttlSeconds` after its last event.
+ *
+ * With `compress`, values take less space, and the client of version 0.3.0 cannot read them.
  */
 export declare class StarciteSaver extends BaseCheckpointSaver {
     #private;
     /**
      * @param {Starcite} starcite
-     * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol }} [options]
+     * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean }} [options]
      */
-    constructor(starcite: Starcite, { prefix, ttlSeconds, serde }?: {
+    constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress }?: {
         prefix?: string;
         ttlSeconds?: number;
         serde?: langgraph.SerializerProtocol;
+        compress?: boolean;
     });
     /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
     getTuple(config: RunnableConfig): Promise<langgraph.CheckpointTuple | undefined>;
@@ -49,6 +53,11 @@ export declare class StarciteSaver extends BaseCheckpointSaver {
      * @param {string} [taskPath] @returns {Promise<void>}
      */
     putWrites(config: RunnableConfig, writes: langgraph.PendingWrite[], taskId: string, taskPath?: string): Promise<void>;
+    /**
+     * Versions are numbers, but a thread that was copied from another saver can have strings.
+     * @param {any} current @returns {any}
+     */
+    getNextVersion(current: any): any;
     /** @param {string} threadId @returns {Promise<void>} */
     deleteThread(threadId: string): Promise<void>;
     /**

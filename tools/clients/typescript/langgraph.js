@@ -3,13 +3,16 @@
  *
  * @import { RunnableConfig } from "@langchain/core/runnables"
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
- * @import { Dumped, Event, Write } from "./checkpoints.js"
+ * @import { Dumped, Serialized } from "./checkpoint-values.js"
+ * @import { Event, Write } from "./checkpoints.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { BaseCheckpointSaver, TASKS, WRITES_IDX_MAP, getCheckpointId, maxChannelVersion } from "@langchain/langgraph-checkpoint"
-import { CHECKPOINT, CheckpointReader, VALUES, WRITES, valueSeqs } from "./checkpoints.js"
+import { decode, encode } from "./checkpoint-values.js"
+import { Append, CHECKPOINT, CheckpointReader, VALUES, WRITES, valueSeqs } from "./checkpoints.js"
 import { StarciteError } from "./starcite.js"
 import { Sessions, ignoreGone } from "./stores.js"
+import { Ttl } from "./ttl.js"
 
 /**
  * The checkpoints of a thread's top graph, or of one of its subgraphs.
@@ -17,25 +20,29 @@ import { Sessions, ignoreGone } from "./stores.js"
  */
 
 const PUT_ATTEMPTS_MAX = 5
-/** The bytes that one call converts to text. A function takes a limited number of arguments. */
-const PIECE_BYTES = 8192
 
 /**
  * Keeps each namespace of a thread in a session whose id begins with `prefix`.
  *
  * LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such
  * search would read the whole thread. The server deletes a session `ttlSeconds` after its last event.
+ *
+ * With `compress`, values take less space, and the client of version 0.3.0 cannot read them.
  */
 export class StarciteSaver extends BaseCheckpointSaver {
   #sessions
+  #ttl
+  #compress
 
   /**
    * @param {Starcite} starcite
-   * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol }} [options]
+   * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean }} [options]
    */
-  constructor(starcite, { prefix = "langgraph-js", ttlSeconds, serde } = {}) {
+  constructor(starcite, { prefix = "langgraph-js", ttlSeconds, serde, compress = false } = {}) {
     super(serde)
     this.#sessions = new Sessions(starcite, prefix, ttlSeconds)
+    this.#ttl = new Ttl(ttlSeconds)
+    this.#compress = compress
   }
 
   /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
@@ -81,42 +88,38 @@ export class StarciteSaver extends BaseCheckpointSaver {
    */
   async put(config, checkpoint, metadata, newVersions) {
     const [namespace, parentId] = [namespaceOf(config.configurable), getCheckpointId(config)]
-    const { id, channel_values: values, channel_versions: versions } = checkpoint
-    const dumped = [this.#dump({ ...checkpoint, channel_values: {} }), this.#dump(metadata)]
+    const [{ id, channel_values: values }, versions] = [checkpoint, { ...checkpoint.channel_versions }]
+    const inherited = new Set(Object.keys(versions).filter(name => !(name in newVersions)))
     // LangGraph names no new versions for the copy of a thread's first checkpoint, although no parent has its values.
     const hasEarlierValues = parentId !== "" || metadata.source === "fork"
     const names = Object.keys(values).filter(name => hasEarlierValues || name in newVersions)
-    const [fixed, session] = [await Promise.all(dumped), this.#session(namespace)]
+    // The next node may change the values in place during any `await`, and only the parent's event shows which are stored already.
+    const given = [{ ...checkpoint, channel_values: {} }, metadata, ...names.map(name => values[name])]
+    const [serializedCheckpoint, serializedMetadata, ...serialized] = await Promise.all(given.map(value => this.#serialize(value)))
+    const session = this.#session(namespace)
 
     const attempt = async () => {
       const reader = new CheckpointReader(session)
       const parent = parentId ? await reader.find(parentId) : undefined
-      const isSame = (/** @type {string} */ name) =>
-        name in versions && !(name in newVersions) && parent?.payload.versions[name] === versions[name]
+      const isSame = (/** @type {string} */ name) => inherited.has(name) && parent?.payload.versions[name] === versions[name]
       const unchanged = new Map(parent && valueSeqs(parent).filter(([name]) => isSame(name)))
-      const changed = names.filter(name => !parent || !isSame(name))
-      const serialized = await Promise.all(changed.map(async name => [name, await this.#dump(values[name])]))
+      const changed = names.filter(name => !unchanged.has(name))
+      const dumped = await Promise.all(changed.map(async name => [name, await encode(serialized[names.indexOf(name)], this.#compress)]))
       const payload = {
         id,
         parent_id: parentId || null,
         versions,
-        checkpoint: fixed[0],
-        metadata: fixed[1],
+        checkpoint: await encode(serializedCheckpoint, this.#compress),
+        metadata: await encode(serializedMetadata, this.#compress),
         ...(await reader.bounds(id)),
         changed,
         unchanged: Object.fromEntries(unchanged),
       }
-      const first = changed.length === 0 ? [] : [{ type: VALUES, payload: Object.fromEntries(serialized) }]
-      const [{ seq }] = await session.appendBatch([...first, { type: CHECKPOINT, payload }])
-      return reader.lastSeq < seq
+      const first = changed.length === 0 ? [] : [{ type: VALUES, payload: Object.fromEntries(dumped) }]
+      return new Append([...first, { type: CHECKPOINT, payload }]).send(session, reader.lastSeq)
     }
-    // The event names seqs. If the thread is deleted meanwhile, they are void, and the loop begins again.
-    for (let attempts = 0; attempts < PUT_ATTEMPTS_MAX; attempts++) {
-      if (await attempt().catch(ignoreGone)) return configOf(namespace, id)
-      await this.#sessions.create(session, namespace)
-    }
-    const message = `The session was deleted during each of ${PUT_ATTEMPTS_MAX} attempts to store a checkpoint`
-    throw new StarciteError("session_not_found", message, `POST /v1/sessions/${encodeURIComponent(session.id)}/append`, { status: 404 })
+    await this.#ttl.applying(session, () => this.#store(namespace, attempt))
+    return configOf(namespace, id)
   }
 
   /**
@@ -128,13 +131,28 @@ export class StarciteSaver extends BaseCheckpointSaver {
     if (!id) throw new TypeError("Writes belong to a checkpoint, but the config has no `checkpoint_id`")
     const dumped = writes.map(async ([channel, value], place) => {
       const index = Object.hasOwn(WRITES_IDX_MAP, channel) ? WRITES_IDX_MAP[channel] : place
-      return { index, channel, value: await this.#dump(value) }
+      return { index, channel, value: await encode(await this.#serialize(value), this.#compress) }
     })
     const payload = { id, task_id: taskId, task_path: taskPath, writes: await Promise.all(dumped) }
-    const session = this.#session(namespace)
-    if (await session.append(WRITES, payload).catch(ignoreGone)) return
-    await this.#sessions.create(session, namespace)
-    await session.append(WRITES, payload)
+    const [session, append] = [this.#session(namespace), new Append([{ type: WRITES, payload }])]
+    const store = () => this.#store(namespace, () => append.send(session))
+    // No checkpoint follows a step that ends with an interrupt or an error.
+    await (payload.writes.some(({ index }) => index < 0) ? this.#ttl.applying(session, store) : store())
+  }
+
+  /**
+   * Versions are numbers, but a thread that was copied from another saver can have strings.
+   * @param {any} current @returns {any}
+   */
+  getNextVersion(current) {
+    if (typeof current !== "string") return super.getNextVersion(current)
+    const [counter] = current.split(".")
+    if (/^\d+$/.test(counter)) {
+      // Other savers need different versions in two branches, and the thread may move back to one of them.
+      const next = String(BigInt(counter) + 1n).padStart(counter.length, "0") + Math.random().toFixed(16).slice(1)
+      if (current < next) return next
+    }
+    throw new TypeError(`The channel version "${current}" must be a number, or begin with a zero-padded counter`)
   }
 
   /** @param {string} threadId @returns {Promise<void>} */
@@ -167,6 +185,20 @@ export class StarciteSaver extends BaseCheckpointSaver {
     return histories
   }
 
+  /**
+   * Events refer to earlier ones. If the thread is deleted meanwhile, the next attempt begins again.
+   * @param {Namespace} namespace @param {() => Promise<boolean>} attempt
+   */
+  async #store(namespace, attempt) {
+    const session = this.#session(namespace)
+    for (let attempts = 0; attempts < PUT_ATTEMPTS_MAX; attempts++) {
+      if (await attempt().catch(ignoreGone)) return
+      await this.#sessions.create(session, namespace)
+    }
+    const message = `The session was deleted during each of ${PUT_ATTEMPTS_MAX} attempts to store a step`
+    throw new StarciteError("session_not_found", message, `POST /v1/sessions/${encodeURIComponent(session.id)}/append`, { status: 404 })
+  }
+
   /** @param {Namespace} namespace */
   #session({ thread_id, checkpoint_ns }) {
     return this.#sessions.get(checkpoint_ns ? [thread_id, checkpoint_ns] : [thread_id])
@@ -192,7 +224,7 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const [beforeId, wanted] = [before && getCheckpointId(before), Object.entries(filter ?? {})]
     for await (const checkpoint of onlyId ? [reader.find(onlyId)] : reader.newestFirst()) {
       if (!checkpoint || (beforeId && beforeId <= checkpoint.payload.id)) continue
-      const metadata = wanted.length !== 0 && (await this.#load(checkpoint.payload.metadata))
+      const metadata = wanted.length !== 0 && (await this.#load((await reader.payload(checkpoint)).metadata))
       if (wanted.every(([name, value]) => isEqual(metadata[name], value))) yield checkpoint
     }
   }
@@ -202,8 +234,8 @@ export class StarciteSaver extends BaseCheckpointSaver {
    * @returns {Promise<langgraph.CheckpointTuple>}
    */
   async #tuple(namespace, reader, event) {
-    const { id, parent_id, metadata } = event.payload
-    /** @type {langgraph.Checkpoint} */ const checkpoint = await this.#load(event.payload.checkpoint)
+    const { id, parent_id, metadata, checkpoint: dumped } = await reader.payload(event)
+    /** @type {langgraph.Checkpoint} */ const checkpoint = await this.#load(dumped)
     for (const [name, value] of await reader.values(event)) checkpoint.channel_values[name] = await this.#load(value)
     // Before format 4, a checkpoint's sends were writes of its parent.
     if (checkpoint.v < 4 && parent_id) {
@@ -226,20 +258,16 @@ export class StarciteSaver extends BaseCheckpointSaver {
     return [task_id, channel, await this.#load(value)]
   }
 
-  /** @param {unknown} value @returns {Promise<Dumped>} */
-  async #dump(value) {
-    const [type, bytes] = await this.serde.dumpsTyped(value)
-    let text = ""
-    for (let start = 0; start < bytes.length; start += PIECE_BYTES) {
-      text += String.fromCharCode(...bytes.subarray(start, start + PIECE_BYTES))
-    }
-    return { type, base64: btoa(text) }
+  /** @param {unknown} value @returns {Promise<Serialized>} */
+  async #serialize(value) {
+    // The serializer returns bytes without copying them, and the `slice` of a `Buffer` would not copy them either.
+    const own = value instanceof Uint8Array ? Uint8Array.prototype.slice.call(value) : value
+    return /** @type {Serialized} */ (await this.serde.dumpsTyped(own))
   }
 
   /** @param {Dumped} dumped */
-  #load({ type, base64 }) {
-    const text = atob(base64)
-    return this.serde.loadsTyped(type, new Uint8Array(text.length).map((_, place) => text.charCodeAt(place)))
+  async #load(dumped) {
+    return this.serde.loadsTyped(...(await decode(dumped)))
   }
 }
 

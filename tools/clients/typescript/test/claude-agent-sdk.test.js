@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url"
 import { InMemorySessionStore } from "@anthropic-ai/claude-agent-sdk"
 import { createSessionStore } from "../claude-agent-sdk.js"
 import { Starcite } from "../starcite.js"
-import { example, losingLeader, run, user } from "./frameworks.js"
+import { checkTtl, example, losingLeader, nested, restore, run, user } from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
 import { dice, folder, numbers, serve } from "./server.js"
 
@@ -70,6 +70,35 @@ test("a killed leader loses and doubles nothing", async context => {
   const [store, entries] = [createSessionStore(await losingLeader(context, 3)), numbers(12).map(n => entry({ n }))]
   for (const n of numbers(6)) await store.append(key, entries.slice(2 * n, 2 * n + 2))
   assert.deepEqual(await store.load(key), entries)
+})
+
+test("only an entry that is too deep has parts", async () => {
+  const [store, entries] = [fresh(), [60, 61, 500].map(levels => entry({ tree: nested(levels) }))]
+  await store.append(key, entries)
+  assert.deepEqual(await store.load(key), entries)
+  assert.deepEqual((await store.session(key).events()).events.map(({ type }) => type), ["claude.entry", "claude.part", "claude.part"])
+})
+
+test("the last copy of an entry counts, also after a replay", async () => {
+  const links = [["question", null], ["summary", null], ["question", "summary"], ["answer", "question"]]
+  const [store, entries] = [fresh(), links.map(([uuid, parentUuid]) => entry({ uuid, parentUuid }))]
+  for (const sent of [entries, entries, entries.slice(1, 3)]) {
+    await store.append(key, sent)
+    assert.deepEqual(await store.load(key), entries.slice(1))
+  }
+})
+
+test("a TTL applies from the next entry", async () => {
+  const prefix = randomUUID()
+  const store = ttlSeconds => createSessionStore(backend, { prefix, ttlSeconds })
+  await checkTtl(store().session(key), ttlSeconds => store(ttlSeconds).append(key, [entry()]))
+})
+
+test("a transcript of version 0.3.0 continues", async () => {
+  const store = fresh()
+  await restore(backend, "claude", store.session(key).id)
+  await store.append(key, [entry({ uuid: "2" })])
+  assert.deepEqual(await store.load(key), [entry({ uuid: "1", text: "old" }), entry({ title: "a" }), entry({ uuid: "2" })])
 })
 
 test("the example of the guide resumes a session", async context => {

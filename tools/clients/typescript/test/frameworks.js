@@ -46,8 +46,34 @@ export async function losingLeader(test, appends) {
 }
 
 /** A client for the sessions that the user creates. */
-export async function user(backend, url, id) {
-  const scopes = ["session:create", "session:read", "session:append", "session:delete"]
+export async function user(backend, url, id, allowed = ["create", "read", "append", "delete"]) {
+  const scopes = allowed.map(scope => `session:${scope}`)
   const { token } = await backend.issueToken({ principal: { tenant_id: "acme", id, type: "user" }, scopes })
   return new Starcite(url, { token })
+}
+
+export const nested = levels => JSON.parse(`${'{"child":'.repeat(levels)}"[{"${"}".repeat(levels)}`)
+
+/** Fills a session with events that the client of version 0.3.0 wrote. */
+export async function restore(starcite, name, id) {
+  const lines = (await readFile(join(root, `test/stored-0.3.0/${name}.jsonl`), "utf8")).trim().split("\n")
+  await (await starcite.create({ id })).appendBatch(lines.map(line => JSON.parse(line)))
+}
+
+/** `write` changes the session through a store with the given TTL. */
+export async function checkTtl(session, write) {
+  for (const [configured, expected] of [[undefined, undefined], [600, 600], [9000, 9000], [undefined, 9000], [700, 700], [700, 700]]) {
+    await write(configured)
+    const { expires_at, updated_at, last_event_at } = await session.get()
+    const start = Math.max(Date.parse(updated_at), Date.parse(last_event_at))
+    assert.equal(expires_at && Math.round((Date.parse(expires_at) - start) / 1000), expected)
+  }
+  const { version, expires_at } = await session.get()
+  assert.equal(version, 4, "only a changed TTL needs an update")
+  // In a single record, this time looks like the result of a TTL.
+  await session.update({ expiresAt: expires_at })
+  for (const configured of [9000, 600]) {
+    await write(configured)
+    assert.equal((await session.get()).expires_at, expires_at)
+  }
 }
