@@ -163,7 +163,8 @@ export class CheckpointReader {
     const page = await (this.#before === undefined
       ? this.#session.events({ last: limit, types }).catch(ignoreGone)
       : this.#session.events({ before: this.#before, limit, types, createdAt: this.#createdAt }))
-    if (page && this.#before === undefined) [this.#createdAt, this.lastSeq] = [page.created_at, page.last_seq]
+    // `last_seq` also counts events that arrived during the server's scan.
+    if (page && this.#before === undefined) [this.#createdAt, this.lastSeq] = [page.created_at, page.next_cursor ?? page.last_seq]
     for (const event of page?.events.reverse() ?? []) {
       const { id } = event.payload
       this.#firstSeqs.set(id, event.seq)

@@ -13,7 +13,7 @@ from typing import Any
 from ._async import PAGE_EVENTS_MAX
 from ._core import StarciteError, session_path
 from ._parts import REFERENCE, Assembly, fits, split
-from ._stores import batches, ignoring
+from ._stores import batches, ignoring, scanned_seq
 from ._sync import Session
 from .types import BatchEvent, Event
 
@@ -144,7 +144,7 @@ class CheckpointReader:
             if page is None:
                 self._complete_from = ""
                 return
-            self._created_at, self.last_seq = page["created_at"], page["last_seq"]
+            self._created_at, self.last_seq = page["created_at"], scanned_seq(page)
         else:
             page = self._session.events(before=self._before, limit=count, types=types, created_at=self._created_at)
         for event in reversed(page["events"]):

@@ -26,7 +26,7 @@ from pydantic_ai.messages import ModelMessagesTypeAdapter
 
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
 from ._parts import REFERENCE, Assembly, fits, split
-from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
+from ._stores import GONE, HANDLES_MAX, batches, ignoring, scanned_seq, session_id
 from ._ttl import Ttl
 from .types import BatchEvent, Event
 
@@ -201,7 +201,7 @@ class StarciteConversationStore(ConversationStore):
         with ignoring(*GONE):
             session = self.session(conversation_id)
             page = await session.events(last=1, types=RECORD_TYPES)
-            state = _State(last_seq=page["last_seq"], created_at=page["created_at"])
+            state = _State(last_seq=scanned_seq(page), created_at=page["created_at"])
             for event in page["events"]:
                 is_deleted = event["type"] == DELETED
                 record = None if is_deleted else _record(await _payload(session, page["created_at"], event))
@@ -211,7 +211,8 @@ class StarciteConversationStore(ConversationStore):
 
     async def _commit(self, conversation_id: str, state: _State, events: list[BatchEvent]) -> bool:
         """Appends the events, and returns false if the record has changed since `state`."""
-        session, seq = self.session(conversation_id), state.last_seq
+        session = self.session(conversation_id)
+        seq = checked = state.last_seq
         divided = [([], event) if fits(event) else split(event, PART, ("id", "parent_id")) for event in events]
         with ignoring(*GONE):
             async with self._ttl.async_applying(session):
@@ -224,10 +225,10 @@ class StarciteConversationStore(ConversationStore):
                         with ignoring("expected_seq_conflict"):
                             seq = (await session.append_batch(batch, expected_seq=seq))[-1]["seq"]
                             break
-                        page = await session.events(last=1, types=RECORD_TYPES, created_at=state.created_at)
-                        if any(event["seq"] > state.last_seq for event in page["events"]):
+                        page = await session.events(cursor=checked, types=RECORD_TYPES, created_at=state.created_at)
+                        if page["events"]:
                             return False
-                        seq = page["last_seq"]
+                        seq = checked = scanned_seq(page)
             return True
         return False
 

@@ -50,6 +50,17 @@ def restore(url: str, name: str, id: str) -> None:
         starcite.create(id).append_batch(map(json.loads, lines))
 
 
+def end_next_scan_at(gateway: Gateway, seq: int) -> None:
+    """The next page of the newest events is as if the later events had arrived during the server's scan."""
+
+    def rewrite(path: str, query: dict[str, str]) -> None:
+        if "last" in query:
+            gateway.before = lambda path, query: None
+            query.update(before=str(seq + 1), limit=query.pop("last"))
+
+    gateway.before = rewrite
+
+
 def ttl_of(session: Session) -> float | None:
     record = session.get()
     start = parse_time(max(record["updated_at"], record["last_event_at"]))

@@ -16,6 +16,7 @@ from conftest import Server
 from frameworks import (
     TOOLS,
     check_ttl,
+    end_next_scan_at,
     example,
     in_loops_and_children,
     losing_leader,
@@ -258,6 +259,18 @@ def test_parts_are_whole_after_another_writer(shared_server: Server, gateway: Ga
         gateway.after = interfere
         StarciteSaver(slow, prefix=prefix).put_writes(at("1"), [("a", LARGE)], "task")
         assert stored(other).pending_writes == [("task", "a", LARGE)]
+
+
+def test_writes_that_arrive_during_a_scan_are_kept(gateway: Gateway) -> None:
+    with Starcite(gateway.url) as starcite:
+        saver = StarciteSaver(starcite, prefix=unique())
+        put(saver, "1", None, {}, [])
+        saver.put_writes(at("2"), [("a", 1)], "a")
+        end_next_scan_at(gateway, 1)
+        put(saver, "2", "1", {}, [])
+        for task in "bcd":
+            saver.put_writes(at("2"), [("a", 1)], task)
+        assert stored(saver).pending_writes == [(task, "a", 1) for task in "abcd"]
 
 
 def test_a_checkpoint_ignores_changes_during_its_requests(gateway: Gateway) -> None:

@@ -9,7 +9,17 @@ from dataclasses import replace
 
 import pytest
 from conftest import Server
-from frameworks import check_ttl, example, in_loops_and_children, losing_leader, nested, restore, unique, user_token
+from frameworks import (
+    check_ttl,
+    end_next_scan_at,
+    example,
+    in_loops_and_children,
+    losing_leader,
+    nested,
+    restore,
+    unique,
+    user_token,
+)
 from gateway import Gateway
 from issuer import token
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, UserError, models
@@ -213,6 +223,18 @@ async def test_other_events_do_not_make_a_save_repeat_its_parts(shared_server: S
             await store.save(Conversation(conversation_id="chat", messages=[request]))
             assert len(session.events(types=PART)["events"]) == 1
         assert texts(await store.load("chat")) == [nested(70)]
+
+
+async def test_a_save_that_arrives_during_a_scan_is_not_overwritten(gateway: Gateway) -> None:
+    async with AsyncStarcite(gateway.url) as starcite:
+        store = StarciteConversationStore(starcite, prefix=unique())
+        await say(store, "chat", "one")
+        (record,) = await store.list_conversations()
+        await say(store, "chat", "two")
+        end_next_scan_at(gateway, 2)
+        with pytest.raises(ConversationConflict):
+            await store.write_record(replace(record, revision="next"), expected_revision=record.revision)
+        assert texts(await store.load("chat")) == ["one", "two"]
 
 
 def test_a_ttl_applies_from_the_next_change(shared_server: Server) -> None:

@@ -184,6 +184,18 @@ for (const isDeleted of [false, true]) {
   })
 }
 
+test("writes that arrive during a scan are kept", async () => {
+  const prefix = randomUUID()
+  const saver = new StarciteSaver(backend, { prefix })
+  await put(saver, "1", undefined, {}, [])
+  await saver.putWrites(at("2"), [["a", 1]], "a")
+  // This page is as if event 2 had arrived during the server's scan.
+  const overtaken = (address, init) => fetch(String(address).replace("last=", "before=2&limit="), init)
+  await put(new StarciteSaver(new Starcite(server.url, { token, fetch: overtaken }), { prefix }), "2", "1", {}, [])
+  for (const task of "bcd") await saver.putWrites(at("2"), [["a", 1]], task)
+  assert.deepEqual((await saver.getTuple(at())).pendingWrites.map(([task]) => task), [..."abcd"])
+})
+
 test("a checkpoint and its writes ignore later changes", async () => {
   const saver = new StarciteSaver(backend, { prefix: randomUUID() })
   const values = { steps: ["planned"], data: Uint8Array.of(1) }
