@@ -86,6 +86,8 @@ pub struct ServeConfig {
     pub shards: Option<u32>,
     /// The most cores to run on; `None` for all that the process may use.
     pub cores: Option<u32>,
+    /// Whether the cores are pinned.
+    pub pin: PinSetting,
     /// Bytes of events kept in memory, for the whole node.
     pub event_store_bytes: u64,
     /// Bytes that sessions may hold in memory beside their events, for the whole node.
@@ -126,6 +128,17 @@ pub struct ServeConfig {
     pub webhook_allow: WebhookAllow,
     /// The cluster that the node belongs to.
     pub cluster: ClusterConfig,
+}
+
+/// Whether each core's thread is pinned to a CPU.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PinSetting {
+    /// Pinned if the server fills its CPUs, and the machine allows it.
+    Auto,
+    /// Pinned; the start fails if the machine refuses it.
+    On,
+    /// The kernel places the threads.
+    Off,
 }
 
 /// Whether the server uses io_uring. No choice weakens durability.
@@ -233,6 +246,7 @@ impl ServeConfig {
             groups,
             shards: reader.shards(groups.unwrap_or(GROUPS_DEFAULT))?,
             cores: reader.bounded(&CORES, 1, CORES_MAX)?,
+            pin: reader.pin()?,
             event_store_bytes: reader.event_store_bytes(memory)?,
             session_store_bytes: reader.session_store_bytes(memory)?,
             erase_within: reader.erase_within()?,
@@ -413,6 +427,14 @@ impl<'a> Reader<'a> {
             return Err(Problem::new(text));
         }
         Ok(shards)
+    }
+
+    fn pin(&self) -> Result<PinSetting, Problem> {
+        Ok(match self.word(&PIN, "auto")? {
+            "on" => PinSetting::On,
+            "off" => PinSetting::Off,
+            _ => PinSetting::Auto,
+        })
     }
 
     fn io(&self) -> Result<IoSetting, Problem> {

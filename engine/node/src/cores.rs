@@ -12,12 +12,13 @@ use model::error::Fatal;
 use model::ids::ShardId;
 use runtime::SyncStrategy;
 use runtime::direct::device_writes_through;
-use runtime::rt::{ExecutorError, ExecutorHandle, ExecutorSettings};
+use runtime::rt::ExecutorError;
 use runtime::watchdog::{self, Heartbeat};
 use rustix::thread::sched_getaffinity;
 use shard::shard::Shard;
 
 use crate::core::Plan;
+use crate::core_threads::{CoreThread, CoreThreads, Executor};
 use crate::driver::Clock;
 use crate::routing::hub::Homes;
 use crate::routing::mesh;
@@ -68,7 +69,7 @@ impl std::error::Error for CoresError {}
 /// A running node.
 #[derive(Debug)]
 pub struct Cores {
-    executors: Vec<ExecutorHandle<Result<(), String>>>,
+    executors: Vec<Executor>,
     file_threads: Vec<JoinHandle<()>>,
     stopper: Stopper,
 }
@@ -87,7 +88,26 @@ impl Cores {
         shards: Vec<(ShardId, Shard)>,
         listeners: ListenerTask,
     ) -> Result<Cores, CoresError> {
-        let count = core_count(settings.cores)?;
+        Cores::start_on(Cores::threads(settings.cores)?, settings, shards, listeners)
+    }
+
+    /// Starts only the threads of so many cores, which can then open the shards.
+    ///
+    /// # Errors
+    /// If the machine refuses cores or threads.
+    pub fn threads(wanted: Option<usize>) -> Result<CoreThreads, CoresError> {
+        let threads: Result<_, _> = (0..core_count(wanted)?).map(CoreThread::start).collect();
+        threads.map(CoreThreads).map_err(refused)
+    }
+
+    /// Like [`Cores::start`], on threads that exist.
+    pub fn start_on(
+        CoreThreads(threads): CoreThreads,
+        settings: &Settings,
+        shards: Vec<(ShardId, Shard)>,
+        listeners: ListenerTask,
+    ) -> Result<Cores, CoresError> {
+        let count = threads.len();
         let homes = Homes {
             placement: settings.placement,
             cores: count,
@@ -114,8 +134,8 @@ impl Cores {
         let on_disk_wait = move |core| alive.note_heartbeat(core);
         watchdog::start(&heartbeats, watchdog::LIMITS, on_disk_wait)
             .map_err(machine("watch over cores"))?;
-        for ((core, heartbeat), ends) in
-            heartbeats.into_iter().enumerate().zip(mesh::connect_cores(count))
+        for (((core, heartbeat), ends), thread) in
+            heartbeats.into_iter().enumerate().zip(mesh::connect_cores(count)).zip(threads)
         {
             let (files, threads) = files::start(core, settings.segment_bytes)
                 .map_err(machine("start file threads"))?;
@@ -136,9 +156,7 @@ impl Cores {
                 heartbeat,
                 started,
             };
-            let executor = ExecutorSettings { name: format!("core-{core}"), cpu: None };
-            let handle = ExecutorHandle::start(&executor, move || plan.run());
-            cores.executors.push(handle.map_err(refused)?);
+            cores.executors.push(thread.serve(plan));
         }
         cores.await_starts(&starts)
     }
@@ -182,9 +200,7 @@ impl Cores {
     }
 }
 
-/// How many cores to use. The kernel places their threads: if several programs pinned theirs, they
-/// would share the first CPUs while others are idle. To choose the CPUs, set the CPU affinity of
-/// the process.
+/// How many cores to use.
 ///
 /// # Errors
 /// If the process may not run on as many CPUs.

@@ -1,12 +1,13 @@
 //! A node: it runs shards on its cores, keeps their files, and routes each client's request to the
 //! shard that answers it.
 //!
-//! In reading order: [`cores`] starts a thread for each core, `core` runs one of them, and a
-//! `driver` takes the turns of a shard over its `inbox`. [`routing`] finds the shard for a request,
+//! In reading order: [`cores`] starts the `core_threads`, `core` runs one of them, and a `driver`
+//! takes the turns of a shard over its `inbox`. [`routing`] finds the shard for a request,
 //! [`storage`] has the files, [`status`] the state of the node.
 #![forbid(unsafe_code)]
 
 mod core;
+mod core_threads;
 pub mod cores;
 mod driver;
 mod inbox;
@@ -15,6 +16,7 @@ mod settings;
 pub mod status;
 pub mod storage;
 
+pub use core_threads::CoreThreads;
 pub use cores::{Cores, CoresError};
 pub use driver::DRAIN;
 pub use routing::forward::{ClientMessage, ClientQueue, ClientQueues};

@@ -1,6 +1,7 @@
 //! Decides once whether the process uses io_uring. Containers refuse it by default, so the runtime
 //! also works with plain threads, epoll, `pwrite` and `fdatasync`. Both paths write the same bytes
-//! and wait for the same sync.
+//! and wait for the same sync. Where io_uring can serve the log but not the sockets, those use
+//! epoll.
 //!
 //! The decision comes before glommio starts: glommio panics if the kernel refuses its first ring.
 
@@ -14,15 +15,18 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::direct;
 use crate::enter::enter;
+use crate::reactor::socket_ring::{self, SocketRing};
 
 /// glommio refuses to start below this limit on locked memory, even as root.
 const LOCKED_BYTES_MIN: u64 = 512 * 1024;
-/// glommio's three rings with 64 KiB of buffers each, and the ring for sockets.
+/// glommio's three rings with 64 KiB of buffers each.
 const LOCKED_BYTES_PER_CORE: u64 = 256 * 1024;
 /// The ring of a log.
 const LOCKED_BYTES_PER_SHARD: u64 = 16 * 1024;
 
 static CHOSEN: OnceLock<IoPath> = OnceLock::new();
+/// Why sockets use epoll although the log uses io_uring.
+static SOCKETS_OBSTACLE: OnceLock<String> = OnceLock::new();
 
 /// How the process does IO.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,12 +65,37 @@ pub fn current() -> &'static IoPath {
 
 /// How this process does IO and why, for people.
 pub fn summary() -> String {
-    let path = current();
+    let path = match (current(), sockets_obstacle()) {
+        (path, None) => path.to_string(),
+        (path, Some(why)) => format!("{path} for the log and epoll for sockets, because {why}"),
+    };
     if direct::is_buffered() {
         format!("{path}; buffered writes, because the file system refuses direct IO")
     } else {
         format!("{path}; direct writes")
     }
+}
+
+/// Why sockets use epoll although the log uses io_uring, if they do.
+pub fn sockets_obstacle() -> Option<&'static str> {
+    SOCKETS_OBSTACLE.get().map(String::as_str)
+}
+
+/// Creates the ring for the sockets of the calling thread, if the machine allows it.
+pub(crate) fn socket_ring() -> Option<SocketRing> {
+    let refused = |error: &io::Error| {
+        tracing::warn!(%error, "a core cannot create its io_uring: its sockets use epoll");
+        note_sockets_obstacle(error);
+    };
+    sockets_obstacle().is_none().then(SocketRing::new)?.inspect_err(refused).ok()
+}
+
+fn note_sockets_obstacle(error: &io::Error) {
+    SOCKETS_OBSTACLE.get_or_init(|| match Errno::from_io_error(error) {
+        Some(Errno::INVAL) => "a ring for sockets needs Linux 6.1".to_owned(),
+        Some(Errno::NOMEM) => "locked memory is short".to_owned(),
+        _ => format!("the kernel refuses a ring for sockets: {error}"),
+    });
 }
 
 impl IoPath {
@@ -130,7 +159,14 @@ fn probe(cores: u32, shards: u32) -> Result<(), Obstacle> {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::NOMEM) => Err(short),
         Err(error) => Err(Obstacle::Refused(error.to_string())),
         Ok(()) if limit_bytes < LOCKED_BYTES_MIN => Err(short),
-        Ok(()) => Ok(()),
+        Ok(()) => {
+            // The rings for sockets must not take the memory that later cores and logs need.
+            let all_bytes = rings_bytes + u64::from(cores) * socket_ring::LOCKED_BYTES;
+            if let Err(error) = try_ring(all_bytes).and_then(|()| SocketRing::new()) {
+                note_sockets_obstacle(&error);
+            }
+            Ok(())
+        }
     }
 }
 

@@ -2,9 +2,9 @@
 //! sessions, Raft or other nodes.
 //!
 //! In reading order: [`io_path`] decides whether the process uses io_uring; no other crate depends
-//! on that choice. [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and
-//! `timers` and the [`reactor`] wake them. `sockets` register with the reactor, and a
-//! `socket_batch` serves many at once. A [`channel`] connects two cores. [`log_writer`] waits for
+//! on that choice. [`pinning`] chooses the CPUs. [`rt`] is the interface for tasks, `run_queue`
+//! runs the tasks of a core, and `timers` and the [`reactor`] wake them. `sockets` register with
+//! the reactor. A [`channel`] connects two cores. [`log_writer`] waits for
 //! the batches that [`log_io`] writes through a `ring` or a `log_thread`. [`direct`] writes other
 //! files, as fast as [`write_priority`] allows. The [`watchdog`] ends a process whose core hangs,
 //! and [`fatal`] one whose disk fails. [`allocator`] provides the memory.
@@ -18,11 +18,11 @@ pub mod io_path;
 pub mod log_io;
 mod log_thread;
 pub mod log_writer;
+pub mod pinning;
 pub mod reactor;
 mod ring;
 pub mod rt;
 mod run_queue;
-mod socket_batch;
 mod sockets;
 mod timers;
 pub mod watchdog;

@@ -11,6 +11,7 @@ use rustix::event::{EventfdFlags, eventfd};
 use shard::aligned::AlignedBuffer;
 
 use crate::log_io::{LogError, SyncStrategy, write_durably};
+use crate::pinning;
 
 #[derive(Debug)]
 pub(crate) struct LogThread {
@@ -35,6 +36,7 @@ impl LogThread {
         let (batches, to_write) = sync_channel(1);
         let (written, results) = sync_channel(1);
         let work = move || {
+            pinning::unpin();
             for Batch { file, offset, buffer } in to_write {
                 let result = write_durably(&file, offset, buffer.as_slice(), strategy);
                 written.send(result.map(|()| buffer)).expect("the receiver outlives the thread");

@@ -21,9 +21,9 @@ use crate::reactor::{Reactor, Registration};
 /// The writer of one log, with one batch in flight at a time.
 #[derive(Debug)]
 pub struct LogWriter {
-    io: RefCell<LogIo>,
     /// The registration of its completions with the core's reactor.
     registration: Registration,
+    io: RefCell<LogIo>,
 }
 
 impl LogWriter {
@@ -128,7 +128,7 @@ impl LogWriter {
             let waits = result.is_none() && self.busy();
             if waits { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(result) }
         };
-        let result = poll_fn(|cx| self.registration.source().read.poll(cx, through)).await;
+        let result = poll_fn(|cx| self.registration.poll_read(cx, through)).await;
         result.expect("looking at memory does not fail")
     }
 }

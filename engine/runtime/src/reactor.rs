@@ -1,100 +1,85 @@
-//! Reports which sockets of a core are ready. Each core has one epoll instance, and also sleeps in
-//! it. The io_uring of a log is registered like a socket: it is readable when it has completions.
+//! Wakes the tasks of a core whose sockets are ready, and lets the core sleep until then. A core
+//! sleeps in its `socket_ring` if it has one, and otherwise in `epoll`.
 //!
-//! Why not glommio's own sockets: with its io_urings the kernel interrupts a thread for every
-//! socket that becomes readable, wherever the thread runs. On a virtual machine such an interrupt
-//! from another CPU takes tens of microseconds; they were a sixth of a saturated core's time. An
-//! epoll instance is updated without an interrupt.
+//! A task first tries its operation, and waits only after "would block" or a short read. epoll
+//! watches each socket from the start, edge-triggered. The ring gets an operation when a task
+//! begins to wait.
 //!
-//! Sockets are registered once, edge-triggered. A task waits only after "would block" or a short
-//! read, so whatever arrives later is a new edge. A short read can hide one thing only: the end of
-//! the stream, if its event came earlier. That is remembered.
-//!
-//! If several sockets that tasks wait for become readable together, the reactor receives from all
-//! of them with one call (`socket_batch`). The tasks then find their bytes in memory.
+//! Beside a ring, epoll keeps two rare waits, and the ring polls the epoll instance:
+//! - *Listeners.* An operation keeps its socket open, and the kernel ends the ring of a killed
+//!   process only later. The port would accept connections meanwhile.
+//! - *Room to write.* A poll of io_uring always reports a half-closed connection. A writer whose
+//!   peer has closed its half and does not read would never sleep.
 
-use std::cell::{Cell, LazyCell, RefCell};
-use std::os::fd::{AsFd, OwnedFd, RawFd};
+mod buffers;
+mod epoll;
+pub(crate) mod socket_ring;
+pub(crate) mod source;
+
+use std::cell::{Cell, RefCell};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
 
-use rustix::buffer::spare_capacity;
-use rustix::event::{Timespec, epoll};
+use model::error::Fatal;
 
-use crate::io_path::{self, IoPath};
-use crate::socket_batch::{RECEIVE_BYTES, SOCKETS_MAX, SocketBatch};
-
-/// Events taken by one call.
-const EVENTS: usize = 256;
-/// The key of the eventfd that ends a core's sleep.
-const BELL: u64 = u64::MAX;
-/// Fewer sockets are served by a call each.
-const BATCH_MIN: usize = 3;
+use crate::fatal::fatal;
+use crate::reactor::epoll::{Epoll, Interest};
+use crate::reactor::socket_ring::SocketRing;
+use crate::reactor::source::{Operation, Source, Sources};
 
 thread_local! {
     static HERE: RefCell<Option<Rc<Reactor>>> = const { RefCell::new(None) };
 }
 
 /// Wakes the tasks of this core whose sockets have become ready. For tasks that keep the core from
-/// its sleep for a while. Makes one system call.
+/// its sleep for a while.
 pub fn look() {
-    let here = HERE.with_borrow(Option::clone);
-    if let Some(reactor) = here {
-        reactor.wait(Some(Duration::ZERO));
-    }
-}
-
-/// Opens an epoll instance. `bell` is an eventfd with which other threads end its waits.
-///
-/// # Errors
-/// If the kernel refuses it.
-pub(crate) fn open(bell: impl AsFd) -> io::Result<OwnedFd> {
-    let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-    let flags = epoll::EventFlags::IN | epoll::EventFlags::ET;
-    epoll::add(&epoll, bell, epoll::EventData::new_u64(BELL), flags)?;
-    Ok(epoll)
+    HERE.with_borrow(|here| {
+        let Some(reactor) = here else { return };
+        // Only the first look after a sleep is spared: the log's ring advances in system calls.
+        let is_current = reactor.has_slept.take()
+            && reactor.ring.as_ref().is_some_and(|ring| !ring.borrow_mut().has_work());
+        if !is_current {
+            reactor.wait(Some(Duration::ZERO));
+        }
+    });
 }
 
 /// The sockets of one core.
 pub(crate) struct Reactor {
-    epoll: OwnedFd,
-    sources: RefCell<Sources>,
-    events: RefCell<Vec<epoll::Event>>,
-    /// The sockets that have become readable in one wait, and may be read ahead. Kept for its
-    /// memory.
-    readable: RefCell<Vec<(RawFd, Rc<Source>)>>,
-    /// Made when it is first needed; `None` without io_uring.
-    batch: LazyCell<Option<RefCell<SocketBatch>>>,
-}
-
-/// By key; free places are reused.
-#[derive(Default)]
-struct Sources {
-    places: Vec<Option<Rc<Source>>>,
-    free: Vec<usize>,
+    ring: Option<RefCell<SocketRing>>,
+    epoll: Epoll,
+    sources: Sources,
+    /// Whether the last wait could sleep, and no task has looked since.
+    has_slept: Cell<bool>,
 }
 
 impl fmt::Debug for Reactor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reactor").field("epoll", &self.epoll).finish_non_exhaustive()
+        f.debug_struct("Reactor").field("has_ring", &self.has_ring()).finish_non_exhaustive()
     }
 }
 
 impl Reactor {
-    pub(crate) fn new(epoll: OwnedFd) -> Reactor {
-        let events = RefCell::new(Vec::with_capacity(EVENTS));
-        let batch = || {
-            if *io_path::current() != IoPath::Uring {
-                return None;
+    /// `bell` is an eventfd with which other threads end a wait. It must stay open during waits.
+    ///
+    /// # Errors
+    /// If the kernel refuses an epoll instance.
+    pub(crate) fn new(bell: &OwnedFd, mut ring: Option<SocketRing>) -> io::Result<Reactor> {
+        let epoll = Epoll::new()?;
+        match &mut ring {
+            Some(ring) => {
+                ring.watch_bell(bell.as_raw_fd());
+                ring.watch_epoll(epoll.as_raw_fd());
             }
-            let refused =
-                |error: &io::Error| tracing::debug!(%error, "sockets are served one by one");
-            SocketBatch::new().inspect_err(refused).ok().map(RefCell::new)
-        };
-        let (sources, readable) = Default::default();
-        Reactor { epoll, sources, events, readable, batch: LazyCell::new(batch) }
+            // No source has this key.
+            None => epoll.add(bell, u32::MAX, Interest::Read)?,
+        }
+        let (sources, has_slept) = Default::default();
+        Ok(Reactor { ring: ring.map(RefCell::new), epoll, sources, has_slept })
     }
 
     pub(crate) fn set_here(reactor: Option<Rc<Reactor>>) {
@@ -109,88 +94,72 @@ impl Reactor {
         HERE.with_borrow(Option::clone).expect("sockets are watched by tasks of a core")
     }
 
+    pub(crate) fn has_ring(&self) -> bool {
+        self.ring.is_some()
+    }
+
     /// Registers a socket. It counts as ready until an operation would block.
     ///
     /// # Errors
     /// Those of `epoll_ctl`.
-    pub(crate) fn watch(self: &Rc<Reactor>, socket: impl AsFd) -> io::Result<Registration> {
-        let source = Rc::new(Source::default());
-        let mut sources = self.sources.borrow_mut();
-        let key = sources.free.pop().unwrap_or(sources.places.len());
-        if key == sources.places.len() {
-            sources.places.push(None);
-        }
-        sources.places[key] = Some(Rc::clone(&source));
-        drop(sources);
-        let registration = Registration { reactor: Rc::clone(self), key, source };
-        let flags = epoll::EventFlags::IN
-            | epoll::EventFlags::OUT
-            | epoll::EventFlags::RDHUP
-            | epoll::EventFlags::ET;
-        epoll::add(&self.epoll, socket, epoll::EventData::new_u64(key as u64), flags)?;
+    pub(crate) fn watch(self: Rc<Reactor>, socket: impl AsFd) -> io::Result<Registration> {
+        let in_epoll = self.ring.is_none().then_some(Interest::Both);
+        self.register(socket, in_epoll)
+    }
+
+    /// Does the same for a listening socket.
+    pub(crate) fn watch_listener(self: Rc<Reactor>, socket: impl AsFd) -> io::Result<Registration> {
+        self.register(socket, Some(Interest::Read))
+    }
+
+    fn register(
+        self: Rc<Reactor>,
+        socket: impl AsFd,
+        in_epoll: Option<Interest>,
+    ) -> io::Result<Registration> {
+        let source = self.sources.add(socket.as_fd().as_raw_fd());
+        let registration = Registration { reactor: self, source, in_epoll: Cell::new(None) };
+        in_epoll.map_or(Ok(()), |interest| registration.add_to_epoll(socket, interest))?;
         Ok(registration)
     }
 
-    /// Waits for a ready socket, the eventfd, a signal or the timeout, and wakes the tasks whose
-    /// sockets have become ready.
+    /// Waits for a ready socket, the bell, a signal or the timeout, and wakes the tasks whose
+    /// sockets have become ready. Ends the process if the kernel refuses to wait.
     pub(crate) fn wait(&self, timeout: Option<Duration>) {
-        let mut events = self.events.take();
-        events.clear();
-        events.reserve(EVENTS);
-        // A timeout that the kernel cannot represent means no timeout.
-        let timeout = timeout.and_then(|time| Timespec::try_from(time).ok());
-        // After an interruption or a timeout there are no events; the core checks its queue again.
-        if epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref()).is_ok() {
-            for event in &events {
-                let key = event.data.u64();
-                let source = usize::try_from(key)
-                    .ok()
-                    .and_then(|key| self.sources.borrow().places.get(key).and_then(Option::clone));
-                let Some(source) = source else { continue };
-                source.notify(event.flags);
-                if source.read.ready.get()
-                    && let Some(socket) = source.awaited.take()
-                {
-                    self.readable.borrow_mut().push((socket, source));
-                }
-            }
-            self.read_ahead();
+        self.has_slept.set(timeout != Some(Duration::ZERO));
+        let Some(ring) = &self.ring else { return self.wait_in_epoll(timeout) };
+        let mut ring = ring.borrow_mut();
+        ring.wait(timeout, &self.sources);
+        if ring.is_epoll_ready() {
+            self.wait_in_epoll(Some(Duration::ZERO));
+            ring.watch_epoll(self.epoll.as_raw_fd());
         }
-        self.events.replace(events);
     }
 
-    /// Receives from the sockets that have just become readable, if they are many.
-    fn read_ahead(&self) {
-        let mut readable = self.readable.borrow_mut();
-        for some in readable.chunks(SOCKETS_MAX).filter(|some| BATCH_MIN <= some.len()) {
-            let Some(batch) = &*self.batch else { break };
-            let mut batch = batch.borrow_mut();
-            let results = batch.receive(some.iter().map(|(socket, _)| *socket));
-            some.iter().zip(results).for_each(|((_, source), result)| source.keep(result));
+    fn wait_in_epoll(&self, timeout: Option<Duration>) {
+        if let Err(error) = self.epoll.wait(timeout, &self.sources) {
+            fatal(Fatal::Machine, &format!("a core cannot wait in epoll: {error}"));
         }
-        readable.clear();
     }
 
     /// Sends to many sockets without waiting. Returns how many bytes each has taken: none if it is
-    /// full, if it has failed, or if a call of its own is quicker.
-    pub(crate) fn send(&self, sends: &[(RawFd, &[u8])]) -> Vec<usize> {
-        let mut taken = Vec::with_capacity(sends.len());
-        for some in sends.chunks(SOCKETS_MAX).filter(|some| BATCH_MIN <= some.len()) {
-            let Some(batch) = &*self.batch else { break };
-            let mut batch = batch.borrow_mut();
-            taken.extend(batch.send(some.iter().copied()).map(|bytes| bytes.unwrap_or(0)));
+    /// full, if it has failed, or if the core has no ring.
+    pub(crate) fn send(&self, sends: &[(impl AsFd, &[u8])]) -> Vec<usize> {
+        let mut taken = vec![0; sends.len()];
+        if let Some(ring) = &self.ring {
+            ring.borrow_mut().send(sends, &mut taken, &self.sources);
         }
-        taken.resize(sends.len(), 0);
         taken
     }
 }
 
-/// The registration of a socket with its reactor.
+/// The registration of a socket with its reactor. It must be dropped before the socket is closed:
+/// a queued operation names the socket by a number that the next socket may get.
 #[derive(Debug)]
 pub(crate) struct Registration {
     reactor: Rc<Reactor>,
-    key: usize,
     source: Rc<Source>,
+    in_epoll: Cell<Option<Interest>>,
 }
 
 impl Registration {
@@ -198,145 +167,95 @@ impl Registration {
         &self.source
     }
 
+    /// Tries an operation that needs a readable socket, until it succeeds, fails, or would block.
+    pub(crate) fn poll_read<T>(
+        &self,
+        cx: &Context<'_>,
+        attempt: impl FnMut() -> io::Result<T>,
+    ) -> Poll<io::Result<T>> {
+        let outcome = self.source.read.poll(cx, attempt);
+        if outcome.is_pending()
+            && self.in_epoll.get() != Some(Interest::Read)
+            && let Some(ring) = &self.reactor.ring
+        {
+            ring.borrow_mut().arm(&self.source, Operation::Poll);
+        }
+        outcome
+    }
+
+    /// Reads the next bytes of a connection: those that the ring has received, or else those that
+    /// `receive` finds. If there are none, the ring waits with `operation`.
+    #[inline]
+    pub(crate) fn poll_receive(
+        &self,
+        cx: &Context<'_>,
+        into: &mut [u8],
+        receive: impl Fn(&mut [u8]) -> io::Result<usize>,
+        operation: impl FnOnce() -> Operation,
+    ) -> Poll<io::Result<usize>> {
+        let (source, ring) = (&*self.source, self.reactor.ring.as_ref());
+        if let Some(outcome) = ring.and_then(|ring| ring.borrow_mut().take(source, into)) {
+            return Poll::Ready(outcome);
+        }
+        // A call of our own would overtake the bytes that an operation receives.
+        let outcome = if source.operation.get().is_some() {
+            source.read.wait(cx)
+        } else {
+            source.read.poll(cx, || receive(into))
+        };
+        match (&outcome, ring) {
+            (Poll::Ready(Ok(bytes @ 1..)), _) => {
+                source.burst_bytes.set(source.burst_bytes.get().saturating_add(*bytes));
+                if *bytes < into.len() {
+                    source.read.exhausted();
+                }
+            }
+            (Poll::Pending, Some(ring)) => ring.borrow_mut().arm(source, operation()),
+            (Poll::Ready(_) | Poll::Pending, _) => {}
+        }
+        outcome
+    }
+
+    /// Tries an operation that needs a writable socket, until it succeeds, fails, or would block.
+    #[inline]
+    pub(crate) fn poll_write<T>(
+        &self,
+        cx: &Context<'_>,
+        socket: impl AsFd,
+        attempt: impl FnMut() -> io::Result<T>,
+    ) -> Poll<io::Result<T>> {
+        let outcome = self.source.write.poll(cx, attempt);
+        if outcome.is_pending() && self.in_epoll.get().is_none() {
+            self.add_to_epoll(socket, Interest::Write)?;
+        }
+        outcome
+    }
+
+    fn add_to_epoll(&self, socket: impl AsFd, interest: Interest) -> io::Result<()> {
+        self.reactor.epoll.add(socket, self.source.key, interest)?;
+        self.in_epoll.set(Some(interest));
+        Ok(())
+    }
+
     /// Unregisters the socket, which stays open.
     ///
     /// # Errors
     /// Those of `epoll_ctl`.
-    pub(crate) fn end(&self, socket: impl AsFd) -> io::Result<()> {
-        Ok(epoll::delete(&self.reactor.epoll, socket)?)
+    pub(crate) fn end(self, socket: impl AsFd) -> io::Result<()> {
+        self.in_epoll.get().map_or(Ok(()), |_| self.reactor.epoll.delete(socket))
     }
 }
 
 impl Drop for Registration {
-    /// Frees the place for another socket. The kernel unregisters a closed socket by itself. An
-    /// event that is still under way causes a spurious wake-up at worst.
+    /// epoll forgets a closed socket by itself. An event that is still under way causes a spurious
+    /// wake-up at worst.
     fn drop(&mut self) {
-        let mut sources = self.reactor.sources.borrow_mut();
-        sources.places[self.key] = None;
-        sources.free.push(self.key);
-    }
-}
-
-/// The state of one socket.
-pub(crate) struct Source {
-    pub(crate) read: Way,
-    pub(crate) write: Way,
-    /// The socket, while a task waits to read from it and allows the reactor to do that.
-    /// Invariant: only while nothing is in `ahead`.
-    pub(crate) awaited: Cell<Option<RawFd>>,
-    /// What the reactor has received and no task has taken yet.
-    ahead: Cell<Option<io::Result<Vec<u8>>>>,
-}
-
-impl fmt::Debug for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Source { read, write, .. } = self;
-        f.debug_struct("Source").field("read", read).field("write", write).finish_non_exhaustive()
-    }
-}
-
-impl Default for Source {
-    fn default() -> Source {
-        let (awaited, ahead) = Default::default();
-        Source { read: Way::new(), write: Way::new(), awaited, ahead }
-    }
-}
-
-impl Source {
-    /// Keeps the result of a receive for the socket's task.
-    fn keep(&self, received: io::Result<&[u8]>) {
-        match received {
-            // The task's own call finds the same.
-            Ok([]) => {}
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) => {}
-            Ok(bytes) if bytes.len() < RECEIVE_BYTES => {
-                self.read.exhausted();
-                self.ahead.set(Some(Ok(bytes.to_vec())));
-            }
-            received => self.ahead.set(Some(received.map(<[u8]>::to_vec))),
+        if let Some(ring) = &self.reactor.ring {
+            ring.borrow_mut().close(&self.source);
         }
-    }
-
-    /// Takes what the reactor has received, if there is something.
-    pub(crate) fn take_ahead(&self, into: &mut [u8]) -> Option<io::Result<usize>> {
-        Some(self.ahead.take()?.map(|mut bytes| {
-            let taken = bytes.len().min(into.len());
-            into[..taken].copy_from_slice(&bytes[..taken]);
-            if taken < bytes.len() {
-                bytes.drain(..taken);
-                self.ahead.set(Some(Ok(bytes)));
-            }
-            taken
-        }))
-    }
-
-    fn notify(&self, flags: epoll::EventFlags) {
-        use epoll::EventFlags as F;
-        let broken = flags.intersects(F::ERR | F::HUP);
-        let ended = broken || flags.contains(F::RDHUP);
-        if ended {
-            self.read.ended.set(true);
+        // Otherwise the last completion of the operation frees the key.
+        if self.source.operation.get().is_none() {
+            self.reactor.sources.remove(self.source.key);
         }
-        if ended || flags.contains(F::IN) {
-            self.read.wake();
-        }
-        if broken || flags.contains(F::OUT) {
-            self.write.wake();
-        }
-    }
-}
-
-/// The state of one direction of a socket: reading or writing.
-#[derive(Debug)]
-pub(crate) struct Way {
-    /// Whether an operation may succeed without waiting.
-    ready: Cell<bool>,
-    /// Whether the end of the stream is known to follow the data that can be read.
-    ended: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
-}
-
-impl Way {
-    fn new() -> Way {
-        Way { ready: Cell::new(true), ended: Cell::new(false), waker: RefCell::default() }
-    }
-
-    /// Marks the direction as ready and wakes the task that waits.
-    pub(crate) fn wake(&self) {
-        self.ready.set(true);
-        let waker = self.waker.take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
-
-    /// Notes a short read or write: the next one would block until a new event comes. Only the end
-    /// of the stream may have been reported before.
-    pub(crate) fn exhausted(&self) {
-        self.ready.set(self.ended.get());
-    }
-
-    /// Tries an operation until it succeeds, fails, or would block.
-    pub(crate) fn poll<T>(
-        &self,
-        cx: &Context<'_>,
-        mut attempt: impl FnMut() -> io::Result<T>,
-    ) -> Poll<io::Result<T>> {
-        while self.ready.get() {
-            match attempt() {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.ready.set(false),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                outcome => return Poll::Ready(outcome),
-            }
-        }
-        let mut waker = self.waker.borrow_mut();
-        if !waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
-            *waker = Some(cx.waker().clone());
-        }
-        Poll::Pending
     }
 }

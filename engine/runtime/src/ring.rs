@@ -1,6 +1,9 @@
 //! The io_uring of one log, separate from the executor's. It writes one batch at a time and makes
 //! it durable. All unsafe code of the log is in this file.
 //!
+//! The core's ring defers task work, so a linked sync would wait there until the core next looks at
+//! its sockets. Here any system call or interrupt starts it.
+//!
 //! ```text
 //!   submit --> WRITE --link--> FSYNC(data)          durable if WRITE = len and FSYNC >= 0
 //! ```
@@ -25,6 +28,7 @@ use shard::aligned::AlignedBuffer;
 
 use crate::enter::enter;
 use crate::log_io::{LogError, SyncStrategy};
+use crate::pinning;
 
 /// Entries of the ring: a batch takes two.
 const ENTRIES: u32 = 2;
@@ -67,7 +71,9 @@ impl fmt::Debug for Ring {
 
 impl Ring {
     pub(crate) fn new(strategy: SyncStrategy) -> io::Result<Ring> {
-        Ok(Ring { ring: quiet(ENTRIES)?, strategy, batch: 0, flight: None, results_due: 0 })
+        let ring = quiet(ENTRIES)?;
+        pinning::unpin_workers(&ring);
+        Ok(Ring { ring, strategy, batch: 0, flight: None, results_due: 0 })
     }
 
     /// Starts a batch. After an error the ring keeps the batch, and must get no other.

@@ -1,7 +1,6 @@
-//! The interface for tasks, timers and sockets, and the only module that names glommio. glommio
-//! gives each core its executor: a thread with a name, a CPU and memory of its own. A maintained
-//! fork can replace glommio by a change of the manifest alone. glommio needs io_uring, so on the
-//! plain path an executor is a plain thread.
+//! The interface for tasks, timers and sockets. glommio gives each core its executor: a thread with
+//! a name, a CPU and memory of its own. A maintained fork can replace glommio by a change of the
+//! manifest alone. glommio needs io_uring, so on the plain path an executor is a plain thread.
 //!
 //! Absences: an executor has only one glommio task, which runs all others (see `run_queue`). No
 //! file is opened through glommio (see `node::storage::disk`).
@@ -14,16 +13,17 @@ use std::time::{Duration, Instant};
 
 use glommio::{
     BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
-    ReactorErrorKind,
+    PoolPlacement, ReactorErrorKind,
 };
-use rustix::thread::{CpuSet, sched_setaffinity};
 
 pub use crate::run_queue::Priority;
-pub use crate::sockets::{TcpListener, TcpStream, listen_blocking, send_to_many, try_bind};
+pub use crate::sockets::{
+    TcpListener, TcpStream, listen_blocking, send_to_many, sends_in_batches, try_bind,
+};
 
 use crate::io_path::{self, IoPath};
 use crate::reactor::{Reactor, Registration};
-use crate::run_queue::{self, Parts};
+use crate::{pinning, run_queue};
 
 /// After this time glommio interrupts its queue. It should never happen, since glommio may then
 /// fall asleep (see `run_queue`).
@@ -42,7 +42,9 @@ where
 
 /// Sleeps for at least this long; some tens of microseconds longer in practice.
 pub async fn sleep(time: Duration) {
-    run_queue::sleep_until(Instant::now() + time).await;
+    if !time.is_zero() {
+        run_queue::sleep_until(Instant::now() + time).await;
+    }
 }
 
 /// Lets every runnable task of this core run before the caller goes on, except low-priority ones
@@ -75,7 +77,8 @@ pub fn set_priority(priority: Priority) {
     run_queue::set_priority(priority);
 }
 
-/// When the present poll of the calling task began. Cheaper than a look at the clock.
+/// When the present poll of the calling task began; on a busy core, up to three polls earlier.
+/// Cheaper than a look at the clock.
 pub fn poll_began() -> Instant {
     run_queue::poll_began()
 }
@@ -115,8 +118,8 @@ where
 /// The reading end of a socket pair, with which a thread outside the cores wakes a task.
 #[derive(Debug)]
 pub struct WakeSocket {
-    listening: UnixStream,
     registration: Registration,
+    listening: UnixStream,
 }
 
 impl WakeSocket {
@@ -136,12 +139,12 @@ impl WakeSocket {
     /// Those of reading a socket; the end of the stream counts as one.
     pub async fn ring(&self) -> io::Result<()> {
         let mut strikes = [0; 64];
-        let read = &self.registration.source().read;
-        match poll_fn(|cx| read.poll(cx, || (&self.listening).read(&mut strikes))).await? {
+        let mut read = || (&self.listening).read(&mut strikes);
+        match poll_fn(|cx| self.registration.poll_read(cx, &mut read)).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             count => {
                 if count < strikes.len() {
-                    read.exhausted();
+                    self.registration.source().read.exhausted();
                 }
                 Ok(())
             }
@@ -158,11 +161,16 @@ pub struct ExecutorSettings {
 }
 
 impl ExecutorSettings {
-    fn builder(&self) -> LocalExecutorBuilder {
-        LocalExecutorBuilder::new(self.cpu.map_or(Placement::Unbound, Placement::Fixed))
-            .name(&self.name)
-            .io_memory(IO_MEMORY_BYTES)
-            .spin_before_park(Duration::ZERO)
+    fn builder(&self) -> io::Result<LocalExecutorBuilder> {
+        let builder = match self.cpu {
+            None => LocalExecutorBuilder::new(Placement::Unbound),
+            Some(cpu) => {
+                let helper = PoolPlacement::Fenced(1, pinning::allowed()?);
+                LocalExecutorBuilder::new(Placement::Fixed(cpu))
+                    .blocking_thread_pool_placement(helper)
+            }
+        };
+        Ok(builder.name(&self.name).io_memory(IO_MEMORY_BYTES).spin_before_park(Duration::ZERO))
     }
 }
 
@@ -188,7 +196,7 @@ pub struct ExecutorHandle<T: Send + 'static>(Thread<T>);
 
 #[derive(Debug)]
 enum Thread<T: Send + 'static> {
-    Glommio(ExecutorJoinHandle<T>),
+    Glommio(ExecutorJoinHandle<io::Result<T>>),
     Plain(JoinHandle<Result<T, ExecutorError>>),
 }
 
@@ -216,10 +224,12 @@ impl<T: Send + 'static> ExecutorHandle<T> {
         G: FnOnce() -> F + Send + 'static,
         F: Future<Output = T> + 'static,
     {
-        let (parts, cpu) = (Parts::new()?, settings.cpu);
+        let cpu = settings.cpu;
         let thread = thread::Builder::new().name(settings.name.clone()).spawn(move || {
-            cpu.map_or(Ok(()), pin)?;
-            Ok(run_queue::run(parts, main))
+            if let Some(cpu) = cpu {
+                pinning::pin(cpu).map_err(|_| ExecutorError::NoSuchCpu(cpu))?;
+            }
+            Ok(run_queue::run(None, main)?)
         });
         Ok(ExecutorHandle(Thread::Plain(thread?)))
     }
@@ -234,30 +244,21 @@ impl<T: Send + 'static> ExecutorHandle<T> {
         G: FnOnce() -> F + Send + 'static,
         F: Future<Output = T> + 'static,
     {
-        let parts = Parts::new()?;
-        let builder = settings.builder().preempt_timer(preempt);
-        let thread = builder.spawn(move || async { run_queue::run(parts, main) })?;
+        let builder = settings.builder()?.preempt_timer(preempt);
+        let thread =
+            builder.spawn(move || async { run_queue::run(io_path::socket_ring(), main) })?;
         Ok(ExecutorHandle(Thread::Glommio(thread)))
     }
 
     /// Waits for the end of `main`.
     pub fn join(self) -> Result<T, ExecutorError> {
         match self.0 {
-            Thread::Glommio(thread) => Ok(thread.join()?),
+            Thread::Glommio(thread) => Ok(thread.join()??),
             Thread::Plain(thread) => {
                 thread.join().map_err(|_| ExecutorError::Os("its thread panicked".to_owned()))?
             }
         }
     }
-}
-
-/// Pins the calling thread to a CPU.
-fn pin(cpu: usize) -> Result<(), ExecutorError> {
-    let mut cpus = CpuSet::new();
-    if cpu < CpuSet::MAX_CPU {
-        cpus.set(cpu);
-    }
-    sched_setaffinity(None, &cpus).map_err(|_| ExecutorError::NoSuchCpu(cpu))
 }
 
 impl From<io::Error> for ExecutorError {

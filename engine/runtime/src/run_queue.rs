@@ -14,8 +14,8 @@
 //! ```
 //!
 //! # Invariants
-//! - `looks`: timers and sockets are checked after each [`SLICE`], plus at most one poll of one
-//!   task.
+//! - `looks`: timers and sockets are checked after each [`SLICE`], plus one poll of one task. In a
+//!   long queue of quick tasks, [`UNTIMED_POLLS`] more may pass.
 //! - `no-sleep-beside-work`: a core sleeps only with an empty queue, and not past its next timer.
 //! - `heard`: a wake-up from another thread is never lost. Either the core is awake and takes the
 //!   woken task before it sleeps, or the wake-up ends its sleep.
@@ -30,18 +30,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use rustix::event::{EventfdFlags, eventfd};
 
-use crate::reactor::{self, Reactor};
+use crate::reactor::Reactor;
+use crate::reactor::socket_ring::SocketRing;
 use crate::timers::{Sleep, Timers};
 
 /// How long tasks run before timers and sockets are checked.
@@ -57,6 +58,11 @@ const INTAKE_TASKS: usize = 64;
 const INTAKE_WITHIN: Duration = Duration::from_millis(8);
 /// Runnable tasks that do not hold intake back. A flush or a replay stays runnable for seconds.
 const LONG_TASKS: usize = 3;
+/// Polls that follow a reading of the clock without one of their own, if more than [`LONG_QUEUE`]
+/// tasks are runnable and the reading before is at most [`QUICK`] ago.
+const UNTIMED_POLLS: u32 = 3;
+const LONG_QUEUE: usize = 8;
+const QUICK: Duration = Duration::from_micros(50);
 /// The address of no ticket.
 const NOWHERE: usize = 0;
 
@@ -69,7 +75,7 @@ thread_local! {
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
-    here().add(Box::pin(future));
+    with(|here| here.add(Box::pin(future)));
 }
 
 /// Sleeps until a point in time.
@@ -77,7 +83,7 @@ pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn sleep_until(due: Instant) -> Sleep {
-    here().timers.until(due)
+    with(|here| here.timers.until(due))
 }
 
 /// Number of other tasks that can run now, without those that other threads have just woken.
@@ -85,16 +91,15 @@ pub(crate) fn sleep_until(due: Instant) -> Sleep {
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn runnable() -> usize {
-    let here = here();
-    here.queues.iter().map(|queue| queue.borrow().len()).sum()
+    with(|here| here.tasks.borrow().runnable())
 }
 
-/// When the present poll of the calling task began.
+/// When the core last read the clock between two polls.
 ///
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn poll_began() -> Instant {
-    here().poll_began.get()
+    with(|here| here.now.get())
 }
 
 /// When a task runs, in relation to others.
@@ -113,7 +118,7 @@ pub enum Priority {
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn set_priority(priority: Priority) {
-    here().priority.set(priority);
+    with(|here| here.priority.set(priority));
 }
 
 /// Whether the calling task has set the priority [`Priority::Intake`].
@@ -124,53 +129,35 @@ pub(crate) fn is_intake() -> bool {
 /// Whether the calling task has been woken during its present poll. If it has, it is not queued for
 /// that wake-up: the caller must poll its futures again.
 pub(crate) fn take_own_wake() -> bool {
-    let woken = HERE.with_borrow(|here| here.as_ref().and_then(|here| here.own_wake.take()));
-    woken.is_some_and(|ticket| ticket.queued.swap(false, Ordering::AcqRel))
+    HERE.with_borrow(|here| here.as_ref().is_some_and(|here| here.has_own_wake.take()))
 }
 
-fn here() -> Rc<RunQueue> {
-    HERE.with_borrow(Option::clone).expect("it is called by a task of a core")
-}
-
-/// The resources of a core that the system may refuse.
-#[derive(Debug)]
-pub(crate) struct Parts {
-    home: Arc<Home>,
-    epoll: OwnedFd,
-}
-
-impl Parts {
-    /// # Errors
-    /// If the kernel refuses an epoll instance or an event counter.
-    pub(crate) fn new() -> io::Result<Parts> {
-        let bell = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        let epoll = reactor::open(&bell)?;
-        let home = Home { woken: Mutex::default(), is_asleep: AtomicBool::new(false), bell };
-        Ok(Parts { home: Arc::new(home), epoll })
-    }
+#[inline]
+fn with<T>(call: impl FnOnce(&RunQueue) -> T) -> T {
+    HERE.with_borrow(|here| call(here.as_ref().expect("it is called by a task of a core")))
 }
 
 /// Runs the future that `main` returns, and the tasks that it spawns. When the future is done, the
 /// other tasks are dropped.
-pub(crate) fn run<G, F, T>(parts: Parts, main: G) -> T
+///
+/// # Errors
+/// If the kernel refuses an epoll instance or an eventfd.
+pub(crate) fn run<G, F, T>(ring: Option<SocketRing>, main: G) -> io::Result<T>
 where
     G: FnOnce() -> F,
     F: Future<Output = T> + 'static,
     T: 'static,
 {
-    let reactor = Rc::new(Reactor::new(parts.epoll));
+    let bell = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
+    let reactor = Rc::new(Reactor::new(&bell, ring)?);
     Reactor::set_here(Some(Rc::clone(&reactor)));
+    let (woken, has_woken, is_asleep) = Default::default();
     let queue = Rc::new(RunQueue {
-        home: parts.home,
-        queues: Default::default(),
-        admitted_at: Cell::new(Instant::now()),
-        polls: Cell::new(0),
-        running: Cell::new(NOWHERE),
-        priority: Cell::default(),
-        own_wake: Cell::new(None),
-        poll_began: Cell::new(Instant::now()),
+        home: Arc::new(Home { woken, has_woken, is_asleep, bell }),
         tasks: RefCell::default(),
-        free: RefCell::default(),
+        priority: Cell::default(),
+        has_own_wake: Cell::new(false),
+        now: Cell::new(Instant::now()),
         timers: Rc::default(),
         reactor,
     });
@@ -191,166 +178,193 @@ where
     queue.clear();
     HERE.set(None);
     Reactor::set_here(None);
-    outcome
+    Ok(outcome)
 }
 
 const UNPOISONED: &str = "a panic would have ended the process";
 
-struct Task {
-    future: Pin<Box<dyn Future<Output = ()>>>,
-    ticket: Arc<Ticket>,
-    waker: Waker,
-}
-
 struct RunQueue {
     home: Arc<Home>,
-    /// The woken tasks of each priority.
-    queues: [RefCell<VecDeque<Arc<Ticket>>>; 3],
-    admitted_at: Cell<Instant>,
-    polls: Cell<u32>,
-    /// The address of the ticket of the task that is polled.
-    running: Cell<usize>,
-    /// The priority that this task has set.
+    tasks: RefCell<Tasks>,
+    /// The priority that the running task has set.
     priority: Cell<Priority>,
-    /// That task, if it has woken itself. It is queued after its poll.
-    own_wake: Cell<Option<Arc<Ticket>>>,
-    poll_began: Cell<Instant>,
-    /// By place; `None` while a task is polled, and for free places.
-    tasks: RefCell<Vec<Option<Task>>>,
-    /// Free places.
-    free: RefCell<Vec<usize>>,
+    /// Whether the running task has been woken. It is queued after its poll.
+    has_own_wake: Cell<bool>,
+    /// The last reading of the clock.
+    now: Cell<Instant>,
     timers: Rc<Timers>,
     reactor: Rc<Reactor>,
 }
 
-impl fmt::Debug for RunQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RunQueue")
-            .field("woken", &self.queues.each_ref().map(|queue| queue.borrow().len()))
-            .finish_non_exhaustive()
+#[derive(Default)]
+struct Tasks {
+    slots: Vec<Slot>,
+    free: Vec<usize>,
+    /// The places of the woken tasks of each priority.
+    queues: [VecDeque<usize>; 3],
+    /// When the waiting intake tasks are admitted at the latest.
+    admit_by: Option<Instant>,
+    polls: u32,
+}
+
+#[derive(Default)]
+struct Slot {
+    /// `None` while the task is polled, and in a free slot.
+    task: Option<Task>,
+    /// The address of the task's ticket. It tells the task from earlier ones in this place.
+    ticket: usize,
+    /// The priority that the task set when it was last polled.
+    priority: Priority,
+    is_queued: bool,
+}
+
+struct Task {
+    future: Pin<Box<dyn Future<Output = ()>>>,
+    waker: Waker,
+}
+
+impl Tasks {
+    fn runnable(&self) -> usize {
+        self.queues.iter().map(VecDeque::len).sum()
+    }
+
+    #[inline]
+    fn push(&mut self, place: usize) {
+        let slot = &mut self.slots[place];
+        if !std::mem::replace(&mut slot.is_queued, true) {
+            self.queues[slot.priority as usize].push_back(place);
+        }
+    }
+
+    /// Takes the next task out of its place.
+    fn pop(&mut self, now: Instant) -> Option<(usize, Task)> {
+        let [ready, low, intake] = &mut self.queues;
+        if !intake.is_empty()
+            && (ready.len() + low.len() <= LONG_TASKS
+                || *self.admit_by.get_or_insert_with(|| now + INTAKE_WITHIN) <= now)
+        {
+            self.admit_by = None;
+            let count = intake.len().min(INTAKE_TASKS);
+            ready.extend(intake.drain(..count));
+        }
+        self.polls = self.polls.wrapping_add(1);
+        let place = if self.polls.is_multiple_of(LOW_PRIORITY_SHARE) {
+            low.pop_front().or_else(|| ready.pop_front())
+        } else {
+            ready.pop_front().or_else(|| low.pop_front())
+        }?;
+        let slot = &mut self.slots[place];
+        slot.is_queued = false;
+        Some((place, slot.task.take().expect("a queued task is in its place")))
     }
 }
 
 impl RunQueue {
     fn add(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
         let mut tasks = self.tasks.borrow_mut();
-        let place = self.free.borrow_mut().pop().unwrap_or_else(|| {
-            tasks.push(None);
-            tasks.len() - 1
+        let place = tasks.free.pop().unwrap_or_else(|| {
+            tasks.slots.push(Slot::default());
+            tasks.slots.len() - 1
         });
         let home = Arc::clone(&self.home);
-        let ticket = Arc::new(Ticket {
-            place,
-            queued: AtomicBool::new(true),
-            priority: AtomicU8::new(Priority::Normal as u8),
-            home,
-        });
-        let waker = Arc::clone(&ticket).into();
-        tasks[place] = Some(Task { future, ticket: Arc::clone(&ticket), waker });
-        drop(tasks);
-        self.push(ticket);
+        let ticket = Arc::new(Ticket { place, is_sent: AtomicBool::new(false), home });
+        tasks.slots[place] = Slot {
+            ticket: Arc::as_ptr(&ticket).addr(),
+            task: Some(Task { future, waker: ticket.into() }),
+            ..Slot::default()
+        };
+        tasks.push(place);
     }
 
-    fn push(&self, ticket: Arc<Ticket>) {
-        if self.running.get() == Arc::as_ptr(&ticket).addr() {
-            return self.own_wake.set(Some(ticket));
-        }
-        let priority = usize::from(ticket.priority.load(Ordering::Relaxed));
-        self.queues[priority].borrow_mut().push_back(ticket);
-    }
-
-    /// Takes the next task.
-    fn pop(&self) -> Option<Arc<Ticket>> {
-        let [mut ready, mut low, mut intake] = self.queues.each_ref().map(RefCell::borrow_mut);
-        let now = self.poll_began.get();
-        if intake.is_empty() {
-            self.admitted_at.set(now);
-        } else if ready.len() + low.len() <= LONG_TASKS
-            || self.admitted_at.get() + INTAKE_WITHIN <= now
-        {
-            self.admitted_at.set(now);
-            let count = intake.len().min(INTAKE_TASKS);
-            ready.extend(intake.drain(..count));
-        }
-        let polls = self.polls.get().wrapping_add(1);
-        self.polls.set(polls);
-        if polls.is_multiple_of(LOW_PRIORITY_SHARE) {
-            low.pop_front().or_else(|| ready.pop_front())
-        } else {
-            ready.pop_front().or_else(|| low.pop_front())
+    /// Queues a task of this core, unless it has finished.
+    #[inline]
+    fn wake(&self, ticket: &Arc<Ticket>) {
+        let mut tasks = self.tasks.borrow_mut();
+        match tasks.slots.get(ticket.place).filter(|it| it.ticket == Arc::as_ptr(ticket).addr()) {
+            Some(Slot { task: Some(_), .. }) => tasks.push(ticket.place),
+            Some(Slot { task: None, .. }) => self.has_own_wake.set(true),
+            None => {}
         }
     }
 
-    fn has_woken(&self, priority: Priority) -> bool {
-        !self.queues[priority as usize].borrow().is_empty()
-    }
-
-    /// Runs tasks until none is left or the slice is over.
+    /// Runs tasks until none is left or the slice is over. The clock is read after the last one.
     fn turn(&self) {
-        let began = Instant::now();
-        self.poll_began.set(began);
-        while let Some(ticket) = self.pop() {
-            self.running.set(Arc::as_ptr(&ticket).addr());
-            self.poll(&ticket);
-            self.running.set(NOWHERE);
-            ticket.priority.store(self.priority.take() as u8, Ordering::Relaxed);
-            self.own_wake.take().into_iter().for_each(|ticket| self.push(ticket));
-            let is_busy = self.has_woken(Priority::Normal) || self.has_woken(Priority::Intake);
-            let slice = if is_busy { SLICE } else { LOW_PRIORITY_SLICE };
-            self.poll_began.set(Instant::now());
-            if began + slice <= self.poll_began.get() {
+        let (end, low_priority_end) = (self.now.get() + SLICE, self.now.get() + LOW_PRIORITY_SLICE);
+        let mut untimed = 0;
+        while self.poll_next() {
+            if 0 < untimed {
+                untimed -= 1;
+                continue;
+            }
+            let (now, tasks) = (Instant::now(), self.tasks.borrow());
+            let (before, runnable) = (self.now.replace(now), tasks.runnable());
+            let is_busy = tasks.queues[Priority::Low as usize].len() < runnable;
+            if (if is_busy { end } else { low_priority_end }) <= now {
                 return;
+            }
+            if LONG_QUEUE < runnable && now <= before + QUICK {
+                untimed = UNTIMED_POLLS;
             }
         }
     }
 
-    fn poll(&self, ticket: &Arc<Ticket>) {
-        // Cleared before the poll: a wake-up from now on needs another poll.
-        ticket.queued.store(false, Ordering::Release);
-        // The task may have finished after it was woken, and another one may have its place.
-        let woken =
-            self.tasks.borrow_mut()[ticket.place].take_if(|task| Arc::ptr_eq(&task.ticket, ticket));
-        let Some(mut task) = woken else { return };
-        if task.future.as_mut().poll(&mut Context::from_waker(&task.waker)).is_pending() {
-            self.tasks.borrow_mut()[ticket.place] = Some(task);
+    /// Polls the next task. Returns whether there was one.
+    fn poll_next(&self) -> bool {
+        let next = self.tasks.borrow_mut().pop(self.now.get());
+        let Some((place, mut task)) = next else { return false };
+        let outcome = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
+        let (priority, is_woken) = (self.priority.take(), self.has_own_wake.take());
+        let mut tasks = self.tasks.borrow_mut();
+        let slot = &mut tasks.slots[place];
+        if outcome.is_pending() {
+            (slot.task, slot.priority) = (Some(task), priority);
+            if is_woken {
+                tasks.push(place);
+            }
         } else {
+            slot.ticket = NOWHERE;
+            tasks.free.push(place);
+            // A task may wake or spawn others while it is dropped.
+            drop(tasks);
             drop(task);
-            self.free.borrow_mut().push(ticket.place);
         }
+        true
     }
 
     /// Checks timers, sockets and other threads. If no task can run, sleeps until one of them wakes
     /// the core.
     fn rest(&self) {
-        let now = Instant::now();
+        let now = self.now.get();
+        let is_idle = || self.tasks.borrow().runnable() == 0;
         self.timers.fire(now);
-        self.home.is_asleep.store(true, Ordering::SeqCst);
-        self.take_woken();
-        let is_empty = self.queues.iter().all(|queue| queue.borrow().is_empty());
-        let until = if is_empty { self.timers.next() } else { Some(now) };
-        self.reactor.wait(until.map(|until| until.saturating_duration_since(now)));
-        self.home.is_asleep.store(false, Ordering::SeqCst);
-        if until.is_some_and(|until| now < until) {
-            self.timers.fire(Instant::now());
+        if is_idle() {
+            self.home.is_asleep.store(true, Ordering::SeqCst);
         }
+        self.take_woken();
+        let until = if is_idle() { self.timers.next() } else { Some(now) };
+        self.reactor.wait(until.map(|until| until.saturating_duration_since(now)));
+        self.home.is_asleep.store(false, Ordering::Release);
+        self.now.set(Instant::now());
+        self.timers.fire(self.now.get());
         self.take_woken();
     }
 
     /// Queues the tasks that other threads have woken.
     fn take_woken(&self) {
-        let woken = std::mem::take(&mut *self.home.woken.lock().expect(UNPOISONED));
-        woken.into_iter().for_each(|ticket| self.push(ticket));
+        if !self.home.has_woken.load(Ordering::SeqCst) {
+            return;
+        }
+        self.home.has_woken.store(false, Ordering::SeqCst);
+        for ticket in self.home.woken.lock().expect(UNPOISONED).drain(..) {
+            // A swap, so that the task sees the writes of threads that found the ticket sent.
+            ticket.is_sent.swap(false, Ordering::AcqRel);
+            self.wake(&ticket);
+        }
     }
 
     /// Drops all tasks, and those that they spawn while they are dropped.
     fn clear(&self) {
-        loop {
-            self.free.borrow_mut().clear();
-            let tasks = std::mem::take(&mut *self.tasks.borrow_mut());
-            if tasks.is_empty() {
-                return;
-            }
-        }
+        while !self.tasks.take().slots.is_empty() {}
     }
 }
 
@@ -358,6 +372,8 @@ impl RunQueue {
 #[derive(Debug)]
 struct Home {
     woken: Mutex<Vec<Arc<Ticket>>>,
+    /// Set after each addition to `woken`. It spares the core the lock.
+    has_woken: AtomicBool,
     /// Whether the core sleeps, or may be about to.
     is_asleep: AtomicBool,
     bell: OwnedFd,
@@ -367,29 +383,25 @@ struct Home {
 #[derive(Debug)]
 struct Ticket {
     place: usize,
-    /// Whether it is in the queue, or on its way there.
-    queued: AtomicBool,
-    /// The [`Priority`] that it set when it was last polled.
-    priority: AtomicU8,
+    /// Whether it is on its way from another thread.
+    is_sent: AtomicBool,
     home: Arc<Home>,
 }
 
 impl Wake for Ticket {
     fn wake(self: Arc<Ticket>) {
-        if self.queued.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        // A thread that is about to end has no queue any more.
-        let here = HERE.try_with(|here| here.borrow().clone()).ok().flatten();
-        match here {
-            Some(here) if Arc::ptr_eq(&here.home, &self.home) => here.push(self),
-            _ => self.wake_from_afar(),
-        }
+        self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Ticket>) {
-        if !self.queued.load(Ordering::Acquire) {
-            Arc::clone(self).wake();
+        // A thread that is about to end has no queue any more.
+        let is_woken = HERE.try_with(|here| {
+            let here = here.borrow();
+            let home = here.as_ref().filter(|here| Arc::ptr_eq(&here.home, &self.home));
+            home.inspect(|home| home.wake(self)).is_some()
+        });
+        if is_woken != Ok(true) {
+            self.wake_from_afar();
         }
     }
 }
@@ -404,11 +416,15 @@ impl Home {
 }
 
 impl Ticket {
-    fn wake_from_afar(self: Arc<Ticket>) {
-        let home = Arc::clone(&self.home);
-        home.woken.lock().expect(UNPOISONED).push(self);
-        if home.is_asleep.swap(false, Ordering::SeqCst) {
-            home.strike();
+    #[inline(never)]
+    fn wake_from_afar(self: &Arc<Ticket>) {
+        if self.is_sent.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        self.home.woken.lock().expect(UNPOISONED).push(Arc::clone(self));
+        self.home.has_woken.store(true, Ordering::SeqCst);
+        if self.home.is_asleep.swap(false, Ordering::SeqCst) {
+            self.home.strike();
         }
     }
 }

@@ -2,10 +2,10 @@
 //! block, the task waits for the `reactor`.
 
 use std::future::poll_fn;
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Write};
 use std::net::{self, Shutdown, SocketAddr};
 use std::num::NonZeroU32;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -13,10 +13,12 @@ use futures_lite::{AsyncRead, AsyncWrite};
 use rustix::io::Errno;
 use rustix::net::sockopt::{set_socket_reuseaddr, set_socket_reuseport};
 use rustix::net::{
-    AddressFamily, SocketFlags, SocketType, accept_with, bind, connect, listen, socket_with,
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, accept_with, bind, connect,
+    listen, recv, send, socket_with,
 };
 use socket2::SockRef;
 
+use crate::reactor::source::Operation;
 use crate::reactor::{Reactor, Registration};
 use crate::run_queue;
 
@@ -30,8 +32,8 @@ const NO_DEVICE: NonZeroU32 = NonZeroU32::new(i32::MAX.cast_unsigned()).expect("
 /// distributes connections among them.
 #[derive(Debug)]
 pub struct TcpListener {
-    listener: net::TcpListener,
     registration: Registration,
+    listener: net::TcpListener,
 }
 
 impl TcpListener {
@@ -42,7 +44,7 @@ impl TcpListener {
     pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = listening(address, flags)?;
-        let registration = Reactor::here().watch(&socket)?;
+        let registration = Reactor::here().watch_listener(&socket)?;
         Ok(TcpListener { listener: socket.into(), registration })
     }
 
@@ -55,7 +57,7 @@ impl TcpListener {
         futures_lite::future::yield_now().await;
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let accept = || Ok(accept_with(&self.listener, flags)?);
-        let accepted = poll_fn(|cx| self.registration.source().read.poll(cx, accept)).await?;
+        let accepted = poll_fn(|cx| self.registration.poll_read(cx, accept)).await?;
         TcpStream::new(accepted.into())
     }
 
@@ -135,16 +137,21 @@ fn family(address: SocketAddr) -> AddressFamily {
 /// A connection. One task may read it and one may write it at a time.
 #[derive(Debug)]
 pub struct TcpStream {
-    stream: net::TcpStream,
+    /// Declared first, so that it is dropped before the socket is closed.
     registration: Registration,
+    stream: net::TcpStream,
     reads_ahead: bool,
 }
 
 /// Sends bytes to many connections of this core, with few system calls and without waiting. Returns
 /// how many bytes each has taken. The caller writes the rest as usual, and so learns of errors.
 pub fn send_to_many(sends: &[(&TcpStream, &[u8])]) -> Vec<usize> {
-    let sends: Vec<_> = sends.iter().map(|(to, bytes)| (to.stream.as_raw_fd(), *bytes)).collect();
-    Reactor::here().send(&sends)
+    Reactor::here().send(sends)
+}
+
+/// Whether [`send_to_many`] sends anything on this core.
+pub fn sends_in_batches() -> bool {
+    Reactor::here().has_ring()
 }
 
 impl TcpStream {
@@ -170,7 +177,7 @@ impl TcpStream {
     /// Returns the next bytes without removing them; 0 at the end of the stream.
     pub fn poll_peek(&self, cx: &Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         assert!(!self.reads_ahead, "this core may hold the next bytes");
-        self.registration.source().read.poll(cx, || self.stream.peek(into))
+        self.registration.poll_read(cx, || self.stream.peek(into))
     }
 
     /// Connects to a listening socket. Must be called on an executor.
@@ -195,7 +202,7 @@ impl TcpStream {
                 outcome => outcome.map(drop),
             },
         };
-        poll_fn(|cx| stream.registration.source().write.poll(cx, connected)).await?;
+        poll_fn(|cx| stream.registration.poll_write(cx, &stream, connected)).await?;
         Ok(stream)
     }
 
@@ -216,6 +223,12 @@ impl TcpStream {
     }
 }
 
+impl AsFd for TcpStream {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
+    }
+}
+
 /// Implemented for a reference, so that one task may read while another writes.
 impl AsyncRead for &TcpStream {
     fn poll_read(
@@ -223,22 +236,13 @@ impl AsyncRead for &TcpStream {
         cx: &mut Context<'_>,
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let source = self.registration.source();
-        if let Some(outcome) = source.take_ahead(into) {
-            return Poll::Ready(outcome);
-        }
-        let read = &source.read;
-        let outcome = read.poll(cx, || (&self.stream).read(&mut *into));
-        // An intake task may wait long for its turn, and should then get all that has arrived.
-        let is_awaited = self.reads_ahead && outcome.is_pending() && !run_queue::is_intake();
-        source.awaited.set(is_awaited.then(|| self.stream.as_raw_fd()));
-        if let Poll::Ready(Ok(bytes)) = &outcome
-            && 0 < *bytes
-            && *bytes < into.len()
-        {
-            read.exhausted();
-        }
-        outcome
+        let receive = |into: &mut [u8]| Ok(recv(&self.stream, into, RecvFlags::empty())?.0);
+        let operation = || match self.reads_ahead {
+            false => Operation::Poll,
+            true if run_queue::is_intake() => Operation::Receive,
+            true => Operation::Multishot,
+        };
+        self.registration.poll_receive(cx, into, receive, operation)
     }
 }
 
@@ -248,7 +252,8 @@ impl AsyncWrite for &TcpStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.registration.source().write.poll(cx, || (&self.stream).write(bytes))
+        let write = || Ok(send(&self.stream, bytes, SendFlags::NOSIGNAL)?);
+        self.registration.poll_write(cx, &self.stream, write)
     }
 
     fn poll_write_vectored(
@@ -257,7 +262,7 @@ impl AsyncWrite for &TcpStream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let write = || (&self.stream).write_vectored(parts);
-        self.registration.source().write.poll(cx, write)
+        self.registration.poll_write(cx, &self.stream, write)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

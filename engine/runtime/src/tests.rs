@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 mod allocator;
 mod enter;
 mod log;
+mod pinning;
+mod reactor;
 mod run_queue;
 mod sockets;
 mod waking;

@@ -15,6 +15,8 @@ type WakeTime = (Instant, u64);
 pub(crate) struct Timers {
     waiting: RefCell<BTreeMap<WakeTime, Waker>>,
     numbers: Cell<u64>,
+    /// The time up to which timers have fired. A poll compares with it instead of the clock.
+    fired: Cell<Option<Instant>>,
 }
 
 impl Timers {
@@ -25,6 +27,7 @@ impl Timers {
 
     /// Wakes the tasks whose time has come.
     pub(crate) fn fire(&self, now: Instant) {
+        self.fired.set(Some(now));
         while let Some(waker) = self.take_due(now) {
             waker.wake();
         }
@@ -40,7 +43,7 @@ impl Timers {
     pub(crate) fn until(self: &Rc<Timers>, due: Instant) -> Sleep {
         let number = self.numbers.get();
         self.numbers.set(number + 1);
-        Sleep { timers: Rc::clone(self), place: (due, number) }
+        Sleep { timers: Rc::clone(self), place: (due, number), waker: None }
     }
 }
 
@@ -49,16 +52,21 @@ impl Timers {
 pub(crate) struct Sleep {
     timers: Rc<Timers>,
     place: WakeTime,
+    /// A copy of the registered waker, which spares later polls the look-up.
+    waker: Option<Waker>,
 }
 
 impl Future for Sleep {
     type Output = ();
 
-    fn poll(self: Pin<&mut Sleep>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.place.0 <= Instant::now() {
+    fn poll(mut self: Pin<&mut Sleep>, cx: &mut Context<'_>) -> Poll<()> {
+        if Some(self.place.0) <= self.timers.fired.get() {
             return Poll::Ready(());
         }
-        self.timers.waiting.borrow_mut().insert(self.place, cx.waker().clone());
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            self.timers.waiting.borrow_mut().insert(self.place, cx.waker().clone());
+            self.waker = Some(cx.waker().clone());
+        }
         Poll::Pending
     }
 }

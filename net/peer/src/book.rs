@@ -108,7 +108,10 @@ impl Book {
         let needed = named || self.cluster.discovery.is_some();
         if needed && !std::mem::replace(&mut self.pages().looking, true) {
             let weak = Arc::downgrade(self);
-            let look = move || keep_looking(&weak);
+            let look = move || {
+                runtime::pinning::unpin();
+                keep_looking(&weak);
+            };
             if let Err(error) = thread::Builder::new().name("resolver".to_owned()).spawn(look) {
                 tracing::error!(%error, "names of other nodes cannot be looked up");
             }

@@ -60,7 +60,8 @@ impl Stream {
         Stream::agreed(socket, credentials.map(Credentials::accepting)).await
     }
 
-    async fn agreed(socket: TcpStream, records: Option<Records>) -> Result<Stream, Broken> {
+    async fn agreed(mut socket: TcpStream, records: Option<Records>) -> Result<Stream, Broken> {
+        socket.read_ahead();
         let Some(records) = records else { return Ok(Stream::Plain(socket)) };
         let stream = TlsStream { socket, records: RefCell::new(records) };
         match poll_fn(|cx| stream.poll_agree(cx)).await {

@@ -131,7 +131,11 @@ impl Encoding {
             self.is_there.store(true, Ordering::Release);
         };
         let thread = std::thread::Builder::new().name("tokenizer".to_owned());
-        if let Err(error) = thread.spawn(load) {
+        let work = move || {
+            runtime::pinning::unpin();
+            load();
+        };
+        if let Err(error) = thread.spawn(work) {
             tracing::warn!(%error, "no thread for the tokenizer: a core loads its tables");
             load();
         }

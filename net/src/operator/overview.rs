@@ -76,6 +76,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "memory_bytes": resources.memory_bytes,
         "archive": operator.archive(),
         "io": runtime::io_path::summary(),
+        "cores": runtime::pinning::current().to_string(),
         "notices": notices.iter().map(|(_, text)| text.as_str()).collect::<Vec<&str>>(),
         "notice_causes": notices.iter().map(|(cause, _)| cause.name()).collect::<Vec<&str>>(),
         "advice": operator.notices.iter().filter_map(|(_, it)| it.advice).collect::<Vec<&str>>(),

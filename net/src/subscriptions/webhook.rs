@@ -161,6 +161,7 @@ impl WebhookClient {
         let client = self.clone();
         let thread = std::thread::Builder::new().name("webhook".to_owned());
         let work = move || {
+            runtime::pinning::unpin();
             // The caller may no longer wait.
             let _ = block_on(sender.send(client.call_blocking(&call)));
         };

@@ -6,6 +6,7 @@ mod config;
 mod logging;
 mod migration;
 mod ops;
+mod pinning;
 mod ready;
 mod released_names;
 mod run_command;

@@ -291,6 +291,11 @@ fn words() {
         &[("STARCITE_IO", "epoll")],
         "invalid value for STARCITE_IO: \"epoll\" (one of auto, uring, plain)",
     );
+    assert_eq!(reads(&[]).pin, config::PinSetting::Auto);
+    refuses(
+        &[("STARCITE_PIN", "0-3")],
+        "invalid value for STARCITE_PIN: \"0-3\" (one of auto, on, off)",
+    );
     assert_eq!(reads(&[("STARCITE_LOG_SYNC", " DSYNC ")]).log_sync, LogSync::Dsync);
     assert_eq!(reads(&[("STARCITE_LOG_SYNC", "link")]).log_sync, LogSync::Link);
     for (text, format) in

@@ -138,13 +138,13 @@ impl LogMeters {
         LogMeters { seconds, submitted: Cell::new(None) }
     }
 
-    pub(crate) fn submitted(&self) {
-        self.submitted.set(Some(Instant::now()));
+    pub(crate) fn submitted(&self, now: Instant) {
+        self.submitted.set(Some(now));
     }
 
     /// Notes that the batch is durable. Returns how long that took.
-    pub(crate) fn durable(&self) -> Duration {
-        let took = self.submitted.take().map_or(Duration::ZERO, |at| at.elapsed());
+    pub(crate) fn durable(&self, now: Instant) -> Duration {
+        let took = self.submitted.take().map_or(Duration::ZERO, |at| now - at);
         self.seconds.record(took);
         took
     }

@@ -209,12 +209,10 @@ impl ShardDisk {
     /// when this returns.
     pub(crate) fn begin(&self, is_core_idle: bool) {
         let Some(NextBatch { number, file, offset, buffer }) = self.0.next.take() else { return };
-        self.0.meters.submitted();
+        let now = Instant::now();
+        self.0.meters.submitted(now);
         self.0.batch.set(Some(number));
-        if is_core_idle
-            && buffer.len() <= QUICK_BYTES
-            && self.0.inline_sync.get().allows(Instant::now())
-        {
+        if is_core_idle && buffer.len() <= QUICK_BYTES && self.0.inline_sync.get().allows(now) {
             let written = self.0.log.write_here(&file, offset, &buffer);
             return self.log_done(written.map(|()| buffer));
         }
@@ -261,7 +259,8 @@ impl ShardDisk {
         let buffer = self.0.awaits_end.take().unwrap_or(buffer);
         let batch = self.0.batch.take().expect("a batch was under way");
         let mut inline_sync = self.0.inline_sync.get();
-        inline_sync.note(self.0.meters.durable(), Instant::now());
+        let now = Instant::now();
+        inline_sync.note(self.0.meters.durable(now), now);
         self.0.inline_sync.set(inline_sync);
         self.0.inbox.completion(Completion::LogDurable { batch, buffer });
     }

@@ -13,36 +13,53 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::{or, poll_once};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::SockRef;
 
-use crate::rt::{self, TcpListener, TcpStream};
-use crate::socket_batch::{RECEIVE_BYTES, SOCKETS_MAX};
+use crate::rt::{self, ExecutorHandle, ExecutorSettings, TcpListener, TcpStream};
 
 /// More than the kernel buffers for both ends of a connection.
-const MUCH: usize = 32 * 1024 * 1024;
+pub(super) const MUCH: usize = 32 * 1024 * 1024;
 
-fn listen() -> TcpListener {
+pub(super) fn listen() -> TcpListener {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap()
 }
 
-/// Runs `server` on an executor with one connection, and `peer` with its other end.
-fn connected<G, F, T>(
-    peer: impl FnOnce(Peer) -> T + Send + 'static,
-    server: G,
-) -> (Result<(), String>, T)
+/// Runs `main` with epoll, and then with a ring if the machine allows one. The results must agree.
+fn with_each_reactor<F, T>(main: impl FnOnce() -> F + Clone + Send + 'static) -> T
 where
-    G: FnOnce(TcpStream) -> F + Send + 'static,
-    F: Future<Output = ()> + 'static,
-    T: Send + 'static,
+    F: Future<Output = T> + 'static,
+    T: PartialEq + Send + 'static,
 {
-    let (tell, address) = channel::<SocketAddr>();
-    let peer = thread::spawn(move || peer(Peer::connect(address.recv().unwrap()).unwrap()));
-    let served = rt::run(None, move || async move {
-        let listener = listen();
-        tell.send(listener.local_addr().unwrap()).unwrap();
-        server(listener.accept().await.unwrap()).await;
+    let settings = ExecutorSettings { name: "epoll".to_owned(), cpu: None };
+    let result = ExecutorHandle::start_plain(&settings, main.clone()).unwrap().join().unwrap();
+    assert!(rt::run(None, main).unwrap() == result);
+    result
+}
+
+/// Runs `server` on an executor with one connection, and `peer` with its other end. The connection
+/// is read ahead in a second run.
+fn connected<G, F, T>(peer: fn(Peer) -> T, server: G) -> T
+where
+    G: FnOnce(TcpStream) -> F + Copy + Send + 'static,
+    F: Future<Output = ()> + 'static,
+    T: PartialEq + Send + 'static,
+{
+    let [first, second] = [false, true].map(|reads_ahead| {
+        with_each_reactor(move || async move {
+            let listener = listen();
+            let address = listener.local_addr().unwrap();
+            let peer = thread::spawn(move || peer(Peer::connect(address).unwrap()));
+            let mut stream = listener.accept().await.unwrap();
+            if reads_ahead {
+                stream.read_ahead();
+            }
+            server(stream).await;
+            peer.join().unwrap()
+        })
     });
-    (served, peer.join().unwrap())
+    assert!(first == second);
+    first
 }
 
 async fn echo(mut stream: TcpStream) {
@@ -59,7 +76,7 @@ async fn echo(mut stream: TcpStream) {
 #[test]
 fn bytes_go_both_ways_though_one_end_is_slow() {
     // A peer that sends everything before it reads blocks the server's writes, then its own.
-    let (served, received) = connected(
+    let received = connected(
         |mut peer| {
             let mut writer = peer.try_clone().unwrap();
             let sender = thread::spawn(move || {
@@ -74,7 +91,6 @@ fn bytes_go_both_ways_though_one_end_is_slow() {
         },
         echo,
     );
-    served.unwrap();
     assert_eq!(received.len(), MUCH);
     assert!(received.iter().all(|byte| *byte == 7));
 }
@@ -84,7 +100,7 @@ fn a_reader_sees_the_end_that_came_with_the_last_bytes() {
     // If one event reports data and the end of the stream, the first read is short, and the server
     // must still read again.
     for pause in [false, true] {
-        let (served, ()) = connected(
+        connected(
             |mut peer| {
                 peer.write_all(b"last").unwrap();
                 peer.shutdown(Shutdown::Write).unwrap();
@@ -99,13 +115,12 @@ fn a_reader_sees_the_end_that_came_with_the_last_bytes() {
                 assert_eq!(all, b"last");
             },
         );
-        served.unwrap();
     }
 }
 
 #[test]
 fn half_a_connection_may_be_closed() {
-    let (served, heard) = connected(
+    let heard = connected(
         |mut peer| {
             peer.shutdown(Shutdown::Write).unwrap();
             let mut heard = Vec::new();
@@ -120,13 +135,12 @@ fn half_a_connection_may_be_closed() {
             assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
         },
     );
-    served.unwrap();
     assert_eq!(heard, b"still here");
 }
 
 #[test]
 fn a_writer_learns_that_its_peer_is_gone() {
-    let (served, ()) = connected(drop, |mut stream| async move {
+    connected(drop, |mut stream| async move {
         let error = loop {
             if let Err(error) = stream.write_all(&[0; 4096]).await {
                 break error;
@@ -134,12 +148,11 @@ fn a_writer_learns_that_its_peer_is_gone() {
         };
         assert!(matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset));
     });
-    served.unwrap();
 }
 
 #[test]
 fn an_executor_that_slept_is_woken_every_time() {
-    let (served, rounds) = connected(
+    let rounds = connected(
         |mut peer| {
             for round in 0..200_u8 {
                 // Some pauses are long enough for the other end to fall asleep.
@@ -153,13 +166,12 @@ fn an_executor_that_slept_is_woken_every_time() {
         },
         echo,
     );
-    served.unwrap();
     assert_eq!(rounds, 200);
 }
 
 #[test]
 fn a_stream_is_dropped_with_a_reader_waiting() {
-    let (served, ended) = connected(
+    let ended = connected(
         |mut peer| peer.read(&mut [0; 8]).unwrap(),
         |stream| async move {
             let mut stream = Some(stream);
@@ -180,7 +192,6 @@ fn a_stream_is_dropped_with_a_reader_waiting() {
             assert_eq!(&heard, b"next");
         },
     );
-    served.unwrap();
     assert_eq!(ended, 0);
 }
 
@@ -360,11 +371,16 @@ fn a_closing_listener_accepts_begun_connections_only() {
 }
 
 /// Runs `server` with so many connections, which it may read ahead, and their other ends.
-fn many<F>(count: usize, server: impl FnOnce(Vec<TcpStream>, Vec<Peer>) -> F + Send + 'static)
-where
+pub(super) fn many<F>(
+    count: usize,
+    server: impl FnOnce(Vec<TcpStream>, Vec<Peer>) -> F + Clone + Send + 'static,
+) where
     F: Future<Output = ()> + 'static,
 {
-    let served = rt::run(None, move || async move {
+    // The tests of this process together open more than the usual 1,024 files.
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    with_each_reactor(move || async move {
         let (listener, mut streams, mut peers) = (listen(), Vec::new(), Vec::new());
         for _ in 0..count {
             peers.push(Peer::connect(listener.local_addr().unwrap()).unwrap());
@@ -373,17 +389,16 @@ where
         streams.iter_mut().for_each(TcpStream::read_ahead);
         server(streams, peers).await;
     });
-    served.unwrap();
 }
 
 #[test]
 fn connections_that_are_read_together_get_their_own_bytes_and_ends() {
-    // Less than the reactor takes from a socket, just as much, and more.
+    // Less than a provided buffer holds, just as much, and more.
     let text = |place: usize| -> Vec<u8> {
-        let length = [1, 100, RECEIVE_BYTES, 3 * RECEIVE_BYTES + 1][place % 4];
+        let length = [1, 100, 2048, 20_000][place % 4];
         (place..place + length).map(|number| number.to_le_bytes()[0]).collect()
     };
-    many(SOCKETS_MAX + 10, move |mut streams, mut peers| async move {
+    many(74, move |mut streams, mut peers| async move {
         for round in 0..3 {
             for stream in &mut streams {
                 assert!(poll_once(stream.read(&mut [0])).await.is_none());
@@ -432,6 +447,9 @@ fn a_send_to_many_waits_for_none_and_says_what_each_has_taken() {
         streams[1].close().await.unwrap();
         let texts: [&[u8]; 5] = [&much, b"closed", b"two", &much, b"four"];
         let taken = rt::send_to_many(&streams.iter().zip(texts).collect::<Vec<_>>());
+        if !rt::sends_in_batches() {
+            return assert_eq!(taken, [0; 5]);
+        }
         assert_eq!([taken[1], taken[2], taken[4]], [0, 3, 4]);
         assert!(taken[0] < MUCH && (1..MUCH).contains(&taken[3]), "{taken:?}");
         drop(streams);

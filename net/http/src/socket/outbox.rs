@@ -68,7 +68,9 @@ impl Outbox {
 
 fn send_some(sockets: &mut VecDeque<(Socket, Waker)>) {
     let count = sockets.len().min(SENDS_PER_TURN);
-    Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
+    if rt::sends_in_batches() {
+        Socket::send_together(sockets.range(..count).map(|(socket, _)| socket));
+    }
     for (socket, waker) in sockets.drain(..count) {
         if !socket.flush_postponed(&mut Context::from_waker(&waker)) {
             waker.wake();

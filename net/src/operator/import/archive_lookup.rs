@@ -62,7 +62,11 @@ pub(crate) async fn look_up<T: Send + 'static>(
 ) -> Result<T, String> {
     let (archive, began) = (Arc::clone(archive), Instant::now());
     let thread = thread::Builder::new().name("archive-lookup".to_owned());
-    let thread = thread.spawn(move || lookup(&*archive)).map_err(|error| error.to_string())?;
+    let work = move || {
+        runtime::pinning::unpin();
+        lookup(&*archive)
+    };
+    let thread = thread.spawn(work).map_err(|error| error.to_string())?;
     while !thread.is_finished() {
         if TIMEOUT < began.elapsed() {
             return Err("it did not respond in time".to_owned());

@@ -79,7 +79,8 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(
         problems.iter().filter_map(Value::as_str).map(|problem| format!("- {}", escaped(problem))),
     );
-    lines.extend(io_paths(nodes));
+    lines.extend(described(nodes, "io"));
+    lines.extend(described(nodes, "cores"));
     let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
     lines.extend(archives.iter().map(archive));
     lines.extend(nodes.iter().filter_map(repacking));
@@ -96,21 +97,21 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.join("\n")
 }
 
-/// How the nodes do IO: one line if they agree, else one for each way, with its nodes.
-fn io_paths(nodes: &[Value]) -> Vec<String> {
+/// A field of the nodes' reports: one line if they agree, else one for each text, with its nodes.
+fn described(nodes: &[Value], field: &str) -> Vec<String> {
     let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        if let (Some(io), Some(name)) = (node["report"]["io"].as_str(), node["node"].as_str()) {
-            names.entry(io).or_default().push(name);
+        if let (Some(text), Some(name)) = (node["report"][field].as_str(), node["node"].as_str()) {
+            names.entry(text).or_default().push(name);
         }
     }
-    let line = |(io, names): (&str, Vec<&str>)| {
+    let line = |(text, names): (&str, Vec<&str>)| {
         let place = if names.len() == nodes.len() {
             String::new()
         } else {
             format!(" on {}", names.join(", "))
         };
-        escaped(&format!("io{place}: {io}")).into_owned()
+        escaped(&format!("{field}{place}: {text}")).into_owned()
     };
     names.into_iter().map(line).collect()
 }

@@ -14,7 +14,7 @@ use model::error::Fatal;
 use net::{Credentials, ServerTls};
 use node::DataDir;
 use node::storage::dry_run;
-use runtime::io_path;
+use runtime::{io_path, pinning};
 use rustix::fs::{Access, access};
 
 use crate::base::failure::Failure;
@@ -51,6 +51,7 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
              certificates, keys and ports"
         ))?;
     }
+    output::line(&format!("Cores: {}.", pinning::current()))?;
     output::line(&format!("The server would use {}.", io_path::summary()))?;
     output::line(&format!("A server would start with these settings{start}."))
 }

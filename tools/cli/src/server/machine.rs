@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
-use model::config::{IO, LogSync, ServeConfig};
+use model::config::{IO, LogSync, PIN, ServeConfig};
 use model::error::Fatal;
 use model::metric::Metric;
 use node::cores::{check_sync, core_count};
 use runtime::io_path;
+use runtime::pinning::{self, Pinning};
 use runtime::{SyncStrategy, direct};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -27,7 +28,12 @@ pub(crate) fn prepare(
     cores: u32,
     shards: u32,
 ) -> Result<(), Failure> {
-    core_count(Some(usize::try_from(cores).expect("a number of 32 bits")))?;
+    let count = core_count(Some(usize::try_from(cores).expect("a number of 32 bits")))?;
+    pinning::choose(config.pin, count).map_err(|error| {
+        let text =
+            format!("{} is on, but pinning failed: {error}; set it to auto or off", PIN.name);
+        Failure::new(Fatal::Machine, text)
+    })?;
     check_sync(sync_strategy(config), dir)?;
     io_path::choose(config.io, cores, shards).map_err(|obstacle| {
         let name = IO.name;
@@ -53,6 +59,14 @@ pub(crate) fn report_io() {
     tracing::info!(path, reason, writes, "IO path chosen: {}", io_path::summary());
     let name = Metric::IoInfo.name();
     metrics::gauge!(name, "path" => path, "reason" => reason, "writes" => writes).set(1.0);
+}
+
+/// Logs where the cores run.
+pub(crate) fn report_pinning() {
+    match pinning::current() {
+        failed @ Pinning::Failed(_) => tracing::warn!("cores are {failed}"),
+        chosen => tracing::info!("cores are {chosen}"),
+    }
 }
 
 /// Raises the limit of open files as far as possible, and keeps connections below it.

@@ -26,7 +26,10 @@ use net::{
     Webhooks,
 };
 use node::storage::open;
-use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
+use node::{
+    Archive, CoreThreads, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted,
+    kept_intent,
+};
 use shard::cluster::Cluster;
 use shard::shard::{Options, Shard};
 
@@ -132,6 +135,7 @@ fn serve_configured(
         DataDir::open(&config.data_dir, &config.cluster.own, wanted(&config, cores))?;
     machine::prepare(&config, data_dir.path(), cores, data_dir.manifest().placement.shards())?;
     machine::report_io();
+    machine::report_pinning();
     ports::of(&config).try_for_each(|(address, variable)| ports::await_free(address, variable))?;
     // The following steps may take long, since they depend on other nodes and on the size of the
     // log.
@@ -159,15 +163,15 @@ fn serve_configured(
         );
     }
     let cluster = membership.for_shards(&config, &intent);
-    let shards = open_shards(&data_dir, cores, &config, &cluster, &progress)?;
-    // Opening has freed a segment for each core, and applying the log allocates as much again.
-    runtime::allocator::release_freed_memory();
+    let core_count = Some(usize::try_from(cores).expect("a number of 32 bits"));
+    let threads = Cores::threads(core_count)?;
+    let shards = open_shards(&data_dir, &threads, &config, &cluster, &progress)?;
     let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
     let archiving = start_archiver(&config, data_dir.path(), membership.cluster(), needed)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
     let settings = Settings {
         data_dir: data_dir.path().to_owned(),
-        cores: Some(usize::try_from(cores).expect("a number of 32 bits")),
+        cores: core_count,
         placement: data_dir.manifest().placement,
         sync: machine::sync_strategy(&config),
         segment_bytes: SEGMENT_BYTES,
@@ -212,7 +216,7 @@ fn serve_configured(
         Some(backlog) => backlog.counted_beside(task),
         None => task,
     };
-    let node = Cores::start(&settings, shards, task)?;
+    let node = Cores::start_on(threads, &settings, shards, task)?;
     node.stopper().status().set_provenance(provenance);
     guard.watch(node.stopper());
     notifier.watch(node.stopper());
@@ -372,10 +376,10 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Opens all shards, as many concurrently as there are cores, since each holds a segment in memory.
+/// Opens each shard on the thread of its core.
 fn open_shards(
     data_dir: &DataDir,
-    cores: u32,
+    threads: &CoreThreads,
     config: &ServeConfig,
     cluster: &Cluster,
     progress: &StartProgress,
@@ -397,33 +401,23 @@ fn open_shards(
             ..Options::new(manifest.placement, shard, log_id, life, hot_bytes_max, cluster.clone())
         }
     };
-    let all: Vec<ShardId> = (0..shards).map(ShardId).collect();
-    open::expect(data_dir.path(), all.iter().copied(), progress);
-    let mut opened = Vec::with_capacity(all.len());
-    for some in all.chunks(usize::try_from(cores).expect("a number of 32 bits")) {
-        thread::scope(|scope| {
-            let start = |shard: &ShardId| {
-                let options = options(*shard);
-                (*shard, scope.spawn(move || open_shard(data_dir, options, progress)))
-            };
-            let openings: Vec<_> = some.iter().map(start).collect();
-            for (shard, opening) in openings {
-                let shard_opened = opening.join().expect("a panic would have ended the process");
-                opened.push((shard, shard_opened?));
-            }
-            Ok::<(), Failure>(())
-        })?;
-    }
-    Ok(opened)
+    open::expect(data_dir.path(), (0..shards).map(ShardId), progress);
+    threads.open(shards, |shard| {
+        let (path, options, progress) =
+            (data_dir.path().to_owned(), options(shard), progress.clone());
+        move || Ok((shard, open_shard(&path, options, &progress)?))
+    })
 }
 
 fn open_shard(
-    data_dir: &DataDir,
+    data_dir: &Path,
     options: Options,
     progress: &StartProgress,
 ) -> Result<Shard, Failure> {
     let (start, number) = (Instant::now(), options.shard.0);
-    let opened = open::open(data_dir.path(), options, false, progress);
+    let opened = open::open(data_dir, options, false, progress);
+    // Opening has freed a segment, and applying the log allocates as much again.
+    runtime::allocator::release_freed_memory();
     let (shard, found) = opened.map_err(|error| Failure::new(error.fatal, error.text))?;
     tracing::info!(
         shard = number,

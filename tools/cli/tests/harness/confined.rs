@@ -1,14 +1,15 @@
 //! Runs the binary as a container would: under a seccomp filter, with 64 KiB of locked memory, and
 //! as a user without rights. `IT_CONFINED` selects the confinement for all tests of a process.
+//! `IT_IO` only selects how their servers do IO.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
+use std::{env, thread};
 
 use rustix::process::{Resource, Rlimit, geteuid, setrlimit};
 use seccompiler::{
@@ -17,6 +18,7 @@ use seccompiler::{
 };
 
 pub(crate) const VARIABLE: &str = "IT_CONFINED";
+pub(crate) const IO_VARIABLE: &str = "IT_IO";
 /// The binary of this build.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_starcite");
 /// The user and the group without rights.
@@ -24,6 +26,21 @@ const NOBODY: u32 = 65_534;
 const LOCKED_BYTES: u64 = 64 * 1024;
 const IO_URING: [i64; 3] =
     [libc::SYS_io_uring_setup, libc::SYS_io_uring_enter, libc::SYS_io_uring_register];
+/// `IORING_REGISTER_PBUF_RING`, which provides the buffers for sockets.
+const REGISTER_BUFFER_RING: u64 = 22;
+
+/// Makes the kernel look older to this process and its children, as `IT_IO` asks.
+static IO_APPLIED: LazyLock<()> = LazyLock::new(|| match env::var(IO_VARIABLE).as_deref() {
+    Err(_) | Ok("uring") => {}
+    Ok("plain") => refuse(rings(), libc::ENOSYS),
+    Ok("epoll") => {
+        let (length, equal) = (SeccompCmpArgLen::Dword, SeccompCmpOp::Eq);
+        let opcode = SeccompCondition::new(1, length, equal, REGISTER_BUFFER_RING);
+        let rule = SeccompRule::new(vec![opcode.expect("the call has an opcode")]);
+        refuse([(libc::SYS_io_uring_register, vec![rule.expect("a rule")])].into(), libc::EINVAL);
+    }
+    Ok(other) => panic!("{IO_VARIABLE} may be uring, epoll or plain, not {other}"),
+});
 
 /// What the machine refuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +81,7 @@ pub(crate) fn changes_user() -> bool {
 pub(crate) fn command() -> Command {
     // The other user may have no right to the directories above the binary.
     static OPEN: LazyLock<File> = LazyLock::new(|| File::open(BINARY).expect("it was built"));
+    LazyLock::force(&IO_APPLIED);
     if !changes_user() {
         return Command::new(BINARY);
     }
@@ -107,6 +125,19 @@ pub(crate) fn rings() -> BTreeMap<i64, Vec<SeccompRule>> {
 /// Makes system calls fail with an error, in this process and its children.
 fn refuse(calls: BTreeMap<i64, Vec<SeccompRule>>, errno: i32) {
     seccompiler::apply_filter_all_threads(&filter(calls, errno)).expect("the kernel has seccomp");
+}
+
+/// Runs a test that restricts its thread, so that no later test inherits the restriction.
+pub(crate) fn on_own_thread(test: fn()) {
+    // A filter for all threads fails once one of them has its own.
+    drop(command());
+    thread::spawn(test).join().expect("the test passes");
+}
+
+/// Makes system calls fail with `EPERM`, on this thread and in the processes that it starts.
+pub(crate) fn refuse_on_this_thread(calls: &[i64]) {
+    let calls = calls.iter().map(|call| (*call, Vec::new())).collect();
+    seccompiler::apply_filter(&filter(calls, libc::EPERM)).expect("the kernel has seccomp");
 }
 
 /// A filter under which system calls fail with an error.

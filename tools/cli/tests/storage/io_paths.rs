@@ -20,9 +20,13 @@ const ADAPTING: [&str; 2] = ["storage::io_paths::the_server_says_", "storage::io
 
 /// Runs other tests of this program in a confined process.
 fn pass_confined(confinement: &str, tests: &[&str]) {
+    pass_with(confined::VARIABLE, confinement, tests);
+}
+
+fn pass_with(variable: &str, value: &str, tests: &[&str]) {
     let mut command = Command::new(env::current_exe().expect("a process knows its binary"));
     command.args(ADAPTING).args(tests).args(["--test-threads", "2"]);
-    let output = command.env(confined::VARIABLE, confinement).output().expect("it runs");
+    let output = command.env(variable, value).output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     for name in ADAPTING.iter().chain(tests) {
@@ -62,6 +66,42 @@ fn black_box_tests_pass_where_direct_io_is_refused() {
 #[test]
 fn a_server_starts_with_little_locked_memory() {
     pass_confined("memlock", &[]);
+}
+
+#[test]
+fn black_box_tests_pass_where_only_the_log_has_a_ring() {
+    let tests =
+        ["storage::io_paths::sockets_use_", "storage::drill::killed_at_random", "api::tail::b07"];
+    pass_with(confined::IO_VARIABLE, "epoll", &tests);
+}
+
+#[test]
+fn sockets_use_the_ring_unless_the_status_says_otherwise() {
+    let server = Server::start();
+    let status = run(&server, &["status"]).1;
+    if env::var(confined::IO_VARIABLE).is_ok_and(|io| io == "epoll") && has_ring(&server) {
+        let words = "io_uring for the log and epoll for sockets, because a ring for sockets needs";
+        assert!(status.contains(words), "{status}");
+    }
+    // Only a core that sleeps in epoll registers sockets for reading, writing and their end.
+    let files = fs::read_dir(format!("/proc/{}/fdinfo", server.pid())).expect("the server runs");
+    let mut infos = files.filter_map(|file| fs::read_to_string(file.ok()?.path()).ok());
+    let uses_epoll = infos.any(|info| info.contains("events: 8000201d"));
+    assert_eq!(uses_epoll, !status.contains("io: io_uring;"), "{status}");
+}
+
+#[test]
+fn a_server_waits_without_epoll_pwait2_and_ends_if_it_cannot_wait() {
+    confined::on_own_thread(|| {
+        confined::refuse_on_this_thread(&[libc::SYS_epoll_pwait2]);
+        let mut server = Server::start_with(&[("STARCITE_IO", "plain")]);
+        server.api().append_numbered(&server.api().session("timers"), "p", 1, 3);
+        assert!(server.terminate().success());
+        assert!(server.log().contains("timers use milliseconds"), "{}", server.log());
+        confined::refuse_on_this_thread(&[libc::SYS_epoll_pwait]);
+        assert_eq!(server.run_to_end().code(), Some(MACHINE));
+        assert!(server.log().contains("a core cannot wait in epoll"), "{}", server.log());
+    });
 }
 
 fn output(command: &mut Command) -> (Option<i32>, String) {

@@ -71,7 +71,10 @@ pub(crate) fn io_uring(chosen: Result<IoPath, Obstacle>, disabled: &str, seccomp
         }
     };
     match chosen {
-        Ok(IoPath::Uring) => Finding::good(WHAT, "available"),
+        Ok(IoPath::Uring) => match io_path::sockets_obstacle() {
+            None => Finding::good(WHAT, "available"),
+            Some(why) => Finding::good(WHAT, format!("available for the log only, because {why}")),
+        },
         Ok(path) => {
             let found = format!("not used: a server uses {path}");
             let IoPath::Plain(Some(obstacle)) = &path else { return Finding::good(WHAT, found) };
