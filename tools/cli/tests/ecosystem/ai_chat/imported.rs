@@ -46,7 +46,7 @@ fn a_chatgpt_export_opens_in_use_chat_and_continues() {
         .output()
         .expect("there is Python");
     let errors = String::from_utf8_lossy(&converted.stderr);
-    assert_eq!(errors, "conversation 2 is skipped: KeyError('x')\n");
+    assert!(errors.contains("conversation 2 is skipped: its node 'x' is missing"), "{errors}");
     assert_eq!(converted.status.code(), Some(1));
     import(&server, &converted.stdout, "imported=2 already_there=0 differing=0");
 
@@ -66,4 +66,30 @@ fn a_chatgpt_export_opens_in_use_chat_and_continues() {
     let said = ["Why is this loaf flat?", "It rose too long \u{1f35e}", "Thanks.", "Count!"];
     assert_eq!(page.value("texts.slice(0, 4)"), json!(said));
     import(&server, &converted.stdout, "imported=0 already_there=2 differing=0");
+}
+
+#[test]
+fn a_current_chatgpt_export_is_imported_and_each_omission_is_reported() {
+    let server = Server::start();
+    let converted = Command::new("python3")
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/ecosystem/ai_chat"))
+        .arg(example("chatgpt_to_chats.py"))
+        .args(["missing.json", "model.mjs", "conversations.json", "conversations-001.json"])
+        .args(["acme", "ann"])
+        .output()
+        .expect("there is Python");
+    assert_eq!(String::from_utf8_lossy(&converted.stderr), include_str!("omissions.txt"));
+    assert_eq!(converted.status.code(), Some(1));
+    import(&server, &converted.stdout, "imported=6 already_there=0 differing=0");
+    for (id, answer) in [
+        ("cited", "Porto is near. ([Map](https://example.com/map)) Take the train."),
+        ("research", "Two hours."),
+        ("leafless", "The newer answer."),
+        ("timeless", "No."),
+    ] {
+        let events = server.api().events(id);
+        let text = |event: &Value| event["payload"]["message"]["parts"][0]["text"].clone();
+        assert_eq!(events.iter().map(text).collect::<Vec<_>>(), ["Is it far?", answer], "{id}");
+    }
+    assert_eq!(server.api().row("timeless")["created_at"], "2023-11-14T22:13:20.000000Z");
 }
