@@ -18,6 +18,7 @@ use crate::json::{Fields, JsonFields, elements, string};
 
 const CHAT_FIELDS: [&str; 7] =
     ["id", "owner", "title", "metadata", "archived", "created_at", "events"];
+const OWNER_FIELDS: [&str; 3] = ["type", "id", "tenant_id"];
 const EVENT_FIELDS: [&str; 7] =
     ["type", "payload", "actor", "source", "metadata", "refs", "inserted_at"];
 /// How far the clock of a chat's source may be ahead. Times within a session never go back, so a
@@ -49,6 +50,10 @@ impl PlainChat {
 fn read(line: &[u8], now: Micros) -> Result<PlainChat, Problem> {
     let fields = Fields::parse(line)?;
     check_names(&fields, &CHAT_FIELDS)?;
+    if let Some(owner) = fields.get("owner").map(Fields::of).transpose()?.flatten() {
+        check_names(&owner, &OWNER_FIELDS)
+            .map_err(|problem| problem.within(format_args!("owner")))?;
+    }
     let members = JsonFields {
         id: Some(fields.get("id").ok_or_else(|| wrong("id", None, "a non-empty string"))?),
         owner: fields.get("owner"),

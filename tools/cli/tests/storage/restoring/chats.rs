@@ -116,6 +116,10 @@ fn an_invalid_line_is_named_and_the_others_are_imported() {
         (json!({"id": "bad", "events": []}), "`created_at` is missing"),
         (json!({"id": "bad", "messages": []}), "the field \"messages\" is unknown"),
         (json!({"id": "bad", "owner": "ann"}), "`owner` is \"ann\""),
+        (
+            json!({"id": "bad", "owner": {"type": "user", "id": "ann", "tenant": "acme"}}),
+            "in `owner`, the field \"tenant\" is unknown",
+        ),
         (json!({"id": "bad", "metadata": []}), "`metadata` is []"),
         (json!({"id": "bad", "archived": 1}), "`archived` is 1"),
         (json!({"id": "bad", "events": [loose("a")]}), "`inserted_at` is missing"),
