@@ -46,23 +46,35 @@ pub(crate) use driver::drive;
 /// Characters that a segment of a path has as they are.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Which webhooks a node may call, and what operators should know of them. One for a process, cheap
-/// to clone.
+/// Which webhooks a node may call, and what operators should know of subscriptions. One for a
+/// process, cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Webhooks {
     guard: Guard,
     notices: Notices,
+    stuck_feeds: Notices,
+    lagging_feeds: Notices,
 }
 
 impl Webhooks {
     /// Beside public addresses they may call what the setting names.
     pub fn new(allow: WebhookAllow) -> Webhooks {
-        Webhooks { guard: Guard(Arc::new(allow)), notices: Notices::default() }
+        Webhooks { guard: Guard(Arc::new(allow)), ..Webhooks::default() }
     }
 
     /// Warnings for operators about webhooks that fail.
     pub fn notices(&self) -> Notices {
         self.notices.clone()
+    }
+
+    /// Warnings about feeds whose workers fail at the same change again and again.
+    pub fn stuck_feeds(&self) -> Notices {
+        self.stuck_feeds.clone()
+    }
+
+    /// Warnings about feeds whose workers are absent or slow.
+    pub fn lagging_feeds(&self) -> Notices {
+        self.lagging_feeds.clone()
     }
 }
 

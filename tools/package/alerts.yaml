@@ -163,6 +163,20 @@ groups:
           severity: warning
         annotations:
           summary: "A subscription's worker cannot be notified; `starcite status` names it."
+      - alert: StarciteFeedStuck
+        expr: "starcite_problem{cause='feed_stuck'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A feed's worker keeps failing at one change; `starcite status` names the session."
+      - alert: StarciteFeedLagging
+        expr: "starcite_problem{cause='feed_lagging'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A feed is five minutes behind; `starcite status` names it. Check its worker."
       - alert: StarciteUnreachable
         expr: "up == 0 and on (job, instance) max_over_time(starcite_build_info[7d])"
         for: 2m

@@ -71,4 +71,6 @@ causes! {
     CertificateExpires  "certificate_expires"   Degraded;
     IssuerKeys          "issuer_keys_missing"   Degraded;
     Subscriptions       "subscriptions_fail"    Degraded;
+    FeedStuck           "feed_stuck"            Degraded;
+    FeedLagging         "feed_lagging"          Healthy;
 }

@@ -444,8 +444,12 @@ pub const FEED_TYPES_MAX: usize = 32;
 pub const FEED_BATCH_SESSIONS_MAX: usize = 128;
 /// Events in a batch.
 pub const FEED_BATCH_EVENTS_MAX: u32 = 1_000;
-/// Bytes of events and rows from which on a batch takes no further session.
+/// Bytes of a batch's JSON, unless one event with its session's row has more.
 pub const FEED_BATCH_BYTES: usize = 1024 * 1024;
+/// A feed is stuck after this many deliveries in a row without an acknowledged change.
+pub const FEED_STUCK_DELIVERIES: u32 = 5;
+/// The lag of a feed at which `status` warns.
+pub const FEED_LAG_WARNING_SECONDS: u64 = 300;
 /// Bytes of positions that are read and written together, unless one id has more.
 pub const FEED_LEAF_BYTES_MAX: usize = 8 * 1024;
 /// Bytes of memory for the ids of a feed's changed sessions. Beyond that, the feed finds them by

@@ -337,6 +337,10 @@ metrics! {
         "Webhooks that this node has called: ok or failed.";
     FeedsComparing "starcite_feeds_comparing" Gauge, Count, [],
         "Feeds that this node drives and has yet to compare with all their sessions.";
+    FeedsStuck "starcite_feeds_stuck" Gauge, Count, [],
+        "Feeds that this node drives and that repeat a batch without progress.";
+    FeedLag "starcite_feed_lag_seconds" Gauge, Seconds, [],
+        "Age of the oldest change in the current batches of the feeds that this node drives.";
     FeedSessionsRead "starcite_feed_sessions_read_total" Counter, Count, ["cause"],
         "Sessions that this node has examined for feeds: after news, or in a comparison.";
     FeedPositionBytes "starcite_feed_position_bytes_total" Counter, Bytes, ["direction"],

@@ -26,9 +26,11 @@ use model::metric::Metric;
 use runtime::rt;
 use sessions::Shared;
 use sessions::changes::Listener;
+use sessions::system::now;
 
 use super::Subscriptions;
 use super::duty::Driven;
+use super::feed::backlog::Backlog;
 use super::feed::cleanup::remove_orphans;
 use super::store::{self, Store};
 use super::webhook::WebhookClient;
@@ -133,6 +135,7 @@ impl Driver {
                 // What cannot be listed now is listed a second later.
                 let _ = self.list(&mut led).await;
                 self.report();
+                self.report_backlog();
                 listed_at = Instant::now();
             }
             let all: Vec<Rc<Driven>> = self.driven.borrow().values().cloned().collect();
@@ -242,6 +245,20 @@ impl Driver {
             )
         });
         self.state.webhooks.notices.set(notice.into_iter().chain(suspended).collect());
+    }
+
+    fn report_backlog(&self) {
+        let (mut backlog, now) = (Backlog::default(), now().0);
+        for (id, driven) in &*self.driven.borrow() {
+            if let Some(feed) = &driven.record.borrow().subscription.feed {
+                backlog.add(id, feed, now);
+            }
+        }
+        gauge!(Metric::FeedLag.name()).set(Duration::from_secs(backlog.lag_seconds_max));
+        gauge!(Metric::FeedsStuck.name())
+            .set(u32::try_from(backlog.stuck.len()).unwrap_or(u32::MAX));
+        self.state.webhooks.stuck_feeds.set(backlog.stuck_notices());
+        self.state.webhooks.lagging_feeds.set(backlog.lag_notices());
     }
 
     /// Takes a change of any session.

@@ -29,6 +29,7 @@ use sessions::system::now;
 use sessions::{Identity, unexpected};
 
 use super::driver::Driver;
+use super::feed::Feed;
 use super::feed::changes::with_changes;
 use super::feed::tracker::Tracker;
 use super::state::{Delivery, Duty, Effect, Event, SETTLED_MICROS, WakeName};
@@ -429,30 +430,22 @@ impl Driver {
             }
             Delivery::Webhook(url) => {
                 let turn = Counted::begin(&self.calls);
-                let answer = self.call(&record, url, &wake).await?;
+                let event = self.call(driven, &record, url, wake).await?;
                 drop(turn);
-                let outcome = if answer.is_ok() { "ok" } else { "failed" };
-                counter!(Metric::Webhooks.name(), "outcome" => outcome).increment(1);
-                let event = match answer {
-                    Ok(done) => {
-                        driven.told.set(wake.generation);
-                        Event::Answered { wake, done }
-                    }
-                    Err(why) => Event::Failed { wake, why: why.into() },
-                };
                 self.apply(driven, &event).await?;
             }
         }
         Ok(())
     }
 
-    /// Calls a webhook; the inner result is what came of that.
+    /// Calls a webhook, and returns what came of that.
     async fn call(
         &self,
+        driven: &Driven,
         record: &Record,
         url: &str,
-        wake: &WakeName,
-    ) -> Result<Result<bool, String>, Problem> {
+        wake: WakeName,
+    ) -> Result<Event, Problem> {
         let signer = self.state.signer(&self.store).await?;
         let signer = signer.ok_or(Code::InternalError)?;
         let body = json!({
@@ -461,16 +454,36 @@ impl Driver {
             "generation": wake.generation,
             "streams": woken(&self.shared.gateway, &record.subscription),
             "callback_url": callback_url(&record.subscription, &record.id),
-            "callback_token": signer.token(&record.id, wake),
+            "callback_token": signer.token(&record.id, &wake),
         });
         let body = match record.subscription.feed {
             Some(_) => with_changes(&self.store, &record.subscription, &body).await?,
             None => body.to_string(),
         };
+        let is_divisible = record.subscription.feed.as_ref().is_some_and(Feed::is_divisible);
+        let (bytes, shrinkable) = (body.len(), driven.tracker().filter(|_| is_divisible));
+        // A session's metadata may have grown since the batch was computed.
+        if let Some(tracker) = shrinkable.as_ref().filter(|it| it.body_bytes_max() < bytes) {
+            tracker.shrink(bytes);
+            return Ok(Event::Withdraw { wake });
+        }
         let lease = Duration::from_millis(record.subscription.settings.lease_ms);
         let timeout = lease.min(Duration::from_secs(WEBHOOK_SECONDS));
         let call = Call { url: url.into(), signature: signer.sign(&body), body, timeout };
-        Ok(self.client.call(call).await)
+        let answer = self.client.call(call).await;
+        let outcome = if answer.is_ok() { "ok" } else { "failed" };
+        counter!(Metric::Webhooks.name(), "outcome" => outcome).increment(1);
+        Ok(match (answer, shrinkable) {
+            (Ok(done), _) => {
+                driven.told.set(wake.generation);
+                Event::Answered { wake, done }
+            }
+            (Err(error), Some(tracker)) if error.is_too_large => {
+                tracker.shrink(bytes);
+                Event::Withdraw { wake }
+            }
+            (Err(error), _) => Event::Failed { wake, why: error.why.into() },
+        })
     }
 
     /// Appends a message about a wake to the stream for that. The stream takes one message for each

@@ -11,6 +11,7 @@
 //!
 //! This file has the part of the state that is stored with the subscription. `tracker` takes the
 //! driver's steps, `claim` serves workers, and `cleanup` removes the positions of deleted feeds.
+//! `deliveries` and `backlog` show whether workers make progress.
 //!
 //! # Invariants
 //! - `position-acknowledged`: a position passes a change only after a worker has acknowledged it.
@@ -18,10 +19,12 @@
 //!   Each session's changes therefore stay in order.
 //! - `known-until-reported`: a life keeps its position until its deletion is acknowledged.
 
+pub(super) mod backlog;
 pub(super) mod changes;
 mod claim;
 pub(super) mod cleanup;
 mod comparison;
+mod deliveries;
 mod hints;
 mod look;
 mod positions;
@@ -33,6 +36,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sessions::View;
+
+use self::deliveries::Deliveries;
 
 /// The settings that only feeds have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +67,8 @@ pub(super) struct Feed {
     pub(super) acked: Cursor,
     /// What to store once a worker is done.
     pub(super) updates: Vec<Update>,
+    #[serde(default)]
+    pub(super) deliveries: Deliveries,
 }
 
 /// Changes of one session. A batch names events and never holds their content, which a deletion
@@ -131,6 +138,8 @@ pub(super) struct Cursor {
 pub(super) struct Batch {
     /// The number of the batch whose positions it starts from.
     pub(super) after: u64,
+    /// The time of its oldest change.
+    pub(super) since: u64,
     pub(super) parts: Vec<Part>,
     pub(super) updates: Vec<Update>,
 }
@@ -149,6 +158,22 @@ impl Feed {
         !self.parts.is_empty()
     }
 
+    /// The session of the first unacknowledged change.
+    pub(super) fn pending_session(&self) -> Option<&str> {
+        let Cursor { part, seq } = self.acked;
+        let kind = self.parts.get(part)?.kind;
+        let is_done = matches!(kind, PartKind::Events { last, .. } if last <= seq);
+        self.parts.get(part + usize::from(is_done)).map(|part| &*part.session)
+    }
+
+    /// Whether a smaller batch is possible. The smallest has one session and one event.
+    pub(super) fn is_divisible(&self) -> bool {
+        self.parts.iter().any(|part| {
+            part.session != self.parts[0].session
+                || matches!(part.kind, PartKind::Events { count: 2.., .. })
+        })
+    }
+
     /// Takes the next batch. Returns `false` if another driver was quicker.
     pub(super) fn offer(&mut self, batch: &Batch) -> bool {
         if self.batch != batch.after {
@@ -157,6 +182,7 @@ impl Feed {
         assert!(!self.has_work(), "a batch follows one that is done");
         self.batch += 1;
         (self.parts, self.updates) = (batch.parts.clone(), batch.updates.clone());
+        self.deliveries.since = Some(batch.since);
         true
     }
 
@@ -167,9 +193,10 @@ impl Feed {
             Some(PartKind::Deleted | PartKind::Session | PartKind::Redacted) => through.seq == 0,
             None => through == Cursor { part: self.parts.len(), seq: 0 },
         };
-        if is_in_batch {
-            // A worker's acknowledgements may overtake each other.
-            self.acked = self.acked.max(through);
+        // A worker's acknowledgements may overtake each other.
+        if is_in_batch && self.acked < through {
+            self.acked = through;
+            self.deliveries.note_progress();
         }
         is_in_batch
     }
@@ -177,6 +204,19 @@ impl Feed {
     /// Acknowledges the whole batch.
     pub(super) fn finish(&mut self) {
         (self.parts, self.acked) = (Vec::new(), Cursor::default());
+        self.deliveries = Deliveries::default();
+    }
+
+    /// Ends the batch without moving a position, so that smaller batches deliver its changes.
+    /// Sending only a part of it would lose the rest: `done` acknowledges all that is stored.
+    pub(super) fn withdraw(&mut self) {
+        self.updates.iter_mut().for_each(|update| update.to = Some(update.from));
+        self.finish();
+    }
+
+    /// The sessions of the last batch, if that was withdrawn.
+    fn withdrawn(&self) -> impl Iterator<Item = &str> {
+        self.updates.iter().filter(|it| it.to == Some(it.from)).map(|it| &*it.session)
     }
 }
 

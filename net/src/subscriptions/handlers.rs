@@ -362,6 +362,9 @@ impl<'a> Control<'a> {
             None => Event::Acknowledge { wake, acks, done },
         };
         let (_, effect) = self.store.apply(id, &event).await?;
+        if effect == Effect::AcknowledgedLate {
+            return Err(state::Refused::Fenced.into());
+        }
         let next_wake = effect == Effect::Acknowledged { has_more: true };
         let response = json!({"ok": true, "next_wake": next_wake});
         Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
@@ -405,7 +408,13 @@ impl<'a> Control<'a> {
             shown["start"] = json!(feed.start);
             shown["types"] = json!(Some(&feed.types).filter(|types| !types.is_empty()));
             shown["inherited"] = feed.inherited.into();
-            shown["has_pending"] = record.subscription.has_batch().into();
+        }
+        if let Some(feed) = &record.subscription.feed {
+            shown["has_pending"] = feed.has_work().into();
+            shown["pending_session_id"] = feed.pending_session().into();
+            shown["deliveries"] = feed.deliveries.count.into();
+            shown["lag_seconds"] = feed.deliveries.lag_seconds(now().0).into();
+            shown["stuck"] = feed.deliveries.is_stuck().into();
         }
         Ok(Bytes::from(shown.to_string()))
     }

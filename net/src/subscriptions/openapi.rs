@@ -45,6 +45,10 @@ pub(crate) fn document() -> Value {
             "types?": or_null(list(&text())),
             "inherited?": boolean(),
             "has_pending?": boolean(),
+            "pending_session_id?": or_null(text()),
+            "deliveries?": integer(0),
+            "lag_seconds?": integer(0),
+            "stuck?": boolean(),
         }
         Webhook { "url": text(), "signing?": any_object() }
         Link {
@@ -62,6 +66,7 @@ pub(crate) fn document() -> Value {
             "token": text(),
             "streams?": links,
             "lease_ttl_ms": lease,
+            "deliveries?": integer(1),
             "changes?": list(&reference("Change")),
             "sessions?": list(&any_object()),
         }

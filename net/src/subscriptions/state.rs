@@ -166,6 +166,8 @@ pub(super) enum Event {
     Begin { life: Micros },
     /// That driver has computed the next batch.
     Offer { life: Micros, batch: Batch },
+    /// The batch is too large for the webhook.
+    Withdraw { wake: WakeName },
     /// A worker asks for the batch of that feed.
     ClaimBatch { life: Micros, worker: Box<str> },
     /// A worker acknowledges a part of the batch, and may be done with all of it.
@@ -199,6 +201,8 @@ pub(super) enum Effect {
     Idle,
     /// The worker's acknowledgements are taken; whether there is more work.
     Acknowledged { has_more: bool },
+    /// The worker's progress is taken, but its wake has ended.
+    AcknowledgedLate,
 }
 
 /// Why an event is refused.
@@ -288,7 +292,7 @@ impl Subscription {
             Event::Link { paths, .. } => paths.clone(),
             Event::Release { .. } | Event::Answered { .. } => Vec::new(),
             Event::Failed { .. } | Event::Unlink { .. } => Vec::new(),
-            Event::Begin { .. } | Event::Offer { .. } => Vec::new(),
+            Event::Begin { .. } | Event::Offer { .. } | Event::Withdraw { .. } => Vec::new(),
             Event::ClaimBatch { .. } | Event::Progress { .. } => Vec::new(),
         }
     }
@@ -331,6 +335,8 @@ impl Subscription {
                 self.is_present(wake)?;
                 self.failures += 1;
                 self.failure = Some(why.clone());
+                // The retry is another delivery within the same wake.
+                self.feed.iter_mut().for_each(|feed| feed.deliveries.add(&wake.id));
                 let pause = 1_000 * retry_ms(self.failures, moment.random);
                 let lease = self.lease();
                 if let Some(wake) = &mut self.wake {
@@ -347,17 +353,19 @@ impl Subscription {
                 let is_taken = self.feed.as_mut().is_some_and(|feed| feed.offer(batch));
                 if is_taken { Ok(Effect::Changed) } else { Err(Refused::Fenced) }
             }
+            Event::Withdraw { wake } => {
+                self.is_present(wake)?;
+                self.feed.iter_mut().for_each(Feed::withdraw);
+                self.end_wake();
+                Ok(Effect::Changed)
+            }
             Event::ClaimBatch { worker, .. } => {
                 // The response to this worker's earlier claim may have been lost.
                 self.wake.take_if(|wake| wake.holder.as_ref() == Some(worker));
                 self.claim(worker, tails, moment)
             }
             Event::Progress { wake, through, done } => {
-                self.has(wake, moment.now)?;
-                if !self.feed.as_mut().is_some_and(|feed| feed.acknowledge(*through)) {
-                    return Err(Refused::Cursor(*through));
-                }
-                self.acknowledge(wake, (&[], *done), tails, moment)
+                self.progress(wake, (*through, *done), tails, moment)
             }
             Event::Link { .. } if self.feed.is_some() => Err(Refused::IsFeed),
             Event::Link { paths, found } => self.link(paths, found, tails),
@@ -461,6 +469,28 @@ impl Subscription {
         Ok(Effect::Claimed)
     }
 
+    /// Progress counts even after the wake has ended. Otherwise, two workers that block for longer
+    /// than the lease would take the same change from each other for ever.
+    fn progress(
+        &mut self,
+        wake: &WakeName,
+        (through, done): (Cursor, bool),
+        tails: &Tails,
+        moment: &Moment,
+    ) -> Result<Effect, Refused> {
+        let is_late = self.has(wake, moment.now).is_err();
+        if is_late && !self.feed.as_ref().is_some_and(|feed| feed.deliveries.includes(&wake.id)) {
+            return Err(Refused::Fenced);
+        }
+        if !self.feed.as_mut().is_some_and(|feed| feed.acknowledge(through)) {
+            return Err(Refused::Cursor(through));
+        }
+        if is_late {
+            return Ok(Effect::AcknowledgedLate);
+        }
+        self.acknowledge(wake, (&[], done), tails, moment)
+    }
+
     fn acknowledge(
         &mut self,
         wake: &WakeName,
@@ -530,6 +560,7 @@ impl Subscription {
     fn begin_wake(&mut self, tails: &Tails, moment: &Moment) {
         self.generation += 1;
         let id = moment.wake_id.clone();
+        self.feed.iter_mut().for_each(|feed| feed.deliveries.add(&id));
         self.wake = Some(Wake { id, until: None, holder: None, retry_at: None });
         self.note_tails(tails);
     }

@@ -132,6 +132,10 @@ impl Store {
         if self.has_tenants {
             record.subscription.tenant = Some(row.creator.tenant_id.clone());
         }
+        // A node of 0.3.0 stores no time with a batch.
+        if let Some(feed) = record.subscription.feed.as_mut().filter(|feed| feed.has_work()) {
+            feed.deliveries.since.get_or_insert(row.updated_at.0);
+        }
         Some(record)
     }
 

@@ -2,6 +2,8 @@
 //! name may lead to any machine, and to another one each time. A redirect is not followed, and no
 //! proxy is used.
 
+use std::cell::Cell;
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,11 +16,14 @@ use serde_json::Value;
 use tls::https;
 use ureq::Agent;
 use ureq::config::Config;
-use ureq::http::Uri;
+use ureq::http::{StatusCode, Uri};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 
 use super::address::is_public;
+
+/// A server that refuses a larger body may close the connection before its response can be read.
+const RESET_BODY_BYTES_MIN: usize = 64 * 1024;
 
 /// Which webhooks may be called.
 #[derive(Debug, Clone, Default)]
@@ -139,6 +144,20 @@ pub(super) struct Call {
     pub(super) timeout: Duration,
 }
 
+/// Why a call has failed.
+#[derive(Debug)]
+pub(super) struct CallError {
+    pub(super) why: String,
+    /// Whether a smaller body may succeed.
+    pub(super) is_too_large: bool,
+}
+
+impl From<String> for CallError {
+    fn from(why: String) -> CallError {
+        CallError { why, is_too_large: false }
+    }
+}
+
 /// Calls webhooks, each on a thread of its own.
 #[derive(Debug, Clone)]
 pub(super) struct WebhookClient {
@@ -156,7 +175,7 @@ impl WebhookClient {
     ///
     /// # Errors
     /// Why the call has failed.
-    pub(super) async fn call(&self, call: Call) -> Result<bool, String> {
+    pub(super) async fn call(&self, call: Call) -> Result<bool, CallError> {
         let (sender, receiver) = channel::bounded(1);
         let client = self.clone();
         let thread = std::thread::Builder::new().name("webhook".to_owned());
@@ -166,10 +185,10 @@ impl WebhookClient {
             let _ = block_on(sender.send(client.call_blocking(&call)));
         };
         thread.spawn(work).map_err(|error| format!("no thread can be started: {error}"))?;
-        receiver.receive().await.unwrap_or_else(|| Err("its thread has ended".to_owned()))
+        receiver.receive().await.unwrap_or_else(|| Err("its thread has ended".to_owned().into()))
     }
 
-    fn call_blocking(&self, call: &Call) -> Result<bool, String> {
+    fn call_blocking(&self, call: &Call) -> Result<bool, CallError> {
         let agents = self.agents.get_or_init(|| {
             https::agents(|tls| {
                 let config = Agent::config_builder()
@@ -182,15 +201,26 @@ impl WebhookClient {
                 Agent::with_parts(config.build(), DefaultConnector::default(), resolver)
             })
         });
-        let mut answer = https::call(agents, |agent| {
+        let is_reset = Cell::new(false);
+        let answer = https::call(agents, |agent| {
             let request =
                 agent.post(&*call.url).config().timeout_global(Some(call.timeout)).build();
             let request = request.header("content-type", "application/json");
-            request.header("webhook-signature", &call.signature).send(&call.body)
-        })?;
+            let sent = request.header("webhook-signature", &call.signature).send(&call.body);
+            if let Err(ureq::Error::Io(error)) = &sent {
+                is_reset.set(matches!(
+                    error.kind(),
+                    ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+                ));
+            }
+            sent
+        });
+        let is_too_large = is_reset.get() && RESET_BODY_BYTES_MIN < call.body.len();
+        let mut answer = answer.map_err(|why| CallError { why, is_too_large })?;
         let status = answer.status();
         if !status.is_success() {
-            return Err(format!("it answers {status}"));
+            let is_too_large = status == StatusCode::PAYLOAD_TOO_LARGE;
+            return Err(CallError { why: format!("it answers {status}"), is_too_large });
         }
         // An answer that is not read says nothing: the worker reports later.
         let body = answer.body_mut().with_config().limit(WEBHOOK_ANSWER_BYTES_MAX).read_to_vec();

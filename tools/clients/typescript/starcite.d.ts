@@ -64,6 +64,7 @@ export type FeedChange<Payload = JsonObject> = {
     session_id: string;
     created_at: string;
     cursor: string;
+    deliveries: number;
 } & ({
     kind: "session";
     session: SessionRecord;

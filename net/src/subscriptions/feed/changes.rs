@@ -17,14 +17,19 @@ use sessions::{View, render};
 use super::tracker::covers;
 use super::{Cursor, Part, PartKind};
 use crate::subscriptions::state::Subscription;
-use crate::subscriptions::store::Store;
+use crate::subscriptions::store::{Record, Store};
 
 /// Sessions that are read at the same time. Each read can take a page of memory.
 pub(super) const READS_AT_ONCE: usize = 16;
+/// Upper bounds for the JSON of a change without its id and content, of a redacted range, and of
+/// the members around the changes without the feed's name and URL.
+const CHANGE_BYTES: usize = 208;
+const RANGE_BYTES: usize = 56;
+const ENVELOPE_BYTES: usize = 512;
 
 type Rows<'a> = BTreeMap<&'a str, Box<SessionRow>>;
 
-/// A JSON object with the members of `others`, and `changes` and `sessions`.
+/// A JSON object with the members of `others`, and `deliveries`, `changes` and `sessions`.
 pub(in crate::subscriptions) async fn with_changes(
     store: &Store,
     subscription: &Subscription,
@@ -44,12 +49,29 @@ pub(in crate::subscriptions) async fn with_changes(
     }
     let mut json = others.to_string();
     json.pop();
+    // A node of 0.3.0 may have begun this delivery without counting it.
+    write!(json, ",\"deliveries\":{}", feed.deliveries.count.max(1)).expect("it is in memory");
     write!(json, ",\"changes\":[{}],\"sessions\":[", changes.join(",")).expect("it is in memory");
     for (place, row) in rows.values().enumerate() {
         json.extend((0 < place).then_some(','));
         json.push_str(&String::from_utf8_lossy(&render::session(row)));
     }
     Ok(json + "]}")
+}
+
+/// The most that a body has besides changes and rows. The name occurs escaped, and in a URL.
+pub(super) fn envelope_bytes(record: &Record) -> usize {
+    ENVELOPE_BYTES + 9 * record.id.len() + record.subscription.root.len()
+}
+
+/// The most that a change of this session adds to a body, besides its event or ranges.
+pub(super) fn change_bytes(session: &str) -> usize {
+    CHANGE_BYTES + 2 * Value::from(session).to_string().len()
+}
+
+/// The most that a session's row and redacted ranges add to a body.
+pub(super) fn row_bytes(row: &SessionRow) -> usize {
+    render::session(row).len() + 1 + RANGE_BYTES * row.redacted.iter().count()
 }
 
 /// The rows of the sessions that still exist.

@@ -64,6 +64,14 @@ impl Hints {
         }
     }
 
+    /// Like `insist`, but ahead of all other hints.
+    pub(super) fn put_first(&mut self, session: &str) {
+        self.insist(session);
+        let place = self.queue.iter().rposition(|queued| **queued == *session);
+        let hint = place.and_then(|place| self.queue.remove(place)).expect("it was just added");
+        self.queue.push_front(hint);
+    }
+
     pub(super) fn add_created(&mut self, session: &str, created_at: u64) {
         if self.reserve(session) {
             self.created.push((session.into(), created_at));

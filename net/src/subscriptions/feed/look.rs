@@ -8,14 +8,14 @@ use http::Problem;
 use metrics::counter;
 use model::api::SessionRow;
 use model::ids::{Seq, SessionId};
-use model::limits::{FEED_BATCH_BYTES, FEED_BATCH_EVENTS_MAX, FEED_BATCH_SESSIONS_MAX};
+use model::limits::{FEED_BATCH_EVENTS_MAX, FEED_BATCH_SESSIONS_MAX};
 use model::metric::Metric;
 use sessions::View;
 use sessions::creation::inserted_at;
 use sessions::events_page::{PageRequest, Place};
 use sessions::system::now;
 
-use super::changes::READS_AT_ONCE;
+use super::changes::{READS_AT_ONCE, change_bytes, envelope_bytes, row_bytes};
 use super::positions::Lives;
 use super::tracker::{Tracker, covers};
 use super::{Batch, FeedSettings, Part, PartKind, Position, Update};
@@ -26,8 +26,8 @@ use crate::subscriptions::store::Record;
 
 /// Bytes of the ids in a batch. The subscription's state has each id several times.
 const ID_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of one session's events in a batch, unless its first event has more.
-const SESSION_BYTES_MAX: usize = FEED_BATCH_BYTES / 4;
+/// One session's events fill at most this fraction of a batch, unless its first event is larger.
+const SESSION_SHARE_DIVISOR: usize = 4;
 /// Deletions of one id in a batch.
 const DELETIONS_MAX: usize = 4;
 /// Microseconds after its last event for which a session counts as busy. The position of a busy
@@ -42,8 +42,19 @@ struct Finding {
     parts: Vec<Part>,
     updates: Vec<Update>,
     events: u32,
+    /// The most that its changes add to a body.
     bytes: usize,
+    /// The time of its first event.
+    since: Option<u64>,
     next_look: NextLook,
+}
+
+/// The bounds of one finding.
+#[derive(Debug, Clone, Copy)]
+struct Room {
+    events: u32,
+    /// Those of a whole batch.
+    bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,24 +100,38 @@ impl Driver {
         sessions: &[Box<str>],
     ) -> Result<Batch, Problem> {
         let known = tracker.positions.get(sessions).await?;
-        let mut batch = Batch { after: record.subscription.as_feed().1.batch, ..Batch::default() };
+        let mut batch = Batch {
+            after: record.subscription.as_feed().1.batch,
+            since: now().0,
+            ..Batch::default()
+        };
         let (mut skips, mut events_left, mut bytes) = (Vec::new(), FEED_BATCH_EVENTS_MAX, 0);
+        let bytes_max = tracker.body_bytes_max().saturating_sub(envelope_bytes(record));
+        let mut is_full = false;
         for sessions in sessions.chunks(READS_AT_ONCE) {
-            if events_left < FEED_BATCH_EVENTS_MAX / 4 || FEED_BATCH_BYTES <= bytes {
+            if events_left < FEED_BATCH_EVENTS_MAX / 4 || is_full {
                 sessions.iter().for_each(|session| tracker.hints.borrow_mut().insist(session));
                 continue;
             }
-            let limit = events_left / u32::try_from(sessions.len()).expect("they are few");
+            let events = events_left / u32::try_from(sessions.len()).expect("they are few");
+            let room = Room { events, bytes: bytes_max };
             let looks =
-                sessions.iter().map(|id| self.look_at_session(record, id, known.get(id), limit));
+                sessions.iter().map(|id| self.look_at_session(record, id, known.get(id), room));
             let findings = join_all(looks).await;
             let mut hints = tracker.hints.borrow_mut();
             for (session, finding) in sessions.iter().zip(findings) {
                 let mut unreadable = tracker.unreadable.borrow_mut();
                 unreadable.take_if(|(id, _)| id == session);
                 let finding = match finding {
-                    Ok(finding) if bytes < FEED_BATCH_BYTES => finding,
-                    Ok(_) => Finding { next_look: NextLook::AtOnce, ..Finding::default() },
+                    Ok(finding) if finding.parts.is_empty() || batch.parts.is_empty() => finding,
+                    Ok(finding) if bytes + finding.bytes <= bytes_max => finding,
+                    Ok(_) => {
+                        // A large event fits only an empty batch, and must not wait for ever.
+                        if !std::mem::replace(&mut is_full, true) {
+                            hints.put_first(session);
+                        }
+                        Finding { next_look: NextLook::AtOnce, ..Finding::default() }
+                    }
                     // One session must not hold up the others.
                     Err(problem) => {
                         *unreadable = Some((session.clone(), problem.refusal().message.into()));
@@ -122,12 +147,15 @@ impl Driver {
                     skips.extend(finding.updates);
                 } else {
                     (events_left, bytes) = (events_left - finding.events, bytes + finding.bytes);
+                    batch.since = batch.since.min(finding.since.unwrap_or(u64::MAX));
                     batch.parts.extend(finding.parts);
                     batch.updates.extend(finding.updates);
                 }
             }
         }
         tracker.positions.update(&skips).await?;
+        // The history has waited only since the feed exists.
+        batch.since = batch.since.max(record.created_at.0);
         Ok(batch)
     }
 
@@ -136,7 +164,7 @@ impl Driver {
         record: &Record,
         session: &str,
         lives: Option<&Lives>,
-        limit: u32,
+        room: Room,
     ) -> Result<Finding, Problem> {
         counter!(Metric::FeedSessionsRead.name(), "cause" => "news").increment(1);
         let subscription = &record.subscription;
@@ -151,6 +179,7 @@ impl Driver {
             if finding.parts.len() == DELETIONS_MAX {
                 return Ok(Finding { next_look: NextLook::AtOnce, ..finding });
             }
+            finding.bytes += change_bytes(session);
             let session = || Box::from(session);
             finding.parts.push(Part { session: session(), created_at, kind: PartKind::Deleted });
             finding.updates.push(Update { session: session(), created_at, from, to: None });
@@ -163,7 +192,7 @@ impl Driver {
                 let from = lives.and_then(|lives| lives.get(&row.created_at.0));
                 let (settings, from) =
                     (subscription.as_feed().0, from.copied().unwrap_or_default());
-                self.look_at_life(settings, (&row, from), limit, &mut finding).await?;
+                self.look_at_life(settings, (&row, from), room, &mut finding).await?;
             }
         }
         Ok(finding)
@@ -173,7 +202,7 @@ impl Driver {
         &self,
         settings: &FeedSettings,
         (row, from): (&SessionRow, Position),
-        limit: u32,
+        room: Room,
         finding: &mut Finding,
     ) -> Result<(), Problem> {
         let (session, created_at) = (row.id.as_str(), row.created_at.0);
@@ -185,25 +214,31 @@ impl Driver {
         if from.redacted != redacted && 0 < redacted {
             finding.parts.push(part(PartKind::Redacted));
         }
+        let change_bytes = change_bytes(session);
+        finding.bytes = finding.parts.len() * change_bytes + row_bytes(row);
+        let bytes_max = room.bytes.min(finding.bytes + room.bytes / SESSION_SHARE_DIVISOR);
         let delivered = if self.has_history(row, from).await? { from.seq } else { 0 };
         let after = if settings.inherited { delivered } else { delivered.max(inherited(row)) };
         let mut to = Position { seq: after, at: row.active_at().0, version: row.version, redacted };
         if after < row.last_seq.0 {
             let (place, view) = (Place::After(Seq(after)), settings.view());
-            let page = PageRequest { life: row.life(), place, limit, view };
+            let page = PageRequest { life: row.life(), place, limit: room.events, view };
             let page = page.read(&self.store).await?;
             to.seq = page.next_cursor.unwrap_or(page.last_seq).0;
             for (count, event) in (0..).zip(&page.events) {
-                if 0 < count && SESSION_BYTES_MAX < finding.bytes + event.json.len() {
+                let bytes = finding.bytes + change_bytes + event.json.len();
+                if 0 < count && bytes_max < bytes {
                     to.seq = event.seq.0 - 1;
                     break;
                 }
-                (finding.events, finding.bytes) = (count + 1, finding.bytes + event.json.len());
+                (finding.events, finding.bytes) = (count + 1, bytes);
             }
             if let Some(first) = page.events.first() {
                 let (count, last) = (finding.events, &page.events[finding.events as usize - 1]);
                 let kind = PartKind::Events { after: first.seq.0 - 1, last: last.seq.0, count };
                 finding.parts.push(part(kind));
+                // The events that a fork inherits are older than the fork.
+                finding.since = inserted_at(&first.json).map(|at| at.max(created_at));
             }
             if to.seq < page.last_seq.0 {
                 finding.next_look = NextLook::AtOnce;
@@ -212,7 +247,6 @@ impl Driver {
                 to.at = self.time_of(row, to.seq).await?;
             }
         }
-        finding.bytes += row.bytes();
         if to == from {
             return Ok(());
         }

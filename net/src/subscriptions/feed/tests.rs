@@ -2,6 +2,7 @@ use std::time::{Duration, Instant};
 
 use model::limits::FEED_HINT_BYTES_MAX;
 
+use super::backlog::Backlog;
 use super::hints::Hints;
 use super::positions::{Table, apply, split};
 use super::*;
@@ -17,7 +18,7 @@ fn update(created_at: u64, from: Position, to: Option<Position>) -> Update {
 fn batch(after: u64) -> Batch {
     let part = |kind| Part { session: "a".into(), created_at: 1, kind };
     let events = PartKind::Events { after: 0, last: 5, count: 5 };
-    Batch { after, parts: vec![part(PartKind::Session), part(events)], updates: Vec::new() }
+    Batch { after, parts: vec![part(PartKind::Session), part(events)], ..Batch::default() }
 }
 
 #[test]
@@ -106,4 +107,48 @@ fn a_comparison_starts_anew_when_watches_open() {
     let page = hints.comparison().expect("it is repeated");
     hints.compared(&page, &[], None);
     assert_eq!(hints.rest(now), None);
+}
+
+#[test]
+fn a_withdrawn_batch_moves_no_position() {
+    let (mut feed, mut table, none) = (Feed::default(), Table::new(), Position::default());
+    apply(&mut table, &update(1, none, Some(at(3))));
+    let updates = vec![update(1, at(3), None), update(2, none, Some(at(5)))];
+    feed.offer(&Batch { updates, ..batch(0) });
+    assert_eq!(feed.withdrawn().next(), None);
+    feed.withdraw();
+    for update in &feed.updates {
+        apply(&mut table, update);
+    }
+    assert_eq!(table["a"], [(1, at(3)), (2, none)].into());
+    assert_eq!((feed.has_work(), feed.withdrawn().next()), (false, Some("a")));
+}
+
+#[test]
+fn a_feed_without_a_worker_lags_after_five_minutes() {
+    let mut feed = Feed::default();
+    feed.offer(&batch(0));
+    let notices = |seconds: u64| {
+        let mut backlog = Backlog::default();
+        backlog.add("f", &feed, seconds * 1_000_000);
+        assert_eq!((backlog.lag_seconds_max, backlog.stuck.len()), (seconds, 0));
+        backlog.lag_notices()
+    };
+    assert!(notices(299).is_empty());
+    assert!(notices(300)[0].starts_with(r#"has a lagging feed: "f" is 300 s behind"#));
+}
+
+#[test]
+fn the_stored_form_only_adds_a_field_to_that_of_0_3_0() {
+    let released = serde_json::json!({
+        "has_begun": true,
+        "batch": 1,
+        "parts": [{"session": "a", "created_at": 1, "kind": "Session"}],
+        "acked": {"part": 0, "seq": 0},
+        "updates": [],
+    });
+    let feed: Feed = serde_json::from_value(released.clone()).expect("it can be read");
+    let mut stored = serde_json::to_value(feed).expect("it can be stored");
+    stored.as_object_mut().expect("an object").remove("deliveries");
+    assert_eq!(stored, released);
 }

@@ -2,12 +2,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::Problem;
 use model::api::SessionChange;
 use model::intent::is_private;
-use model::limits::SESSION_ID_URL_BYTES_MAX;
+use model::limits::{FEED_BATCH_BYTES, SESSION_ID_URL_BYTES_MAX};
 use runtime::rt;
 use sessions::system::now;
 
@@ -19,12 +19,17 @@ use crate::subscriptions::duty::Driven;
 use crate::subscriptions::state::{Duty, Event, Subscription};
 use crate::subscriptions::store::{Record, Store};
 
+/// After this time, batches have their full size again: the webhook's limit may have been raised.
+const SHRUNK_FOR: Duration = Duration::from_secs(3_600);
+
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(super) hints: RefCell<Hints>,
     pub(super) positions: Positions,
     /// The last batch whose positions this driver has stored.
     stored: Cell<u64>,
+    /// The bound for bodies since one was too large, and when that was.
+    shrunk: Cell<Option<(usize, Instant)>>,
     /// The last session that has got its position to start from.
     pub(super) started: RefCell<Option<Box<str>>>,
     /// A session that cannot be read, and why.
@@ -39,6 +44,7 @@ impl Tracker {
             hints: RefCell::default(),
             positions: Positions::of(store.clone(), record),
             stored: Cell::new(0),
+            shrunk: Cell::new(None),
             started: RefCell::default(),
             unreadable: RefCell::default(),
         };
@@ -53,6 +59,16 @@ impl Tracker {
 
     pub(crate) fn is_comparing(&self) -> bool {
         self.hints.borrow().is_comparing()
+    }
+
+    pub(crate) fn body_bytes_max(&self) -> usize {
+        let shrunk = self.shrunk.get().filter(|(_, at)| at.elapsed() < SHRUNK_FOR);
+        shrunk.map_or(FEED_BATCH_BYTES, |(bytes, _)| bytes)
+    }
+
+    /// Notes that a body of this size was too large.
+    pub(crate) fn shrink(&self, bytes: usize) {
+        self.shrunk.set(Some((bytes.min(self.body_bytes_max()) / 2, Instant::now())));
     }
 
     /// What operators should know.
@@ -139,6 +155,7 @@ impl Driver {
             if tracker.stored.get() < feed.batch {
                 tracker.positions.update(&feed.updates).await?;
                 tracker.stored.set(feed.batch);
+                feed.withdrawn().for_each(|session| tracker.hints.borrow_mut().insist(session));
             }
             tracker.store_created().await?;
             tracker.hints.borrow_mut().tick(Instant::now());

@@ -208,6 +208,8 @@ fn serve_configured(
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DiskOverBound, disk_notices)
         .with_notices(Cause::IssuerKeys, auth.notices())
+        .with_notices(Cause::FeedStuck, webhooks.stuck_feeds())
+        .with_notices(Cause::FeedLagging, webhooks.lagging_feeds())
         .with_notices(Cause::Subscriptions, webhooks.notices());
     let services =
         Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks };

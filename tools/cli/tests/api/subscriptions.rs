@@ -2,6 +2,7 @@
 //! that die.
 
 mod feed;
+mod feed_progress;
 mod worker;
 
 use std::io::{Read, Write};

@@ -24,6 +24,8 @@ class _Change(TypedDict):
     #: Tells the session from others that have had its id.
     created_at: str
     cursor: str
+    #: How often its batch was delivered, from 1.
+    deliveries: int
 
 
 class SessionChange(_Change):
@@ -69,6 +71,8 @@ def changes_of(batch: Mapping[str, Any]) -> list[FeedChange]:
     sessions = {session["id"]: session for session in batch["sessions"]}
     changes: list[FeedChange] = batch["changes"]
     for change in changes:
+        # Version 0.3.0 does not count.
+        change["deliveries"] = batch.get("deliveries", 1)
         if change["kind"] != "deleted":
             change["session"] = sessions[change["session_id"]]
     return changes

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from itertools import islice
 
 import pytest
 from conftest import Connect, Server
 from issuer import token
 
-from starcite import FeedChange, Session, Starcite, StarciteError
+from starcite import AsyncStarcite, FeedChange, Session, Starcite, StarciteError
 
 
 def brief(change: FeedChange) -> object:
@@ -23,6 +27,13 @@ def chat_of(starcite: Starcite, count: int) -> Session:
     chat = starcite.create(f"feed {secrets.token_hex(8)}", title="First")
     chat.append_batch([{"type": "message", "payload": {"n": n}} for n in range(count)])
     return chat
+
+
+@contextmanager
+def new_loop() -> Iterator[asyncio.AbstractEventLoop]:
+    with closing(asyncio.new_event_loop()) as loop:
+        yield loop
+        loop.run_until_complete(loop.shutdown_asyncgens())
 
 
 def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -40,6 +51,7 @@ def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite, mon
     chat.delete()
     assert [brief(change) for change in [*second, next(feed)]] == [2, 3, "deleted"]
     assert second[0]["key"] == first[2]["key"]
+    assert (first[2]["deliveries"], second[0]["deliveries"]) == (1, 2)
     feed.close()
 
 
@@ -77,3 +89,25 @@ def test_a_feed_reports_wrong_settings_and_its_deletion(token_url: str, connect:
     starcite.delete_feed(chat.id)
     with pytest.raises(StarciteError, match="subscription_not_found"):
         list(feed)
+
+
+def test_a_worker_that_blocks_its_loop_acknowledges_before_its_next_change(shared_server: Server) -> None:
+    with Starcite(shared_server.url) as starcite, new_loop() as loop:
+        chat = chat_of(starcite, 2)
+        feed = AsyncStarcite(shared_server.url).feed(chat.id, pattern=chat.id, lease_seconds=600, worker="same")
+        run = loop.run_until_complete
+        assert brief(run(feed.__anext__())) == "First"
+        time.sleep(1.1)
+        assert brief(run(feed.__anext__())) == 1
+        assert brief(next(starcite.feed(chat.id, pattern=chat.id, lease_seconds=600, worker="same"))) == 1
+        run(feed.aclose())
+
+
+def test_workers_that_block_for_longer_than_the_lease_make_progress(shared_server: Server) -> None:
+    with Starcite(shared_server.url) as starcite, new_loop() as one, new_loop() as other:
+        chat, client = chat_of(starcite, 2), AsyncStarcite(shared_server.url)
+        # Each loop stands still until the other worker has taken the batch.
+        workers = [(loop, client.feed(chat.id, pattern=chat.id, lease_seconds=1)) for loop in (one, other)]
+        assert 2 in (brief(loop.run_until_complete(feed.__anext__())) for loop, feed in 5 * workers)
+        for loop, feed in workers:
+            loop.run_until_complete(feed.aclose())

@@ -9,9 +9,9 @@ import { randomId } from "./wire.js"
 
 /**
  * A change from a feed. `key` is the same for each repetition of the change, and `created_at` tells its session from
- * others that have had the id.
+ * others that have had the id. `deliveries` counts the deliveries of its batch, from 1.
  * @template [Payload=JsonObject]
- * @typedef {{ key: string, session_id: string, created_at: string, cursor: string } & (
+ * @typedef {{ key: string, session_id: string, created_at: string, cursor: string, deliveries: number } & (
  *   | { kind: "session", session: SessionRecord }
  *   | { kind: "event", session: SessionRecord, event: Event<Payload> }
  *   | { kind: "redacted", session: SessionRecord, ranges: { from: number, to: number }[] }
@@ -50,9 +50,13 @@ class Lease {
   #batch
   #signal
   #heldUntil
+  #ackMs
+  #ackDueAt
   #hasEnded = false
   /** The cursor of the last change that the worker has handled. @type {string | undefined} */
   #through
+  /** The last such cursor that the server has received. It counts even after the lease has ended. @type {string | undefined} */
+  #reported
 
   /** @param {Connection} connection @param {string} path the feed's @param {any} batch @param {AbortSignal} [signal] */
   constructor(connection, path, batch, signal) {
@@ -61,6 +65,8 @@ class Lease {
     this.#batch = batch
     this.#signal = signal
     this.#heldUntil = performance.now() + batch.lease_ttl_ms
+    this.#ackMs = Math.min(FEED_ACK_MS, batch.lease_ttl_ms / 3)
+    this.#ackDueAt = performance.now() + this.#ackMs
   }
 
   /** Yields the changes until the batch is done, or another worker may have it. */
@@ -71,8 +77,12 @@ class Lease {
     try {
       for (const change of this.#batch.changes) {
         signal?.throwIfAborted()
-        if (!this.#hasEnded && this.#heldUntil <= performance.now()) await this.#acknowledge(false, signal)
+        // A worker that blocks the event loop also blocks the renewals in the background.
+        const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
+        if (!this.#hasEnded && isDue) await this.#acknowledge(false, signal)
         if (this.#hasEnded || this.#heldUntil <= performance.now()) return
+        // Version 0.3.0 does not count.
+        change.deliveries = this.#batch.deliveries ?? 1
         yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
         this.#through = change.cursor
       }
@@ -81,28 +91,30 @@ class Lease {
     } finally {
       over.abort()
       // If this fails, the lease expires.
-      if (!this.#hasEnded) await this.#release().catch(() => {})
+      if (!this.#hasEnded || this.#reported !== this.#through) await this.#release().catch(() => {})
     }
   }
 
   /** Ends with any lasting error, which the loop's next request reports. @param {AbortSignal} signal */
   async #keepRenewing(signal) {
     while (!this.#hasEnded) {
-      await pause(Math.min(FEED_ACK_MS, this.#batch.lease_ttl_ms / 3), signal)
+      await pause(this.#ackMs, signal)
       await this.#acknowledge(false, signal)
     }
   }
 
   /** @param {boolean} done @param {AbortSignal} [signal] */
   async #acknowledge(done, signal) {
-    const sentAt = performance.now()
+    const [sentAt, through] = [performance.now(), this.#through]
     try {
       await this.#report("ack", done, signal)
       this.#heldUntil = sentAt + this.#batch.lease_ttl_ms
+      this.#reported = through
     } catch (/** @type {any} */ error) {
-      if (error?.code === "fenced") this.#hasEnded = true
+      if (error?.code === "fenced") [this.#hasEnded, this.#reported] = [true, through]
       else if (!isUnavailable(error)) throw error
     }
+    this.#ackDueAt = performance.now() + this.#ackMs
   }
 
   /** Hands the rest of the batch to the next worker. */

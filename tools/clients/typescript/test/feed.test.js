@@ -34,6 +34,31 @@ test("a worker that leaves the loop gets its last change again, and no earlier o
   }
   assert.deepEqual(seen.map(brief), ["event a/b c 2", "event a/b c 3", "deleted a/b c"])
   assert.equal(seen[0].key, first[2].key)
+  assert.deepEqual([first[2], ...seen].map(change => change.deliveries), [1, 2, 2, 1])
+})
+
+test("a worker that blocks the event loop acknowledges before its next change", async context => {
+  const { server } = await start(context, 3)
+  const acknowledged = []
+  const recording = (url, init) => (acknowledged.push(JSON.parse(init.body).through), fetch(url, init))
+  const feed = new Starcite(server.url, { fetch: recording }).feed("f", { leaseSeconds: 600 })
+  const { value } = await feed.next()
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+  await feed.next()
+  assert.ok(acknowledged.includes(value.cursor))
+  await feed.return()
+})
+
+test("workers that lose the batch during each change get through it", async context => {
+  const { starcite } = await start(context, 2)
+  awaitReleases(context)
+  // With the same name, each claim ends the other worker's lease.
+  const workers = numbers(2).map(() => starcite.feed("f", { leaseSeconds: 600, worker: "same" }))
+  for (let turn = 0; (await workers[turn % 2].next()).value.event?.seq !== 2; turn++) {
+    assert.ok(turn < 6)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 550)
+  }
+  await Promise.all(workers.map(worker => worker.return()))
 })
 
 test("a feed waits out lost responses and a server that is down for longer than retryMs", async context => {

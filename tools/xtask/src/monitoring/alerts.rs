@@ -100,6 +100,10 @@ fn alert(cause: Cause) -> Alert {
             "The node cannot fetch the token issuer's keys; `starcite status` shows the error."),
         Cause::Subscriptions => ("StarciteSubscriptionsFail", WARNING, "15m",
             "A subscription's worker cannot be notified; `starcite status` names it."),
+        Cause::FeedStuck => ("StarciteFeedStuck", WARNING, "5m",
+            "A feed's worker keeps failing at one change; `starcite status` names the session."),
+        Cause::FeedLagging => ("StarciteFeedLagging", WARNING, "15m",
+            "A feed is five minutes behind; `starcite status` names it. Check its worker."),
     }
 }
 

@@ -18,12 +18,12 @@ use crate::harness::tokens::{self, with};
 use crate::harness::wait::until;
 
 /// Creates a chat with an event of each of these types.
-fn chat(api: &Api, id: &str, types: &[&str]) {
+pub(super) fn chat(api: &Api, id: &str, types: &[&str]) {
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
     say(api, id, types);
 }
 
-fn say(api: &Api, id: &str, types: &[&str]) {
+pub(super) fn say(api: &Api, id: &str, types: &[&str]) {
     let events: Vec<Value> = types.iter().map(|it| json!({"type": it, "payload": {}})).collect();
     for events in events.chunks(1000) {
         api.append(id, &json!({"events": events})).expect(201);
@@ -34,7 +34,7 @@ fn retitle(api: &Api, id: &str, title: &str) {
     api.patch(&format!("/v1/sessions/{id}"), &json!({"title": title})).expect(200);
 }
 
-fn await_batch(api: &Api, feed: &str) {
+pub(super) fn await_batch(api: &Api, feed: &str) {
     until("a batch waits", || api.get(&path(feed, "")).expect(200)["has_pending"] == true);
 }
 
