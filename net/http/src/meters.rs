@@ -1,6 +1,7 @@
 //! Metrics of the connections of one core. The handles are created once, so that counting costs
 //! nanoseconds. Those that count each request or event have [cells of this core](core_cells).
 
+mod buckets;
 pub mod core_cells;
 pub mod exposition;
 pub mod last_hour;
@@ -9,7 +10,7 @@ pub mod tenant_labels;
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
-use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
+use metrics::{Counter, Gauge, Histogram, counter, gauge};
 use model::metric::Metric;
 
 use crate::link::Overdue;
@@ -84,9 +85,7 @@ impl Meters {
                 cells.counter(counter!(Metric::EdgeHttp.name(), &labels))
             })
         });
-        let http_ms = METHODS.map(|method| {
-            cells.histogram(histogram!(Metric::EdgeHttpDuration.name(), "method" => method))
-        });
+        let http_ms = METHODS.map(|method| cells.histogram(Metric::EdgeHttpDuration, &[method]));
         let timed_out =
             |reason: &'static str| counter!(Metric::ConnectionsTimedOut.name(), "reason" => reason);
         Meters {
@@ -104,8 +103,14 @@ impl Meters {
     /// Counts an answered request.
     #[inline]
     pub fn answered(&self, method: &Method, status: StatusCode, took: Duration) {
-        let place = METHODS.iter().position(|name| *name == method.as_str());
-        let method = place.unwrap_or(METHODS.len() - 1);
+        let method = match *method {
+            Method::GET => 0,
+            Method::POST => 1,
+            Method::PATCH => 2,
+            Method::HEAD => 3,
+            Method::OPTIONS => 4,
+            _ => METHODS.len() - 1,
+        };
         let class = usize::from(status.as_u16() / 100).clamp(1, STATUS_CLASSES.len()) - 1;
         self.http[method][class].increment(1);
         self.http_ms[method].record(milliseconds(took));

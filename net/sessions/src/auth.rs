@@ -27,6 +27,7 @@ mod refusals;
 mod rights;
 mod token;
 
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -85,6 +86,8 @@ pub struct Caller {
     refusals: Rc<Refusals>,
     /// The rate limit of the caller's tenant, if there is one.
     rate: Option<Rate>,
+    /// The place of the tenant's metrics in this core's table.
+    pub(crate) meters_place: OnceCell<usize>,
 }
 
 impl Caller {
@@ -112,6 +115,7 @@ impl Caller {
             token: Digest::default(),
             refusals: Rc::clone(refusals),
             rate: None,
+            meters_place: OnceCell::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub mod tenants;
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use http::meters::exposition::Exposition;
 use http::meters::milliseconds;
 use http::{Problem, TailClosed};
 use hyper::{Method, StatusCode};
-use metrics::{Counter, Histogram, counter, histogram};
+use metrics::{Counter, Histogram, counter};
 use model::command::Principal;
 use model::error::Code;
 use model::metric::Metric;
@@ -54,6 +54,8 @@ pub struct Meters {
     /// The handles of the tenant that requests without a token belong to.
     service: Rc<TenantMeters>,
     appends: RefCell<BTreeMap<&'static str, (Counter, Histogram)>>,
+    /// The handles of successes in `appends`.
+    appends_ok: OnceCell<(Counter, Histogram)>,
     messages: RefCell<Messages>,
     catchup: Counter,
     live: Counter,
@@ -71,24 +73,34 @@ impl Meters {
         let tenants = Tenants::new(exposition, TailClosed::ALL.iter().map(closed).collect());
         Meters {
             appends: RefCell::default(),
+            appends_ok: OnceCell::new(),
             messages: RefCell::default(),
             catchup: read("tail_catchup"),
             live: read("tail_live"),
-            service: tenants.of(&Principal::service().tenant_id),
+            service: tenants.at(tenants.place(&Principal::service().tenant_id)),
             tenants,
             cells,
         }
     }
 
+    #[inline]
     pub fn of(&self, caller: &Caller) -> Rc<TenantMeters> {
-        self.tenants.of(&caller.identity.principal.tenant_id)
+        let find = || self.tenants.place(&caller.identity.principal.tenant_id);
+        self.tenants.at(*caller.meters_place.get_or_init(find))
     }
 
     /// Counts a shard's reply to an append.
     pub fn append_answered<T>(&self, outcome: &Result<T, Problem>, took: Duration) {
-        let reason = reason(outcome.as_ref().err());
+        let find = || self.append_handles(reason(outcome.as_ref().err()));
+        let (counter, ms) =
+            if outcome.is_ok() { self.appends_ok.get_or_init(find) } else { &find() };
+        counter.increment(1);
+        ms.record(milliseconds(took));
+    }
+
+    fn append_handles(&self, reason: &'static str) -> (Counter, Histogram) {
         let mut appends = self.appends.borrow_mut();
-        let (counter, ms) = appends.entry(reason).or_insert_with(|| {
+        let handles = appends.entry(reason).or_insert_with(|| {
             let outcome = match reason {
                 "none" => "ok",
                 "timeout" => "timeout",
@@ -99,13 +111,12 @@ impl Meters {
                 ("phase", "total"),
                 ("outcome", outcome),
             ];
-            let histogram = histogram!(Metric::RequestDuration.name(), &labels);
+            let histogram = self.cells.histogram(Metric::RequestDuration, &labels.map(|it| it.1));
             let labels = [labels[0], labels[1], labels[2], ("error_reason", reason)];
             let counter = counter!(Metric::Request.name(), &labels);
-            (self.cells.counter(counter), self.cells.histogram(histogram))
+            (self.cells.counter(counter), histogram)
         });
-        counter.increment(1);
-        ms.record(milliseconds(took));
+        handles.clone()
     }
 
     /// Counts a message that was appended to a context or a conversation. `source` says who counted
@@ -116,8 +127,8 @@ impl Meters {
         let (count, sizes) = messages.entry((role, source)).or_insert_with(|| {
             let labels = [("role", role), ("source", source)];
             let count = counter!(Metric::MessagesAppend.name(), &labels);
-            let sizes = histogram!(Metric::MessagesTokens.name(), &labels);
-            (self.cells.counter(count), self.cells.histogram(sizes))
+            let sizes = self.cells.histogram(Metric::MessagesTokens, &[role, source]);
+            (self.cells.counter(count), sizes)
         });
         count.increment(1);
         sizes.record(tokens);

@@ -5,28 +5,26 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use metrics::{Counter, CounterFn, Histogram, HistogramFn};
+use metrics::{Counter, CounterFn, Histogram};
+use model::metric::Metric;
+
+use crate::meters::buckets::{self, Buckets};
 
 /// The cells of all cores. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct CoreCells(Option<Arc<Mutex<Cells>>>);
 
-/// Each cell with the exporter's handle that it is added to.
 #[derive(Debug, Default)]
 struct Cells {
+    /// Each cell with the exporter's handle that it is added to.
     counters: Vec<(Arc<Count>, Counter)>,
-    histograms: Vec<(Arc<Samples>, Histogram)>,
+    histograms: Vec<Arc<Buckets>>,
 }
 
 /// Aligned so that it shares no cache line with a cell of another core.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Count(AtomicU64);
-
-/// The samples since the last collection, which comes every few seconds.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-struct Samples(Mutex<Vec<f64>>);
 
 impl CounterFn for Count {
     fn increment(&self, value: u64) {
@@ -38,19 +36,13 @@ impl CounterFn for Count {
     }
 }
 
-impl HistogramFn for Samples {
-    fn record(&self, value: f64) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(value);
-    }
-}
-
 impl CoreCells {
     /// The caller must see to it that [`CoreCells::collect`] is called regularly.
     pub(crate) fn new() -> CoreCells {
         CoreCells(Some(Arc::default()))
     }
 
-    /// For a process in which nothing would collect them: handles stay as they are.
+    /// For a process in which nothing would collect them.
     pub fn off() -> CoreCells {
         CoreCells(None)
     }
@@ -67,34 +59,30 @@ impl CoreCells {
         Counter::from_arc(cell)
     }
 
-    /// The same for a histogram.
-    pub fn histogram(&self, series: Histogram) -> Histogram {
-        let Some(cells) = &self.0 else { return series };
-        let cell = Arc::new(Samples::default());
-        cells
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .histograms
-            .push((Arc::clone(&cell), series));
+    /// The same for a histogram with these values of its labels. The exporter must have no series
+    /// of this metric.
+    pub fn histogram(&self, metric: Metric, labels: &[&str]) -> Histogram {
+        let Some(cells) = &self.0 else { return Histogram::noop() };
+        let cell = Arc::new(Buckets::new(metric, labels));
+        cells.lock().unwrap_or_else(PoisonError::into_inner).histograms.push(Arc::clone(&cell));
         Histogram::from_arc(cell)
     }
 
-    /// Moves what the cores have counted to the exporter.
+    /// Moves the cores' counters to the exporter.
     pub fn collect(&self) {
         let Some(cells) = &self.0 else { return };
         let cells = cells.lock().unwrap_or_else(PoisonError::into_inner);
         for (cell, series) in &cells.counters {
             series.increment(cell.0.swap(0, Ordering::Relaxed));
         }
-        let take = |cell: &Samples| {
-            std::mem::take(&mut *cell.0.lock().unwrap_or_else(PoisonError::into_inner))
-        };
-        let histograms = cells.histograms.iter().map(|(cell, series)| (take(cell), series.clone()));
-        let histograms: Vec<_> = histograms.filter(|(samples, _)| !samples.is_empty()).collect();
-        // A core that meets a new tenant must not wait for the samples.
-        drop(cells);
-        for (samples, series) in histograms {
-            samples.into_iter().for_each(|sample| series.record(sample));
-        }
+    }
+
+    /// Adds the cores' histograms to the exporter's page.
+    pub(crate) fn with_histograms(&self, mut page: String) -> String {
+        let Some(cells) = &self.0 else { return page };
+        // A core that meets a new tenant must not wait for the rendering.
+        let parts = cells.lock().unwrap_or_else(PoisonError::into_inner).histograms.clone();
+        buckets::render(&parts, &mut page);
+        page
     }
 }

@@ -136,9 +136,7 @@ fn describe() {
 
 /// Adds series that were renamed under their old names: dashboards and alerts still use them.
 fn with_older_names(text: &str) -> String {
-    // The exporter mistakes the end of this name for that of a histogram's count.
-    let tokens = format!("\n{}{{", Metric::MessagesTokens.name());
-    let mut all = text.replace(&tokens, &format!("\n{}_count{{", Metric::MessagesTokens.name()));
+    let mut all = text.to_owned();
     let mut metric = "";
     for line in text.lines() {
         if let Some(described) = line.strip_prefix("# HELP ") {
@@ -159,13 +157,13 @@ fn serve(handle: &PrometheusHandle, cells: &CoreCells, pages: &Receiver<Page>, h
     loop {
         if MINUTE <= kept_at.elapsed() {
             kept_at = Instant::now();
-            history.add(&handle.render());
+            history.add(&cells.with_histograms(handle.render()));
         }
         let asked = pages.recv_timeout(UPKEEP);
         cells.collect();
         match asked {
             Ok(page) => {
-                let text = page.set(with_older_names(&handle.render()));
+                let text = page.set(with_older_names(&cells.with_histograms(handle.render())));
                 assert!(text.is_ok(), "a page is rendered once");
             }
             Err(RecvTimeoutError::Timeout) => handle.run_upkeep(),

@@ -1,6 +1,6 @@
 //! Metrics of one core for each tenant label. The handles are made once.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -8,7 +8,7 @@ use http::meters::core_cells::CoreCells;
 use http::meters::exposition::Exposition;
 use http::meters::tenant_labels::TenantLabels;
 use http::{Problem, TailClosed};
-use metrics::{Counter, Histogram, counter, histogram};
+use metrics::{Counter, Histogram, counter};
 use model::metric::Metric;
 
 use crate::meters::{Operation, reason};
@@ -19,7 +19,8 @@ pub(crate) struct Tenants {
     labels: TenantLabels,
     cells: CoreCells,
     tails_closed: Rc<[Counter]>,
-    by_label: RefCell<BTreeMap<Box<str>, Rc<TenantMeters>>>,
+    meters: RefCell<Vec<Rc<TenantMeters>>>,
+    places: RefCell<BTreeMap<Box<str>, usize>>,
 }
 
 /// Metric handles of one tenant, or of all that share a label.
@@ -28,6 +29,8 @@ pub struct TenantMeters {
     label: String,
     cells: CoreCells,
     ingest: RefCell<BTreeMap<(Operation, &'static str), Counter>>,
+    /// The counter of successful appends in `ingest`.
+    ingest_ok: OnceCell<Counter>,
     events: Counter,
     payload_bytes: Histogram,
     sessions_created: Counter,
@@ -39,23 +42,28 @@ impl Tenants {
     /// `tails_closed` is shared: ends of tails are counted for all tenants together.
     pub(crate) fn new(exposition: &Exposition, tails_closed: Rc<[Counter]>) -> Tenants {
         let (labels, cells) = (exposition.tenants().clone(), exposition.cells().clone());
-        Tenants { labels, cells, tails_closed, by_label: RefCell::default() }
+        Tenants {
+            labels,
+            cells,
+            tails_closed,
+            meters: RefCell::default(),
+            places: RefCell::default(),
+        }
     }
 
-    pub(crate) fn of(&self, tenant: &str) -> Rc<TenantMeters> {
-        let mut by_label = self.by_label.borrow_mut();
-        // A tenant keeps its label, so for one found here the labels that all cores share need not
-        // be read.
-        if let Some(meters) = by_label.get(tenant) {
-            return Rc::clone(meters);
-        }
+    /// The place of a tenant's handles, which never changes. This may lock the labels of all cores.
+    pub(crate) fn place(&self, tenant: &str) -> usize {
         let label = self.labels.of(tenant);
-        if let Some(meters) = by_label.get(label) {
-            return Rc::clone(meters);
-        }
-        let meters = Rc::new(TenantMeters::new(label, &self.cells, Rc::clone(&self.tails_closed)));
-        by_label.insert(label.into(), Rc::clone(&meters));
-        meters
+        *self.places.borrow_mut().entry(label.into()).or_insert_with(|| {
+            let (mut meters, closed) = (self.meters.borrow_mut(), Rc::clone(&self.tails_closed));
+            meters.push(Rc::new(TenantMeters::new(label, &self.cells, closed)));
+            meters.len() - 1
+        })
+    }
+
+    #[inline]
+    pub(crate) fn at(&self, place: usize) -> Rc<TenantMeters> {
+        Rc::clone(&self.meters.borrow()[place])
     }
 }
 
@@ -67,12 +75,12 @@ impl TenantMeters {
             counter!(name, "source" => source, "result" => result, "tenant_id" => label.clone())
         };
         let events = counter!(Metric::EventsAppend.name(), "tenant_id" => label.clone());
-        let sizes = histogram!(Metric::EventsPayloadBytes.name(), "tenant_id" => label.clone());
         TenantMeters {
             cells: cells.clone(),
             ingest: RefCell::default(),
+            ingest_ok: OnceCell::new(),
             events: cells.counter(events),
-            payload_bytes: cells.histogram(sizes),
+            payload_bytes: cells.histogram(Metric::EventsPayloadBytes, &[&label]),
             sessions_created: counter!(Metric::SessionCreate.name(), "tenant_id" => label.clone()),
             tails_opened: [("live", "hit"), ("replay", "hit"), ("replay", "error")].map(lookup),
             tails_closed,
@@ -82,7 +90,15 @@ impl TenantMeters {
 
     /// Counts a write, by its outcome.
     pub fn ingested<T>(&self, operation: Operation, outcome: &Result<T, Problem>) {
-        let reason = reason(outcome.as_ref().err());
+        let find = || self.ingest_counter(operation, reason(outcome.as_ref().err()));
+        if operation == Operation::AppendEvent && outcome.is_ok() {
+            self.ingest_ok.get_or_init(find).increment(1);
+        } else {
+            find().increment(1);
+        }
+    }
+
+    fn ingest_counter(&self, operation: Operation, reason: &'static str) -> Counter {
         let mut ingest = self.ingest.borrow_mut();
         let counter = ingest.entry((operation, reason)).or_insert_with(|| {
             self.cells.counter(counter!(
@@ -93,7 +109,7 @@ impl TenantMeters {
                 "tenant_id" => self.label.clone(),
             ))
         });
-        counter.increment(1);
+        counter.clone()
     }
 
     /// Counts an event that was appended and is not a retry.
