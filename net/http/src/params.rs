@@ -95,6 +95,9 @@ fn form_decode(text: &str) -> Result<Cow<'_, str>, Problem> {
 /// Decodes percent escapes; `None` if one is invalid or the result is not UTF-8.
 pub fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
     let bytes = text.as_bytes();
+    if memchr::memchr(b'%', bytes).is_none() {
+        return Some(Cow::Borrowed(text));
+    }
     let is_hex = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_hexdigit);
     let mut escapes = bytes.iter().enumerate().filter(|(_, byte)| **byte == b'%');
     if !escapes.all(|(at, _)| is_hex(at + 1) && is_hex(at + 2)) {

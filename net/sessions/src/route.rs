@@ -2,6 +2,7 @@
 //! by it, and its OpenAPI description is generated from it.
 
 mod action;
+mod pattern;
 
 use http::Problem;
 use http::params::percent_decode;
@@ -13,6 +14,7 @@ use model::intent::is_private;
 use crate::auth::{Caller, Scope};
 
 pub use action::Action;
+pub use pattern::Pattern;
 
 /// Declares the enum `Operation` and the table `ROUTES`. Rows are tried in their order.
 #[macro_export]
@@ -27,6 +29,7 @@ macro_rules! routes {
             operation: Operation::$operation,
             method: stringify!($method),
             path: $path,
+            pattern: &$crate::route::Pattern::of($path),
             access: $crate::route::Access::$access,
             action: $crate::route::Action::$action,
             summary: $summary,
@@ -64,6 +67,7 @@ pub struct Row<O> {
     /// A segment in braces matches any segment, and `{path}` matches the rest of the path. Empty
     /// segments do not count, except within `{path}`.
     pub path: &'static str,
+    pub pattern: &'static Pattern,
     pub access: Access,
     pub action: Action,
     pub summary: &'static str,
@@ -158,7 +162,7 @@ pub fn resolve<'a, O: Copy>(
     path: &'a str,
 ) -> Result<Match<'a, O>, Code> {
     lookup(rows, method, path).ok_or_else(|| {
-        let is_known = rows.iter().any(|row| parameters(row.path, path).is_some());
+        let is_known = rows.iter().any(|row| row.pattern.parameters(path).is_some());
         if is_known { Code::MethodNotAllowed } else { Code::NotFound }
     })
 }
@@ -170,28 +174,7 @@ pub fn head_as_get(method: &Method) -> &str {
 
 fn lookup<'a, O: Copy>(rows: &[Row<O>], method: &str, path: &'a str) -> Option<Match<'a, O>> {
     let mut rows = rows.iter().filter(|row| row.method == method);
-    rows.find_map(|row| Some(Match { parameters: parameters(row.path, path)?, row: *row }))
-}
-
-/// The texts that match the segments in braces; `None` if the path does not match the pattern.
-#[inline]
-fn parameters<'a>(pattern: &str, mut path: &'a str) -> Option<[&'a str; 2]> {
-    let mut found = [""; 2];
-    for expected in segments(pattern) {
-        let given;
-        (given, path) = if expected == "{path}" {
-            (path.strip_prefix('/')?, "")
-        } else {
-            let rest = path.trim_start_matches(['/']);
-            rest.split_at(rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len()))
-        };
-        if expected.starts_with('{') && !given.is_empty() {
-            found[usize::from(!found[0].is_empty())] = given;
-        } else if expected != given {
-            return None;
-        }
-    }
-    path.bytes().all(|byte| byte == b'/').then_some(found)
+    rows.find_map(|row| Some(Match { parameters: row.pattern.parameters(path)?, row: *row }))
 }
 
 /// The segments of a path. Empty ones do not count.

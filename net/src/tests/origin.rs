@@ -22,9 +22,13 @@ fn pages_of_this_machine_are_distinguished_from_others() {
         check(host, Some("http://localhost.page.example"), false);
         check(host, Some("null"), false);
     }
-    for host in
-        ["page.example:4000", "10.0.0.1", "127.0.0.1.page.example", "localhost@page.example"]
-    {
+    for host in [
+        "page.example:4000",
+        "10.0.0.1",
+        "127.0.0.1.page.example",
+        "localhost@page.example",
+        "localhost:1@page.example",
+    ] {
         check(host, None, false);
         check(host, Some("http://localhost:3000"), false);
     }
