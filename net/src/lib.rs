@@ -39,7 +39,7 @@ use model::config::ContextSettings;
 use node::Gateway;
 use openai::ItemIndexes;
 use operator::routes::Ops;
-use router::Router;
+use router::{Found, Router};
 use runtime::rt::{TcpListener, spawn_local};
 use sessions::Shared;
 use subscriptions::Subscriptions;
@@ -193,7 +193,8 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
 
 /// Whether one of the tables of routes has a method and path.
 pub fn has_route(method: &str, path: &str) -> bool {
-    method.parse().is_ok_and(|method| router::find(&method, path).is_ok())
+    let found = method.parse().ok().and_then(|method| router::find(&method, path).ok());
+    matches!(found, Some(Found::Native(_) | Found::Phoenix(_) | Found::Operator(_) | Found::Own(_)))
 }
 
 #[cfg(test)]

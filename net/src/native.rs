@@ -19,7 +19,7 @@ mod session;
 mod tail;
 mod token;
 
-use http::headers::takes_json;
+use http::headers::{Summary, takes_json};
 use http::reply::Content;
 use http::{Handled, Problem, Request, sse};
 use hyper::HeaderMap;
@@ -39,6 +39,7 @@ pub(crate) async fn serve(
     route: &Route<Operation>,
     operator: Option<&Operator>,
     request: Box<Request>,
+    summary: Summary,
     content: &mut Content,
 ) -> Handled {
     let describe = || (Actor::of(client), Entry::of_route(route));
@@ -46,10 +47,10 @@ pub(crate) async fn serve(
         audit::answered(Err(problem.code()), describe);
         return Err(problem);
     }
-    if !accepts_response(route, request.headers()) {
+    if summary.has_other_accept && !accepts_response(route, request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
-    let reply = routes::handle(client, route, operator, request, content).await;
+    let reply = routes::handle(client, route, operator, request, summary, content).await;
     // That handler writes its own audit line, since the ids are in the body.
     if route.operation != Operation::CreateSession {
         audit::answered(audit::outcome(&reply), describe);

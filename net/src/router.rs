@@ -5,10 +5,12 @@ pub(crate) mod openapi;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use http::headers::Summary;
 use http::reply::Content;
 use http::server::{Listener, Server};
-use http::{Connection, Handled, Handler, Problem, Reply, Request, headers, origin, reply, sse};
+use http::{Connection, Handled, Handler, Problem, Reply, Request, origin, reply, sse};
 use hyper::{Method, StatusCode};
+use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
 use runtime::rt;
@@ -45,20 +47,32 @@ pub(crate) struct Router {
     pub(crate) local_only: bool,
 }
 
-/// A route of an API without a prefix of its own. The other APIs search their own tables.
+/// What serves a request: a route, or an API with a prefix, which searches its own table.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     Native(Route<native::routes::Operation>),
     Phoenix(Route<phoenix::routes::Operation>),
     Operator(Route<operator::routes::Operation>),
     Own(Route<Operation>),
+    Streams,
+    Subscriptions,
+    Contexts(Kind),
+    OpenAi,
 }
 
+/// No path belongs to two APIs, so the order only favours appends.
+///
 /// # Errors
 /// `NotFound`, or `InvalidSessionId` if the id cannot be decoded.
 pub(crate) fn find(method: &Method, path: &str) -> Result<Found, Problem> {
-    if let Some(route) = route::find(native::routes::ROUTES, method, path) {
+    if streams::below_root(path).is_some() {
+        Ok(if streams::is_reserved(path) { Found::Subscriptions } else { Found::Streams })
+    } else if let Some(route) = route::find(native::routes::ROUTES, method, path) {
         route.map(Found::Native)
+    } else if let Some(kind) = contexts::routes::kind(path) {
+        Ok(Found::Contexts(kind))
+    } else if openai::is_path(path) {
+        Ok(Found::OpenAi)
     } else if let Some(route) = route::find(phoenix::routes::ROUTES, method, path) {
         route.map(Found::Phoenix)
     } else if let Some(route) = route::find(operator::routes::ROUTES, method, path) {
@@ -77,13 +91,27 @@ impl Handler for Router {
         let began = rt::poll_began();
         connection.link.request_begins();
         let method = request.method().clone();
-        let wants_events = method == Method::GET && sse::is_wanted(request.headers());
-        let is_stream = streams::below_root(request.uri().path()).is_some();
+        let summary = Summary::of(&request);
+        let wants_events =
+            method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
+        let found = find(&method, request.uri().path());
+        let is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
         let mut content = Content::Any;
         let handled = if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
+        } else if let Err(problem) = self.check_host(connection, &request, summary) {
+            Err(problem)
+        } else if let (Ok(Found::Native(route)), Listener::Public) = (&found, connection.listener) {
+            let operator = self.ops.operator.as_ref();
+            match self.client(connection, &request, false).await {
+                Ok(client) => {
+                    native::serve(&client, route, operator, request, summary, &mut content).await
+                }
+                Err(problem) => Err(problem),
+            }
         } else {
-            self.serve(connection, request, &mut content).await
+            // Boxed: room for the other APIs would be moved about with every native append.
+            Box::pin(self.serve_other(connection, found, request, &mut content)).await
         };
         // A refusal counts with its own status, even if the client's protocol needs another.
         let status = match &handled {
@@ -95,7 +123,9 @@ impl Handler for Router {
             (false, true) => sse::problem(&problem),
             (false, false) => reply::problem(&problem),
         });
-        reply::complete(&mut reply);
+        if content != Content::Receipt || !status.is_success() {
+            reply::complete(&mut reply);
+        }
         if content == Content::Any || !status.is_success() {
             reply::sandbox(&mut reply);
         }
@@ -119,40 +149,32 @@ impl Handler for Router {
 }
 
 impl Router {
-    /// Rare requests are boxed: room for them would be moved about with every append.
-    async fn serve(
+    fn check_host(
         &self,
         connection: &Connection,
+        request: &Request,
+        summary: Summary,
+    ) -> Result<(), Problem> {
+        if self.local_only && !origin::is_local(request.headers()) {
+            audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(request));
+            return Err(Code::ForbiddenOrigin.into());
+        }
+        if !summary.names_one_host {
+            return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));
+        }
+        Ok(())
+    }
+
+    /// Serves all but the clients' requests to the native API.
+    async fn serve_other(
+        &self,
+        connection: &Connection,
+        found: Result<Found, Problem>,
         request: Box<Request>,
         content: &mut Content,
     ) -> Handled {
-        if self.local_only && !origin::is_local(request.headers()) {
-            audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(&request));
-            return Err(Code::ForbiddenOrigin.into());
-        }
-        if !headers::names_one_host(&request) {
-            return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));
-        }
-        let (is_public, path) = (connection.listener == Listener::Public, request.uri().path());
-        if is_public && let Some(kind) = contexts::routes::kind(path) {
-            let client = self.client(connection, &request, true).await?;
-            return Box::pin(contexts::routes::serve(client, &self.contexts, kind, *request)).await;
-        }
-        if is_public && openai::is_path(path) {
-            return Ok(Box::pin(self.conversations(connection, request)).await);
-        }
-        if is_public && streams::is_reserved(path) {
-            return Ok(Box::pin(subscriptions::routes::serve(
-                connection,
-                &self.subscriptions,
-                *request,
-            ))
-            .await);
-        }
-        if is_public && streams::below_root(path).is_some() {
-            return Ok(Box::pin(self.stream(connection, request, content)).await);
-        }
-        match find(request.method(), path) {
+        let is_public = connection.listener == Listener::Public;
+        match found {
             Ok(Found::Operator(_)) if is_public && self.has_ops_listener => {
                 Err(Code::NotFound.into())
             }
@@ -161,10 +183,17 @@ impl Router {
             }
             // The reference's operator port answers anything else in these words.
             _ if !is_public => Ok(reply::text(StatusCode::NOT_FOUND, Bytes::from("Oops!"))),
-            Ok(Found::Native(route)) => {
-                let client = self.client(connection, &request, false).await?;
-                native::serve(&client, &route, self.ops.operator.as_ref(), request, content).await
+            Ok(Found::Native(_)) => unreachable!("the caller serves the native API"),
+            Ok(Found::Streams) => Ok(Box::pin(self.stream(connection, request, content)).await),
+            Ok(Found::Subscriptions) => {
+                let serve = subscriptions::routes::serve;
+                Ok(Box::pin(serve(connection, &self.subscriptions, *request)).await)
             }
+            Ok(Found::Contexts(kind)) => {
+                let client = self.client(connection, &request, true).await?;
+                Box::pin(contexts::routes::serve(client, &self.contexts, kind, *request)).await
+            }
+            Ok(Found::OpenAi) => Ok(Box::pin(self.conversations(connection, request)).await),
             Ok(Found::Phoenix(route)) => {
                 let is_older = route.operation == phoenix::routes::Operation::OpenContextSocket;
                 match self.client(connection, &request, is_older).await {
@@ -219,7 +248,8 @@ impl Router {
         request: &Request,
         is_older_api: bool,
     ) -> Result<Client<'a>, Problem> {
-        let caller = self.shared.caller(request, is_older_api).await.inspect_err(|problem| {
+        let caller = self.shared.caller(connection, request, is_older_api).await;
+        let caller = caller.inspect_err(|problem| {
             audit::rejected(connection, problem.code(), || audit_entry(request));
         })?;
         Ok(Client { connection, shared: &self.shared, caller })
@@ -233,20 +263,14 @@ fn appended_session<O>(route: &Route<O>) -> Option<SessionId> {
 /// The audit entry of a request to any API.
 fn audit_entry(request: &Request) -> Entry {
     let (method, path) = (request.method(), request.uri().path());
-    if contexts::routes::kind(path).is_some() {
-        contexts::routes::audit_entry(method, path)
-    } else if openai::is_path(path) {
-        openai::routes::audit_entry(method, path)
-    } else if streams::is_reserved(path) {
-        subscriptions::routes::audit_entry(method, path)
-    } else if streams::below_root(path).is_some() {
-        streams::routes::audit_entry(method, path)
-    } else {
-        match find(method, path) {
-            Ok(Found::Native(route)) => Entry::of_route(&route),
-            Ok(Found::Phoenix(route)) => Entry::of_route(&route),
-            Ok(Found::Operator(route)) => Entry::of_route(&route),
-            Ok(Found::Own(_)) | Err(_) => Entry::default(),
-        }
+    match find(method, path) {
+        Ok(Found::Native(route)) => Entry::of_route(&route),
+        Ok(Found::Phoenix(route)) => Entry::of_route(&route),
+        Ok(Found::Operator(route)) => Entry::of_route(&route),
+        Ok(Found::Streams) => streams::routes::audit_entry(method, path),
+        Ok(Found::Subscriptions) => subscriptions::routes::audit_entry(method, path),
+        Ok(Found::Contexts(_)) => contexts::routes::audit_entry(method, path),
+        Ok(Found::OpenAi) => openai::routes::audit_entry(method, path),
+        Ok(Found::Own(_)) | Err(_) => Entry::default(),
     }
 }

@@ -3,6 +3,7 @@
 
 mod follow;
 mod health;
+mod lending;
 mod lines;
 mod openapi;
 mod operator;

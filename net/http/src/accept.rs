@@ -1,19 +1,15 @@
 //! The accept loop, the limit on connections, and each connection from its first byte to its last.
-//! hyper implements HTTP/1.1; this module handles timeouts and connections that become WebSockets.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use model::error::Code;
-use model::limits::{HEAD_BYTES_MAX, HEAD_SECONDS, HEADERS_MAX, LINGER_BYTES_MAX, LINGER_SECONDS};
+use model::limits::{HEAD_BYTES_MAX, HEAD_SECONDS, LINGER_BYTES_MAX, LINGER_SECONDS};
 use runtime::rt::{TcpListener, TcpStream};
 use rustls::ServerConnection;
 
@@ -22,11 +18,10 @@ use crate::http2::{self, preface};
 use crate::link::{Link, Overdue};
 use crate::problem::Problem;
 use crate::reply::{self, Reply};
-use crate::request_body::RequestBody;
 use crate::server::{Listener, Server};
 use crate::socket::Socket;
 use crate::socket::wire::{Disagreed, TlsWire, Wire};
-use crate::{first_request, sse};
+use crate::{first_request, http1, sse};
 
 /// Between sweeps over the connections.
 const SWEEP: Duration = Duration::from_millis(500);
@@ -42,9 +37,6 @@ const HANDSHAKES: Duration = Duration::from_millis(500);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Pause of an accept loop after `accept` failed.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-
-/// Polls of an upload in one turn of its task. Each takes one chunk, in less than a microsecond.
-const UPLOAD_POLLS_MAX: usize = 256;
 
 /// The most connections that get a 503 at the same time because the core is full; others are closed
 /// without a response.
@@ -313,6 +305,7 @@ async fn serve_one<H: Handler>(
         server: Rc::clone(server),
         link: Rc::clone(&link),
         listener,
+        memory: Rc::default(),
         upgrade: Cell::default(),
     });
     let speaks_http2 = match tls {
@@ -323,7 +316,7 @@ async fn serve_one<H: Handler>(
         // Boxed, so that a connection with HTTP/1.1 keeps no room for it.
         Box::pin(http2::serve(&handler, &connection, &socket)).await
     } else {
-        http1(&handler, &connection, &socket).await
+        http1::serve(&handler, &connection, &socket).await
     };
     let early = match ended {
         Ended::Done(early) => early,
@@ -341,75 +334,6 @@ async fn serve_one<H: Handler>(
             let time = Duration::from_secs(LINGER_SECONDS);
             let _ = link.until(link.now() + time, pin!(linger(&socket))).await;
         }
-    }
-}
-
-/// Serves HTTP until the client disconnects, the server stops, or the connection becomes a tail.
-async fn http1(handler: &Rc<impl Handler>, connection: &Rc<Connection>, socket: &Socket) -> Ended {
-    let service = service_fn(|request: hyper::Request<_>| {
-        let request = Box::new(request.map(RequestBody::Http1));
-        let (handler, connection) = (Rc::clone(handler), Rc::clone(connection));
-        // hyper wants a future that can be moved.
-        Box::pin(async move { Ok::<_, Infallible>(handler.respond(&connection, request).await) })
-    });
-    // The limit on the number of headers is hyper's own, which it checks without filling a table
-    // for each request.
-    const _: () = assert!(HEADERS_MAX == 100);
-    let mut protocol = http1::Builder::new()
-        .max_buf_size(HEAD_BYTES_MAX)
-        // A client that has closed its sending half still waits for its response.
-        .half_close(true)
-        .header_read_timeout(None)
-        .serve_connection(socket.clone(), service);
-    let (link, mut told, mut is_done, mut is_unused) = (&connection.link, false, false, false);
-    let may_leave =
-        || connection.must_end() && (link.is_used() || connection.server.ends_unused.get());
-    let ended = poll_fn(|cx| {
-        link.watch(cx.waker());
-        if link.take_poke()
-            && let Some(late @ (Overdue::Idle | Overdue::Head | Overdue::Write)) = link.overdue()
-        {
-            return Poll::Ready(Err(connection.timed_out(late)));
-        }
-        let mut polls = 0;
-        loop {
-            if !is_done && let Poll::Ready(outcome) = protocol.poll_without_shutdown(cx) {
-                is_done = true;
-                if let Err(error) = outcome {
-                    // hyper's own response to a request that is not HTTP must still be flushed.
-                    tracing::debug!(%error, "a connection broke");
-                }
-            }
-            // hyper hands over one chunk in each poll, and wakes this task for the next one.
-            polls += 1;
-            if link.is_upload() && polls < UPLOAD_POLLS_MAX && runtime::rt::take_own_wake() {
-                continue;
-            }
-            let server = &connection.server;
-            let outbox = if link.is_tail() { &server.tail_outbox } else { &server.outbox };
-            if !is_done && !connection.must_end() && outbox.takes(socket, cx.waker()) {
-                return Poll::Pending;
-            }
-            match socket.poll_flush_gathered(cx) {
-                Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended::Broken)),
-                Poll::Ready(Ok(())) if is_done => return Poll::Ready(Ok(())),
-                Poll::Ready(Ok(())) if socket.take_full() => {}
-                // A response that was written in this turn carried `connection: close` and ended
-                // the protocol. So a connection that is idle here was idle before this turn.
-                Poll::Ready(Ok(())) | Poll::Pending if !told && may_leave() => {
-                    told = true;
-                    is_unused = link.is_idle();
-                    Pin::new(&mut protocol).graceful_shutdown();
-                }
-                Poll::Ready(Ok(())) | Poll::Pending => return Poll::Pending,
-            }
-        }
-    })
-    .await;
-    match ended {
-        Ok(()) if is_unused => Ended::Unused,
-        Ok(()) => Ended::Done(protocol.into_parts().read_buf),
-        Err(ended) => ended,
     }
 }
 

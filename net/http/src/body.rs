@@ -4,19 +4,20 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt;
 use hyper::HeaderMap;
-use hyper::body::Body;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use model::error::{Code, Refusal};
 use model::limits::{
     BODIES_BYTES_MAX, BODY_BYTES_MAX, BODY_BYTES_PER_SECOND, BODY_BYTES_SMALL, BODY_SECONDS,
 };
+use runtime::rt;
 use serde_json::Value;
 
 use crate::link::Link;
@@ -204,16 +205,45 @@ pub async fn read(
     bodies: &Bodies,
     bytes_max: usize,
 ) -> Result<Bytes, Problem> {
-    if (bytes_max as u64) < body.size_hint().lower() {
+    if (bytes_max as u64) < body.announced() {
         return Err(too_large(bytes_max));
     }
+    let first = match poll_fn(|cx| Poll::Ready(body.poll_part(cx))).await {
+        Poll::Ready(None) => return Ok(Bytes::new()),
+        Poll::Ready(Some(part)) => part.map_err(unreadable)?,
+        Poll::Pending => Bytes::new(),
+    };
+    // Most bodies are small and arrive with their head. They need no deadline and no share.
+    if body.is_done() && first.len() <= BODY_BYTES_SMALL.min(bytes_max) {
+        // hyper has woken the task to read a next part, and there is none.
+        rt::take_own_wake();
+        return Ok(first);
+    }
+    Box::pin(read_rest(first, body, link, bodies, bytes_max)).await
+}
+
+async fn read_rest(
+    mut part: Bytes,
+    mut body: RequestBody,
+    link: &Link,
+    bodies: &Bodies,
+    bytes_max: usize,
+) -> Result<Bytes, Problem> {
     let begun = link.now();
     let mut share = bodies.share(link.client());
     let mut whole = Pieces::Nothing;
-    while !body.is_end_stream() {
+    loop {
+        if bytes_max < share.bytes + part.len() {
+            return Err(too_large(bytes_max));
+        }
+        share.grow(part.len())?;
+        whole = whole.add(part);
+        if body.is_done() {
+            break;
+        }
         let seconds = BODY_SECONDS + share.bytes as u64 / BODY_BYTES_PER_SECOND;
         let deadline = begun + Duration::from_secs(seconds);
-        let mut next = pin!(body.frame());
+        let mut next = pin!(poll_fn(|cx| body.poll_part(cx)));
         let frame = loop {
             // A large body that makes no progress is refused once others need its memory.
             let still = link.now() + Duration::from_secs(BODY_STILL_SECONDS);
@@ -225,16 +255,14 @@ pub async fn read(
             }
         };
         let Some(frame) = frame else { break };
-        let broken =
-            |error| Problem::because(Code::MalformedRequest, format_args!("its body: {error}"));
-        let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
-        if bytes_max < share.bytes + data.len() {
-            return Err(too_large(bytes_max));
-        }
-        share.grow(data.len())?;
-        whole = whole.add(data);
+        part = frame.map_err(unreadable)?;
     }
     Ok(whole.join())
+}
+
+/// The error for a body that is truncated or has a framing error.
+pub fn unreadable(error: impl fmt::Display) -> Problem {
+    Problem::because(Code::MalformedRequest, format_args!("its body: {error}"))
 }
 
 /// The error for a body that exceeds its limit.
@@ -253,6 +281,7 @@ enum Pieces {
 impl Pieces {
     fn add(self, piece: Bytes) -> Pieces {
         match self {
+            _ if piece.is_empty() => self,
             Pieces::Nothing => Pieces::One(piece),
             Pieces::One(first) => {
                 let mut many = BytesMut::with_capacity(2 * (first.len() + piece.len()));

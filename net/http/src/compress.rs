@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hyper::body::Body as _;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderMap, HeaderValue, VARY};
 use hyper::{Method, Request};
 use model::limits::COMPRESSORS_PER_CORE;
@@ -45,17 +46,22 @@ pub(crate) fn compressed<B>(
     compressors: &Compressors,
     link: &Rc<Link>,
 ) -> Reply {
-    let Body::Whole { pieces, bytes } = reply.body_mut() else { return reply };
+    let Some(bytes) = reply.body().size_hint().exact() else { return reply };
     // Only a body that is sent gets another length.
-    if *bytes < COMPRESSED_BYTES_MIN
+    if bytes < COMPRESSED_BYTES_MIN
         || request.method() == Method::HEAD
         || !accepts_gzip(request.headers())
     {
         return reply;
     }
     let Some(permit) = compressors.admit() else { return reply };
+    let pieces = match std::mem::take(reply.body_mut()) {
+        Body::Piece(piece) => piece.into_iter().collect(),
+        Body::Whole { pieces, .. } => pieces,
+        Body::Streamed(_) => unreachable!("it has no length"),
+    };
     let body = CompressedBody {
-        pieces: std::mem::take(pieces),
+        pieces,
         encoder: Some(GzEncoder::new(Vec::new(), Compression::fast())),
         link: Rc::clone(link),
         _permit: permit,
@@ -105,7 +111,7 @@ struct CompressedBody {
 }
 
 impl StreamedBody for CompressedBody {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         while let Some(encoder) = &mut self.encoder {
             if !self.link.may_work() {
                 rt::give_way();
@@ -126,13 +132,13 @@ impl StreamedBody for CompressedBody {
             if self.pieces.is_empty() {
                 self.link.request_ends();
                 let last = self.encoder.take().map(|encoder| encoder.finish().expect(IN_MEMORY));
-                return Poll::Ready(last.map(Bytes::from));
+                return Poll::Ready(last);
             }
             // Between parts nothing may wait for the socket. The connection is not idle then.
             self.link.look_at(None);
             let part = std::mem::take(encoder.get_mut());
             if !part.is_empty() {
-                return Poll::Ready(Some(part.into()));
+                return Poll::Ready(Some(part));
             }
         }
         Poll::Ready(None)

@@ -1,6 +1,7 @@
 //! One connection as its requests see it, and the [`Handler`] that responds to them.
 
-use std::cell::Cell;
+use std::any::Any;
+use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::rc::Rc;
 
@@ -38,6 +39,8 @@ pub struct Connection {
     pub link: Rc<Link>,
     /// Where it came in.
     pub listener: Listener,
+    /// See [`Connection::memory`]. All streams of a connection with HTTP/2 share it.
+    pub(crate) memory: Rc<OnceCell<Box<dyn Any>>>,
     /// Starts what the connection becomes after its last response.
     pub(crate) upgrade: Cell<Option<Upgrade>>,
 }
@@ -53,6 +56,15 @@ impl Connection {
     #[inline]
     pub fn must_end(&self) -> bool {
         self.listener == Listener::Public && self.server.draining()
+    }
+
+    /// What the handler keeps from one request of this connection to the next.
+    ///
+    /// # Panics
+    /// If an earlier call has named another type.
+    pub fn memory<T: Any + Default>(&self) -> &T {
+        let memory = self.memory.get_or_init(|| Box::new(T::default()));
+        memory.downcast_ref().expect("a handler has one type of memory")
     }
 
     /// An answer that may be long, as the client wants it.

@@ -1,13 +1,35 @@
 //! What the headers of a request say about its client.
 
-use hyper::header::{ACCEPT, HOST, HeaderMap, HeaderName, UPGRADE};
+use hyper::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderMap, HeaderName, UPGRADE};
 use hyper::{Request, Version};
 
-/// Whether a request names its host exactly once, as HTTP/1.1 demands: a proxy
-/// may have chosen another of two names.
-pub fn names_one_host<B>(request: &Request<B>) -> bool {
-    let hosts = request.headers().get_all(HOST).iter().count();
-    hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10)
+/// What one pass over a request's headers shows. Each lookup would cost about as much.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Summary {
+    /// Whether the request names its host exactly once, as HTTP/1.1 demands: a proxy may have
+    /// chosen another of two names.
+    pub names_one_host: bool,
+    /// Whether `accept` must be parsed. Otherwise the client takes JSON, and wants no events.
+    pub has_other_accept: bool,
+    /// Whether the body's type and coding must be parsed. Otherwise it is uncompressed JSON.
+    pub has_other_content: bool,
+}
+
+impl Summary {
+    pub fn of<B>(request: &Request<B>) -> Summary {
+        let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
+        for (name, value) in request.headers() {
+            match *name {
+                HOST => hosts += 1,
+                ACCEPT => has_other_accept |= value != "*/*" && value != "application/json",
+                CONTENT_TYPE => has_other_content |= value != "application/json",
+                CONTENT_ENCODING => has_other_content = true,
+                _ => {}
+            }
+        }
+        let names_one_host = hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10);
+        Summary { names_one_host, has_other_accept, has_other_content }
+    }
 }
 
 /// Whether the client takes JSON, which it need not say.

@@ -6,6 +6,7 @@
 //! Absences: no WebSocket over HTTP/2 (RFC 8441), since browsers open a connection with HTTP/1.1
 //! for each. No timer: the sweep over the links finds idle connections and stalled streams.
 
+mod batch;
 pub mod preface;
 mod stream;
 
@@ -28,6 +29,7 @@ use model::limits::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::{Connection, Ended, Handler};
+use crate::http2::batch::Batch;
 use crate::link::{Link, Overdue};
 use crate::socket::Socket;
 
@@ -54,6 +56,7 @@ pub(crate) async fn serve(
         Err(ended) => return ended,
     };
     let (resets, open) = (Rc::new(Resets::new(link)), Rc::new(Cell::new(0)));
+    let (batch, waker) = Batch::new(poll_fn(|cx| Poll::Ready(cx.waker().clone())).await);
     let (mut is_told, mut is_refused, mut idle_since) = (false, false, None);
     poll_fn(|cx| {
         link.watch(cx.waker());
@@ -77,9 +80,9 @@ pub(crate) async fn serve(
             protocol.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
         }
         loop {
-            match protocol.poll_accept(cx) {
+            match protocol.poll_accept(&mut Context::from_waker(&waker)) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
-                    stream::begin(handler, connection, (&resets, &open), request, respond);
+                    stream::begin(handler, connection, (&resets, &open, &batch), request, respond);
                 }
                 Poll::Ready(Some(Err(error))) => {
                     tracing::debug!(%error, "a connection with HTTP/2 broke");

@@ -16,11 +16,14 @@
 
 pub mod accept;
 pub mod body;
+mod chunks;
 mod compress;
 pub mod connection;
 pub mod first_request;
 pub mod headers;
+mod http1;
 pub mod http2;
+mod lending;
 pub mod link;
 pub mod meters;
 mod multipart;

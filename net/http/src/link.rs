@@ -88,6 +88,11 @@ impl Link {
         matches!(self.phase.get(), Phase::Idle(_)) && self.blocked.get().is_none()
     }
 
+    /// Whether the next bytes of the client may belong to a head.
+    pub(crate) fn awaits_head(&self) -> bool {
+        !matches!(self.phase.get(), Phase::Handler(_))
+    }
+
     /// Whether the client has sent a request.
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.get()

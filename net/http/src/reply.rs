@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use hyper::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue,
     RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
+use hyper::http::response::Parts;
 use hyper::{Response, StatusCode};
 
 use crate::problem::{self, Problem};
@@ -27,13 +29,17 @@ pub type Handled = Result<Reply, Problem>;
 pub enum Content {
     /// Anything, users' bytes too.
     Any,
-    /// Only the server's own bytes, such as a receipt. So appends do not pay for a sandbox.
+    /// Only the server's own bytes, which need no sandbox.
     Own,
+    /// A [`receipt`], which has all of its headers.
+    Receipt,
 }
 
 /// What a response holds.
 #[derive(Debug)]
 pub enum Body {
+    /// One piece, until it is taken.
+    Piece(Option<Bytes>),
     /// Pieces that are all there, and the sum of their lengths.
     Whole { pieces: VecDeque<Bytes>, bytes: u64 },
     /// Parts that are produced while they are sent.
@@ -43,7 +49,7 @@ pub enum Body {
 /// A body that is produced while it is sent.
 pub trait StreamedBody {
     /// The next part of the body; `None` at its end.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>>;
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>>;
 
     /// Whether the last part was taken.
     fn is_done(&self) -> bool {
@@ -59,7 +65,7 @@ impl std::fmt::Debug for dyn StreamedBody {
 
 impl Default for Body {
     fn default() -> Body {
-        Body::Whole { pieces: VecDeque::new(), bytes: 0 }
+        Body::Piece(None)
     }
 }
 
@@ -72,7 +78,7 @@ impl From<VecDeque<Bytes>> for Body {
 
 impl From<Bytes> for Body {
     fn from(piece: Bytes) -> Body {
-        VecDeque::from([piece]).into()
+        Body::Piece(Some(piece))
     }
 }
 
@@ -86,18 +92,20 @@ impl hyper::body::Body for Body {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let part = match &mut *self {
+            Body::Piece(piece) => Poll::Ready(piece.take()),
             Body::Whole { pieces, bytes } => {
                 let piece = pieces.pop_front();
                 *bytes -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
                 Poll::Ready(piece)
             }
-            Body::Streamed(body) => body.poll_next(cx),
+            Body::Streamed(body) => body.poll_next(cx).map(|part| part.map(Bytes::from)),
         };
         part.map(|part| part.map(|part| Ok(Frame::data(part))))
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
+            Body::Piece(piece) => piece.is_none(),
             Body::Whole { pieces, .. } => pieces.is_empty(),
             Body::Streamed(body) => body.is_done(),
         }
@@ -105,6 +113,7 @@ impl hyper::body::Body for Body {
 
     fn size_hint(&self) -> SizeHint {
         match self {
+            Body::Piece(piece) => SizeHint::with_exact(piece.as_ref().map_or(0, Bytes::len) as u64),
             Body::Whole { bytes, .. } => SizeHint::with_exact(*bytes),
             Body::Streamed(_) => SizeHint::new(),
         }
@@ -115,6 +124,17 @@ impl hyper::body::Body for Body {
 pub fn json(status: StatusCode, body: impl Into<Body>) -> Reply {
     const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
     typed(status, JSON, body)
+}
+
+/// The complete response to an append. Copying its headers costs less than inserting them.
+#[inline]
+pub fn receipt(body: Bytes) -> Reply {
+    static HEAD: LazyLock<Parts> = LazyLock::new(|| {
+        let mut reply = json(StatusCode::CREATED, Body::default());
+        complete(&mut reply);
+        reply.into_parts().0
+    });
+    Response::from_parts(HEAD.clone(), body.into())
 }
 
 /// A status without a body.

@@ -2,87 +2,106 @@
 
 use std::error::Error;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use h2::RecvStream;
 use hyper::HeaderMap;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Incoming};
 use hyper::header::CONTENT_LENGTH;
 
-/// Frames of HTTP/2 that have arrived are joined up to this many bytes: events that come together
-/// are appended with one write of the log.
-const JOINED_BYTES: usize = 16 * 1024;
+use crate::lending::Lender;
+use crate::lending::upload::LentUpload;
+
+/// hyper's text for every failure of a body. Clients read the same from both decoders.
+const UNREADABLE: &str = "error reading a body from connection";
 
 pub type Request = hyper::Request<RequestBody>;
 
+/// The next part of a body; `None` at its end.
+type Part<T> = Poll<Option<Result<T, Box<dyn Error + Send + Sync>>>>;
+
 /// The body of a request.
 #[derive(Debug)]
-pub enum RequestBody {
-    Http1(Incoming),
-    Http2 {
-        stream: RecvStream,
-        /// The length that the client has announced, or 0.
-        announced: u64,
-    },
+pub struct RequestBody(Source);
+
+#[derive(Debug)]
+enum Source {
+    Hyper(Incoming),
+    Socket(Box<LentUpload>),
+    Http2 { stream: RecvStream, announced: u64 },
 }
 
 impl RequestBody {
+    /// The body whose head hyper has just read.
+    #[inline]
+    pub(crate) fn of_http1(incoming: Incoming, lender: &Rc<Lender>) -> RequestBody {
+        let upload = LentUpload::new(lender, incoming).map(Box::new);
+        RequestBody(upload.map_or_else(Source::Hyper, Source::Socket))
+    }
+
     /// The body of a stream of HTTP/2.
     pub(crate) fn of_stream(stream: RecvStream, headers: &HeaderMap) -> RequestBody {
         // The protocol's library refuses a length that is no number, and one that the body does not
         // have.
         let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok());
         let announced = announced.and_then(|value| value.parse().ok()).unwrap_or(0);
-        RequestBody::Http2 { stream, announced }
+        RequestBody(Source::Http2 { stream, announced })
     }
-}
 
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = Box<dyn Error + Send + Sync>;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let stream = match &mut *self {
-            RequestBody::Http1(body) => {
-                let frame = ready!(Pin::new(body).poll_frame(cx));
-                return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
-            }
-            RequestBody::Http2 { stream, .. } => stream,
-        };
-        let Some(data) = ready!(stream.poll_data(cx)) else { return Poll::Ready(None) };
-        let mut data = data?;
-        // An end or an error is there again when the next frame is asked for.
-        while data.len() < JOINED_BYTES
-            && let Poll::Ready(Some(Ok(more))) = stream.poll_data(cx)
-        {
-            let mut joined = BytesMut::from(data);
-            joined.extend_from_slice(&more);
-            data = joined.freeze();
+    /// Passes the next part to `take`, in one or more pieces, and returns its length.
+    pub fn poll_take(&mut self, cx: &mut Context<'_>, mut take: impl FnMut(&[u8])) -> Part<usize> {
+        if let Source::Socket(upload) = &mut self.0 {
+            return upload.poll_take(cx, take).map_err(|_| UNREADABLE.into());
         }
-        // The handler holds the bytes now: the client may send as many again.
-        stream.flow_control().release_capacity(data.len())?;
-        Poll::Ready(Some(Ok(Frame::data(data))))
+        self.poll_part(cx).map_ok(|part| {
+            take(&part);
+            part.len()
+        })
     }
 
-    fn is_end_stream(&self) -> bool {
-        match self {
-            RequestBody::Http1(body) => body.is_end_stream(),
-            RequestBody::Http2 { stream, .. } => stream.is_end_stream(),
+    /// Whether a part that has arrived may need another poll of the connection: hyper hands over
+    /// one part in each.
+    pub fn is_paced(&self) -> bool {
+        matches!(self.0, Source::Hyper(_))
+    }
+
+    pub(crate) fn poll_part(&mut self, cx: &mut Context<'_>) -> Part<Bytes> {
+        match &mut self.0 {
+            Source::Hyper(body) => {
+                let frame = Pin::new(body).poll_frame(cx).map_err(Into::into);
+                frame.map_ok(|frame| frame.into_data().unwrap_or_default())
+            }
+            Source::Socket(upload) => {
+                let mut part = Vec::new();
+                let taken = upload.poll_take(cx, |data| part.extend_from_slice(data));
+                taken.map_ok(|_| part.into()).map_err(|_| UNREADABLE.into())
+            }
+            Source::Http2 { stream, .. } => {
+                let Some(part) = ready!(stream.poll_data(cx)?) else { return Poll::Ready(None) };
+                // The handler holds the bytes now: the client may send as many again.
+                stream.flow_control().release_capacity(part.len())?;
+                Poll::Ready(Some(Ok(part)))
+            }
         }
     }
 
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            RequestBody::Http1(body) => body.size_hint(),
-            RequestBody::Http2 { announced, .. } => {
-                let mut hint = SizeHint::new();
-                hint.set_lower(*announced);
-                hint
-            }
+    /// Whether it is known that no part follows.
+    pub(crate) fn is_done(&self) -> bool {
+        match &self.0 {
+            Source::Hyper(body) => body.is_end_stream(),
+            Source::Socket(upload) => upload.is_done(),
+            Source::Http2 { stream, .. } => stream.is_end_stream(),
+        }
+    }
+
+    /// The length that the client has announced for an unread body, or 0.
+    pub(crate) fn announced(&self) -> u64 {
+        match &self.0 {
+            Source::Hyper(body) => body.size_hint().lower(),
+            Source::Socket(_) => 0,
+            Source::Http2 { announced, .. } => *announced,
         }
     }
 }

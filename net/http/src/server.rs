@@ -1,9 +1,10 @@
 //! The state that all HTTP connections of one core share.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use hyper::header::HeaderValue;
 use model::config::MAX_CONNECTIONS;
 use model::error::{Code, Refusal};
 use node::Gateway;
@@ -46,6 +47,8 @@ pub struct Server {
     pub(crate) tail_outbox: Outbox,
     pub links: Links,
     scratch: Scratch,
+    /// The last `date` header, and its second.
+    date: RefCell<Option<(u64, HeaderValue)>>,
     pub connections_max: usize,
     /// The connections in `links` that came through the operators' listener.
     pub operators: Cell<usize>,
@@ -75,6 +78,7 @@ impl Server {
             compressors: Compressors::default(),
             links: Links::new(Instant::now(), idle),
             scratch: Scratch::default(),
+            date: RefCell::default(),
             outbox: Outbox::default(),
             tail_outbox: Outbox::for_tails(),
             connections_max,
@@ -107,6 +111,16 @@ impl Server {
     pub(crate) fn socket(&self, link: &Rc<Link>, wire: Wire) -> Socket {
         link.set_client(wire.client());
         Socket::new(wire, Rc::clone(link), self.scratch.clone())
+    }
+
+    /// The `date` of a response over HTTP/2. hyper dates its own responses.
+    pub(crate) fn date(&self) -> HeaderValue {
+        let now = SystemTime::now();
+        let second = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let mut last = self.date.borrow_mut();
+        last.take_if(|(at, _)| *at != second);
+        let format = || httpdate::fmt_http_date(now).try_into().expect("a date is ASCII");
+        last.get_or_insert_with(|| (second, format())).1.clone()
     }
 
     /// The number of open client connections.

@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use futures_lite::AsyncWrite;
-use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper::rt::Write;
 use runtime::rt::send_to_many;
 
 use crate::link::{Link, Overdue};
@@ -270,6 +270,18 @@ impl Socket {
         self.0.wire.borrow().speaks_http2()
     }
 
+    /// Copies slices to the write buffer if it has room for all. Returns whether it had.
+    #[inline]
+    pub(crate) fn try_gather<const N: usize>(&self, pieces: [&[u8]; N]) -> bool {
+        let mut gathered = self.0.gathered.borrow_mut();
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        let fits = gathered.len() + bytes <= GATHER_BYTES;
+        if fits {
+            pieces.iter().for_each(|piece| gathered.extend_from_slice(piece));
+        }
+        fits
+    }
+
     /// Copies slices to the write buffer as far as there is room.
     pub(crate) fn gather<'a>(
         &self,
@@ -290,17 +302,6 @@ impl Socket {
             gathered.extend_from_slice(&piece[..piece.len().min(room)]);
         }
         Poll::Ready(Ok(gathered.len() - before))
-    }
-}
-
-impl Read for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        mut into: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        let room = into.remaining();
-        self.poll_take(cx, room, |bytes| into.put_slice(bytes))
     }
 }
 

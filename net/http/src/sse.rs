@@ -86,7 +86,7 @@ struct TailBody<S> {
 }
 
 impl<S: StreamedBody> StreamedBody for TailBody<S> {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.link.tail_begins(TAIL_WRITE_SECONDS);
         }

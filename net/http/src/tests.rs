@@ -1,6 +1,7 @@
 //! Tests of the parts. `net` tests whole connections, since they need an API.
 
 mod body;
+mod chunks;
 mod compress;
 mod core_cells;
 mod link;

@@ -1,7 +1,8 @@
 //! A request's parameters: those of its body, and those of its query string that the body lacks.
 
 use bytes::Bytes;
-use http::body::unmarked;
+use http::body::{Form, unmarked};
+use http::headers::Summary;
 use http::link::Overdue;
 use http::{Connection, Params, Problem, Request, body, params};
 use model::error::Code;
@@ -25,17 +26,22 @@ impl Input {
     /// # Errors
     /// Those of [`body::read`].
     pub async fn read(connection: &Connection, request: Request) -> Result<Input, Problem> {
-        Input::read_within(connection, Box::new(request), BODY_BYTES_MAX).await
+        let summary = Summary::of(&request);
+        Input::read_within(connection, Box::new(request), summary, BODY_BYTES_MAX).await
     }
 
     /// The same, with a limit on the bytes of JSON that a form may become.
     pub async fn read_within(
         connection: &Connection,
         request: Box<Request>,
+        summary: Summary,
         form_bytes_max: usize,
     ) -> Result<Input, Problem> {
-        let form = body::form(request.headers())?;
-        body::is_plain(request.headers())?;
+        let mut form = Form::Json;
+        if summary.has_other_content {
+            form = body::form(request.headers())?;
+            body::is_plain(request.headers())?;
+        }
         let query = match request.uri().query() {
             None | Some("") => None,
             Some(query) => Some(Value::from(params::decode(query)?).to_string().into_bytes()),

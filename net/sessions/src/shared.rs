@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use http::meters::exposition::Exposition;
 use http::server::Server;
-use http::{Problem, Request};
+use http::{Connection, Problem, Request};
 use model::api::Watch;
 use model::config::Secret;
 use node::Gateway;
@@ -55,6 +55,7 @@ impl Shared {
     /// older APIs alone, and nothing else opens them.
     pub async fn caller(
         &self,
+        connection: &Connection,
         request: &Request,
         is_older_api: bool,
     ) -> Result<Rc<Caller>, Problem> {
@@ -64,7 +65,7 @@ impl Shared {
         if self.gate.takes_tokens() && is_older_api && self.api_key.is_some() {
             return Ok(self.gate.key_holder());
         }
-        self.gate.admit(&Head::of(request)).await
+        self.gate.admit(connection, Head::of(request)).await
     }
 
     /// Whether clients need a token or the API key. Server caches must then store no response.

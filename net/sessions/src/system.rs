@@ -14,7 +14,7 @@ pub fn now() -> Micros {
 
 /// Seconds since 1970.
 pub fn seconds() -> u64 {
-    now().0 / 1_000_000
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 /// # Errors

@@ -7,7 +7,6 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::reply::StreamedBody;
 use http::{Handled, sse};
 use model::error::Code;
@@ -46,16 +45,16 @@ pub(crate) async fn open(client: &Client<'_>) -> Handled {
 }
 
 impl StreamedBody for ChangesStream {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         let mut out = Vec::new();
         if !std::mem::replace(&mut self.has_begun, true) {
             sse::beginning(&mut out, None);
-            return Poll::Ready(Some(out.into()));
+            return Poll::Ready(Some(out));
         }
         match self.deadlines.ending() {
             Some(Ending::Expired) if !std::mem::replace(&mut self.has_ended, true) => {
                 token_expired(&mut out);
-                return Poll::Ready(Some(out.into()));
+                return Poll::Ready(Some(out));
             }
             Some(_) => return Poll::Ready(None),
             None => {}
@@ -73,7 +72,7 @@ impl StreamedBody for ChangesStream {
             sse::comment(&mut out, None, "nothing new");
         }
         self.deadlines.end_silence();
-        Poll::Ready(Some(out.into()))
+        Poll::Ready(Some(out))
     }
 }
 

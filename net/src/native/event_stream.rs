@@ -4,7 +4,6 @@
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use http::reply::StreamedBody;
 use http::{Reply, TailClosed, sse};
 use model::api::TailEnd;
@@ -76,12 +75,12 @@ impl EventStream {
 }
 
 impl StreamedBody for EventStream {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         let mut out = Vec::new();
         if let Some(start) = self.start.take() {
             // A client that has named no cursor may lose its connection before the first event.
             sse::beginning(&mut out, matches!(start, Start::Last(_)).then_some(self.id_sent.0));
-            return Poll::Ready(Some(out.into()));
+            return Poll::Ready(Some(out));
         }
         // The connection polls only when it has room for more.
         self.follower.written();
@@ -119,7 +118,7 @@ impl StreamedBody for EventStream {
                 }
             }
         }
-        Poll::Ready(Some(out.into()))
+        Poll::Ready(Some(out))
     }
 }
 

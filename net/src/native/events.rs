@@ -16,7 +16,7 @@ use crate::native::Read;
 pub(super) async fn append(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
     let outcome = try_append(client, session, input).await;
     client.meters().ingested(Operation::AppendEvent, &outcome);
-    Ok(reply::json(StatusCode::CREATED, outcome?))
+    Ok(reply::receipt(outcome?))
 }
 
 /// The sizes of the payloads in a request.

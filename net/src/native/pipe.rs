@@ -7,9 +7,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use http::{Challenge, Handled, Params, Problem, Reply, Request, RequestBody, body, reply};
-use http_body_util::BodyExt;
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
 use model::api::{self, TailMessage};
@@ -22,6 +20,7 @@ use model::life::Life;
 use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX, PIPE_SILENCE_SECONDS};
 use model::run::{AppendWith, Appends, Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
+use runtime::rt;
 use serde_json::Value;
 use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{JsonFields, string};
@@ -108,6 +107,8 @@ struct Upload<'a> {
     options: &'a Options,
     writer: StreamWriter<'a>,
     format: Format,
+    body: RequestBody,
+    splitter: Splitter,
     /// Events that are complete and not appended yet.
     pieces: VecDeque<Piece>,
     /// How many events were taken from these.
@@ -117,43 +118,22 @@ struct Upload<'a> {
     /// What the session has of them.
     known: LinesReply,
     renewed_at: Instant,
+    /// When the caller's token expires.
+    expires_at: Option<Instant>,
     /// The beginning of what the body had after `[DONE]`.
     after_done: Option<String>,
 }
 
 /// What happens next to an upload.
 enum Next {
-    Part(Bytes),
+    /// So many bytes went to the splitter.
+    Part(usize),
     End,
-    Broken(String),
+    Broken(Problem),
     /// Its worker is asked to stop, or the run has ended.
     Stop,
     /// The server stops.
     Draining,
-}
-
-fn poll_next(body: &mut RequestBody, cx: &mut Context<'_>) -> Poll<Next> {
-    pin!(body.frame()).poll(cx).map(|frame| match frame {
-        None => Next::End,
-        Some(Ok(frame)) => Next::Part(frame.into_data().unwrap_or_default()),
-        Some(Err(error)) => Next::Broken(error.to_string()),
-    })
-}
-
-/// What the connection has read already. hyper hands over one part in each poll of the
-/// connection, so this waits for one poll.
-async fn waiting(body: &mut RequestBody) -> Option<Next> {
-    let mut has_waited = false;
-    poll_fn(|cx| match poll_next(body, cx) {
-        Poll::Ready(next) => Poll::Ready(Some(next)),
-        Poll::Pending if has_waited => Poll::Ready(None),
-        Poll::Pending => {
-            has_waited = true;
-            cx.waker().wake_by_ref();
-            Poll::Pending
-        }
-    })
-    .await
 }
 
 /// Appends a body as it arrives.
@@ -182,14 +162,17 @@ pub(super) async fn append(
         options: &options,
         writer: StreamWriter::new(&client.caller.identity, options.run, options.producer.as_ref()),
         format,
+        body: request.into_body(),
+        splitter: Splitter::new(format),
         pieces: VecDeque::new(),
         count: 0,
         digest: [0; 16],
         known,
         renewed_at: now,
+        expires_at: client.caller.deadline(),
         after_done: None,
     };
-    let (outcome, is_complete) = upload.run(request.into_body()).await;
+    let (outcome, is_complete) = upload.run().await;
     let known = &upload.known;
     let mut answer = match outcome {
         Ok(()) => reply::json(StatusCode::OK, render::piped(known, upload.after_done.as_deref())),
@@ -210,8 +193,7 @@ fn refused(problem: &Problem, known: &LinesReply, count: u64) -> Reply {
 
 impl Upload<'_> {
     /// Returns the outcome, and whether the body was read to its end.
-    async fn run(&mut self, mut body: RequestBody) -> (Result<(), Problem>, bool) {
-        let mut splitter = Splitter::new(self.format);
+    async fn run(&mut self) -> (Result<(), Problem>, bool) {
         let bodies = &self.client.connection.server.bodies;
         let client = self.client.connection.link.client();
         let mut share = bodies.share(client);
@@ -221,17 +203,16 @@ impl Upload<'_> {
         loop {
             let next = match arrived.take() {
                 Some(next) => Ok(next),
-                None => self.next(&mut body, &mut watch).await,
+                None => self.next(&mut watch).await,
             };
             let next = match next {
                 Ok(next) => next,
                 Err(problem) => return (Err(problem), false),
             };
             match next {
-                Next::Part(part) => {
+                Next::Part(bytes) => {
                     watch = None;
-                    splitter.push(&part, &mut self.pieces);
-                    let held = splitter.held();
+                    let held = self.splitter.held();
                     if BODY_BYTES_MAX < held {
                         return (Err(body::too_large(BODY_BYTES_MAX)), false);
                     }
@@ -240,9 +221,9 @@ impl Upload<'_> {
                     } else if let Err(refusal) = share.grow(held.saturating_sub(share.bytes())) {
                         return (Err(refusal.into()), false);
                     }
-                    joined_bytes += part.len();
+                    joined_bytes += bytes;
                     if joined_bytes < JOINED_BYTES && self.pieces.len() < BATCH_EVENTS_MAX {
-                        arrived = waiting(&mut body).await;
+                        arrived = self.waiting().await;
                         if let Some(Next::Part(_)) = arrived {
                             continue;
                         }
@@ -256,14 +237,11 @@ impl Upload<'_> {
                     }
                 }
                 Next::End => {
-                    splitter.end(&mut self.pieces);
-                    self.after_done = splitter.after_done.take();
+                    self.splitter.end(&mut self.pieces);
+                    self.after_done = self.splitter.after_done.take();
                     return (self.end().await, true);
                 }
-                Next::Broken(error) => {
-                    let cause = format_args!("its body: {error}");
-                    return (Err(Problem::because(Code::MalformedRequest, cause)), false);
-                }
+                Next::Broken(problem) => return (Err(problem), false),
                 Next::Stop => {
                     let outcome = self.send(Vec::new(), 0).await;
                     if outcome.is_err() || self.known.stops {
@@ -282,21 +260,16 @@ impl Upload<'_> {
 
     /// Waits for the next part of the body. `watch` follows the session while the body brings
     /// nothing.
-    async fn next(
-        &self,
-        body: &mut RequestBody,
-        watch: &mut Option<Tail>,
-    ) -> Result<Next, Problem> {
+    async fn next(&mut self, watch: &mut Option<Tail>) -> Result<Next, Problem> {
         let link = &self.client.connection.link;
-        let begun = link.now();
-        let expires_at = self.client.caller.time_left().map(|left| Instant::now() + left);
+        let (begun, expires_at) = (link.now(), self.expires_at);
         let silence = begun + Duration::from_secs(PIPE_SILENCE_SECONDS);
         let end = expires_at.map_or(silence, |end| end.min(silence));
         loop {
             let must_watch = self.options.run.is_some() && watch.is_none();
             let due = if must_watch { end.min(link.now() + PAUSE) } else { end };
             let next = {
-                let mut next = pin!(self.came(body, watch));
+                let mut next = pin!(self.came(watch));
                 link.until(due, next.as_mut()).await
             };
             if let Some(next) = next {
@@ -330,10 +303,33 @@ impl Upload<'_> {
         Ok(Some(self.client.follow(&self.life, row.last_seq).await?))
     }
 
-    async fn came(&self, body: &mut RequestBody, watch: &mut Option<Tail>) -> Next {
+    fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
+        let part = self.body.poll_take(cx, |bytes| self.splitter.push(bytes, &mut self.pieces));
+        part.map(|part| match part {
+            None => Next::End,
+            Some(Ok(bytes)) => Next::Part(bytes),
+            Some(Err(error)) => Next::Broken(body::unreadable(error)),
+        })
+    }
+
+    /// What has arrived already.
+    async fn waiting(&mut self) -> Option<Next> {
+        let mut must_wait = self.body.is_paced();
+        poll_fn(|cx| match self.poll_body(cx) {
+            Poll::Ready(next) => Poll::Ready(Some(next)),
+            Poll::Pending if std::mem::take(&mut must_wait) => {
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
+            Poll::Pending => Poll::Ready(None),
+        })
+        .await
+    }
+
+    async fn came(&mut self, watch: &mut Option<Tail>) -> Next {
         let shared = self.client.shared;
         poll_fn(|cx| {
-            if let Poll::Ready(next) = poll_next(body, cx) {
+            if let Poll::Ready(next) = self.poll_body(cx) {
                 return Poll::Ready(next);
             }
             if shared.server.draining() {
@@ -466,9 +462,9 @@ impl Upload<'_> {
         };
         let (events, run) = (Appends::Lines(lines), self.options.run);
         let command = Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }));
-        let asked = Instant::now();
+        let asked = rt::poll_began();
         let answer = self.client.ask(self.life.ask(command)).await;
-        self.client.shared.meters.append_answered(&answer, asked.elapsed());
+        self.client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
         let api::Reply::Lines(reply) = answer? else { return Err(unexpected()) };
         self.renewed_at = self.client.connection.link.now();
         let before = self.known;

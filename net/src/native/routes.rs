@@ -2,6 +2,7 @@
 //! [`details`]; its handler is in a file beside this one.
 
 use http::body::EVENT_FORM_BYTES_MAX;
+use http::headers::Summary;
 use http::reply::Content;
 use http::{Handled, Request};
 use model::error::Code;
@@ -65,6 +66,7 @@ pub(super) async fn handle(
     route: &Route<Operation>,
     operator: Option<&Operator>,
     request: Box<Request>,
+    summary: Summary,
     content: &mut Content,
 ) -> Handled {
     use Operation as O;
@@ -72,11 +74,14 @@ pub(super) async fn handle(
     match route.operation {
         O::AppendEvents => {
             let session = route.session()?;
-            if let Some(format) = pipe::format(request.headers()) {
+            if summary.has_other_content
+                && let Some(format) = pipe::format(request.headers())
+            {
                 return Box::pin(pipe::append(client, session, format, *request)).await;
             }
-            let input = Input::read_within(connection, request, EVENT_FORM_BYTES_MAX).await;
-            *content = Content::Own;
+            let input =
+                Input::read_within(connection, request, summary, EVENT_FORM_BYTES_MAX).await;
+            *content = Content::Receipt;
             events::append(client, session, input).await
         }
         // All but an append is boxed: what is moved about with each request stays small.

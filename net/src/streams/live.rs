@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use http::reply::StreamedBody;
 use http::{Reply, TailClosed, sse};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -160,7 +159,7 @@ impl MessageStream {
 }
 
 impl StreamedBody for MessageStream {
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
         // The connection polls only when it has room for more.
         self.follower.written();
         if self.ended.is_some() {
@@ -193,7 +192,7 @@ impl StreamedBody for MessageStream {
                 self.control(false, &mut out);
             }
         }
-        Poll::Ready((!out.is_empty()).then(|| out.into()))
+        Poll::Ready((!out.is_empty()).then_some(out))
     }
 }
 

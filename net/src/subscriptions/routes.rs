@@ -75,7 +75,7 @@ async fn handle(
         };
         return control.report(id, wake, row.operation == O::ReleaseWork, request).await;
     }
-    let caller = shared.caller(&request, false).await;
+    let caller = shared.caller(connection, &request, false).await;
     let caller =
         caller.inspect_err(|problem| audit::rejected(connection, problem.code(), entry))?;
     let client = &Client { connection, shared, caller };

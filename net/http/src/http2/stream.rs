@@ -4,10 +4,9 @@ use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
-use std::time::SystemTime;
+use std::task::{Context, Poll, Waker, ready};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Body as _;
@@ -16,6 +15,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use model::limits::HEADERS_MAX;
 
 use crate::connection::{Connection, CountedConnection, Handler};
+use crate::http2::batch::{Batch, Member};
 use crate::http2::{HEADER_OVERHEAD_BYTES, MEASURED_HEAD_BYTES_MAX, Resets};
 use crate::link::{Link, Overdue};
 use crate::reply::{self, Body, Reply};
@@ -49,11 +49,11 @@ impl Drop for CountedStream {
 pub(super) fn begin(
     handler: &Rc<impl Handler>,
     connection: &Rc<Connection>,
-    (resets, open): (&Rc<Resets>, &Rc<Cell<u32>>),
+    (resets, open, batch): (&Rc<Resets>, &Rc<Cell<u32>>, &Rc<Batch>),
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
 ) {
-    let Connection { server, link, listener, .. } = &**connection;
+    let Connection { server, link, listener, memory, .. } = &**connection;
     let is_head = request.method() == Method::HEAD;
     if is_head_too_large(&request) {
         let mut reply = Reply::default();
@@ -77,14 +77,14 @@ pub(super) fn begin(
         server: Rc::clone(server),
         link: own,
         listener: *listener,
+        memory: Rc::clone(memory),
         upgrade: Default::default(),
     };
-    let resets = Rc::clone(resets);
     runtime::rt::spawn_local(serve(
         Rc::clone(handler),
         connection,
         counted,
-        resets,
+        (Rc::clone(resets), Rc::clone(batch)),
         request,
         respond,
     ));
@@ -123,7 +123,7 @@ async fn serve(
     handler: Rc<impl Handler>,
     connection: Connection,
     _counted: (CountedConnection, CountedStream),
-    resets: Rc<Resets>,
+    (resets, batch): (Rc<Resets>, Rc<Batch>),
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) {
@@ -154,7 +154,7 @@ async fn serve(
     let reply = reply.await;
     drop(answer);
     if let Some(reply) = reply.filter(|_| !is_reset) {
-        send(server, link, reply, is_head, respond).await;
+        send(server, link, &batch, reply, is_head, respond).await;
     }
 }
 
@@ -179,6 +179,7 @@ fn like_http1(request: Request<RecvStream>) -> Request<RequestBody> {
 async fn send(
     server: &Server,
     link: &Link,
+    batch: &Rc<Batch>,
     reply: Reply,
     is_head: bool,
     mut respond: SendResponse<Bytes>,
@@ -186,9 +187,7 @@ async fn send(
     let (mut head, body) = reply.into_parts();
     // The protocol has no such header. What it says is about HTTP/1.1: here a stream ends alone.
     head.headers.remove(CONNECTION);
-    if let Ok(date) = HeaderValue::from_str(&httpdate::fmt_http_date(SystemTime::now())) {
-        head.headers.insert(DATE, date);
-    }
+    head.headers.insert(DATE, server.date());
     if let Some(length) = body.size_hint().exact()
         && head.status != StatusCode::NO_CONTENT
     {
@@ -198,52 +197,63 @@ async fn send(
     let Ok(stream) = respond.send_response(Response::from_parts(head, ()), is_whole) else {
         return;
     };
+    batch.send();
     if is_whole {
         return;
     }
+    let (piece, frame) = Default::default();
     let mut outgoing =
-        Outgoing { stream, body, piece: Bytes::new(), frame: Vec::new(), is_complete: false };
+        Outgoing { stream, body, piece, frame, is_complete: false, batch, member: None };
     poll_fn(|cx| {
         link.watch(cx.waker());
+        if let Some(member) = &mut outgoing.member {
+            member.close();
+        }
         if link.take_poke() && link.overdue() == Some(Overdue::Write) {
             server.meters.timed_out(Overdue::Write);
             outgoing.stream.send_reset(Reason::CANCEL);
             return Poll::Ready(());
         }
-        if outgoing.stream.poll_reset(cx).is_ready() {
+        // `h2` has one waker for resets and capacity. It is withdrawn during the sends, each of
+        // which would cause another poll of this task.
+        if outgoing.stream.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready()
+            || outgoing.poll_send(cx, link).is_ready()
+        {
             return Poll::Ready(());
         }
-        outgoing.poll_send(cx, link)
+        outgoing.stream.poll_reset(cx).map(drop)
     })
     .await;
 }
 
 /// A body on its way to the client.
-struct Outgoing {
+struct Outgoing<'a> {
     stream: SendStream<Bytes>,
     body: Body,
     /// The rest of the piece that the body gave last.
     piece: Bytes,
     /// What is sent next.
-    frame: Vec<u8>,
+    frame: Bytes,
     /// Whether the body has given its last piece.
     is_complete: bool,
+    batch: &'a Rc<Batch>,
+    /// Set once the body has turned out to be a tail.
+    member: Option<Member>,
 }
 
-impl Outgoing {
+impl Outgoing<'_> {
     /// Sends what the body has as far as the client has room for it. Ready at the end of the body
     /// or the stream.
     fn poll_send(&mut self, cx: &mut Context<'_>, link: &Link) -> Poll<()> {
         loop {
-            self.fill(cx);
-            if self.frame.is_empty() && !self.is_complete {
-                return Poll::Pending;
-            }
+            let is_drained = self.poll_fill(cx).is_pending();
+            let mut room = 0;
             if !self.frame.is_empty() {
                 self.stream.reserve_capacity(self.frame.len());
-                while self.stream.capacity() == 0 {
+                room = self.stream.capacity();
+                while room == 0 {
                     match self.stream.poll_capacity(cx) {
-                        Poll::Ready(Some(Ok(_))) => {}
+                        Poll::Ready(Some(Ok(_))) => room = self.stream.capacity(),
                         Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(()),
                         Poll::Pending => {
                             link.is_blocked();
@@ -251,35 +261,51 @@ impl Outgoing {
                         }
                     }
                 }
+            } else if is_drained {
+                return Poll::Pending;
             }
-            let rest = self.frame.split_off(self.frame.len().min(self.stream.capacity()));
-            let frame = std::mem::replace(&mut self.frame, rest);
+            let frame = self.frame.split_to(self.frame.len().min(room));
             link.has_written(frame.len() as u64);
             if self.frame.is_empty() {
                 link.is_flushed();
             }
             let is_last = self.is_complete && self.frame.is_empty();
-            if self.stream.send_data(frame.into(), is_last).is_err() || is_last {
+            let queue = || self.stream.send_data(frame, is_last);
+            let queued = if link.is_tail() {
+                self.member.get_or_insert_with(|| self.batch.join()).add(cx, queue)
+            } else {
+                self.batch.send();
+                queue()
+            };
+            if queued.is_err() || is_last {
                 return Poll::Ready(());
+            }
+            if is_drained && self.frame.is_empty() {
+                return Poll::Pending;
             }
         }
     }
 
-    /// Gathers what the body has by now, up to one frame.
-    fn fill(&mut self, cx: &mut Context<'_>) {
+    /// Gathers what the body has by now. Ready once the frame is full or the body is complete.
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while !self.is_complete && self.frame.len() < FRAME_BYTES {
             if self.piece.is_empty() {
-                match Pin::new(&mut self.body).poll_frame(cx) {
-                    Poll::Pending => return,
-                    Poll::Ready(None) => self.is_complete = true,
-                    Poll::Ready(Some(Ok(next))) => {
-                        self.piece = next.into_data().unwrap_or_default();
-                    }
+                match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+                    None => self.is_complete = true,
+                    Some(Ok(next)) => self.piece = next.into_data().unwrap_or_default(),
                 }
             }
             let room = FRAME_BYTES - self.frame.len();
-            self.frame.extend_from_slice(&self.piece.split_to(room.min(self.piece.len())));
+            let more = self.piece.split_to(room.min(self.piece.len()));
+            if self.frame.is_empty() {
+                self.frame = more;
+            } else {
+                let mut joined = BytesMut::from(std::mem::take(&mut self.frame));
+                joined.extend_from_slice(&more);
+                self.frame = joined.freeze();
+            }
             self.is_complete |= self.piece.is_empty() && self.body.is_end_stream();
         }
+        Poll::Ready(())
     }
 }

@@ -1,5 +1,6 @@
 //! Authenticates requests. Each core verifies a token once and then caches it by its hash, until it
-//! expires or its issuer's keys change.
+//! expires or its issuer's keys change. Each connection also remembers its last token, which then
+//! needs neither parsing nor a hash.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -7,7 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use http::{Challenge, Excerpt, Problem};
+use constant_time_eq::constant_time_eq;
+use http::{Challenge, Connection, Excerpt, Problem};
 use model::claims::Reach;
 use model::command::Principal;
 use model::config::{AuthMode, JwtSettings, TokenSettings};
@@ -108,6 +110,27 @@ struct Known {
     last: u64,
 }
 
+impl Known {
+    fn is_valid(&self, keys: &KeySet, now: u64) -> bool {
+        now <= self.last && self.revision.is_none_or(|revision| keys.revision() == Some(revision))
+    }
+}
+
+/// The last `Authorization` header of a connection that was accepted.
+#[derive(Default)]
+struct LastToken(RefCell<Option<(Box<[u8]>, Known)>>);
+
+impl LastToken {
+    /// The caller, if a request has the same header and the token is still valid.
+    fn caller(&self, head: &Head<'_>, keys: &KeySet) -> Option<Rc<Caller>> {
+        let last = self.0.borrow();
+        let (header, known) = last.as_ref()?;
+        // The users of a proxy share its connections, so the time must not reveal a common prefix.
+        (constant_time_eq(header, head.authorization()?) && known.is_valid(keys, seconds()))
+            .then(|| Rc::clone(&known.caller))
+    }
+}
+
 impl Gate {
     pub fn new(auth: Auth) -> Gate {
         let refusals = Rc::new(Refusals::new());
@@ -148,32 +171,43 @@ impl Gate {
     /// # Errors
     /// `Unauthorized`, with what is wrong with the token; `TooManyRefusals` if that was answered
     /// too often; `IssuerUnavailable` if the token cannot be verified now; `TenantRateLimited`.
-    pub async fn admit(&self, head: &Head<'_>) -> Result<Rc<Caller>, Problem> {
-        let caller = self.caller(head).await?;
+    pub async fn admit(
+        &self,
+        connection: &Connection,
+        head: Head<'_>,
+    ) -> Result<Rc<Caller>, Problem> {
+        let caller = match &self.auth.tokens {
+            None => Rc::clone(&self.anonymous),
+            Some(Tokens { keys, .. }) => {
+                let last: &LastToken = connection.memory();
+                if let Some(caller) = last.caller(&head, keys) {
+                    caller
+                } else {
+                    // Boxed, so that other requests keep no room for it.
+                    let known = Box::pin(self.find(&head, keys)).await?;
+                    last.0.replace(head.authorization().map(|it| (it.into(), known.clone())));
+                    known.caller
+                }
+            }
+        };
         caller.take_turn()?;
         Ok(caller)
     }
 
-    async fn caller(&self, head: &Head<'_>) -> Result<Rc<Caller>, Problem> {
-        let Some(Tokens { keys, .. }) = &self.auth.tokens else {
-            return Ok(Rc::clone(&self.anonymous));
-        };
+    /// Finds a request's token in the core's cache, or verifies it.
+    async fn find(&self, head: &Head<'_>, keys: &KeySet) -> Result<Known, Problem> {
         let token = head.token()?.ok_or(Challenge::Missing)?;
         let hash = *blake3::hash(token.as_bytes()).as_bytes();
         let now = seconds();
         let known = self.known.borrow_mut().get(&hash);
-        if let Some(known) = known
-            && now <= known.last
-            && known.revision.is_none_or(|revision| keys.revision() == Some(revision))
-        {
-            return Ok(known.caller);
+        if let Some(known) = known.filter(|known| known.is_valid(keys, now)) {
+            return Ok(known);
         }
         self.refusals.check(&hash, b"")?;
         match self.verify(&token, hash, now).await {
             Ok(known) => {
-                let caller = Rc::clone(&known.caller);
-                self.known.borrow_mut().put(hash, known);
-                Ok(caller)
+                self.known.borrow_mut().put(hash, known.clone());
+                Ok(known)
             }
             Err(problem) => {
                 // A token that cannot be verified now may be valid, so it does not count as

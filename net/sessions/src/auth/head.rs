@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{Challenge, Params, params};
 use hyper::header::{ACCEPT, AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
-use hyper::{HeaderMap, Request};
+use hyper::{HeaderMap, Request, Uri};
 use serde_json::Value;
 
 /// What the client of Phoenix channels puts before a token in base64, as one of the protocols it
@@ -28,13 +28,27 @@ enum InQuery {
 #[derive(Debug, Clone, Copy)]
 pub struct Head<'a> {
     headers: &'a HeaderMap,
-    query: &'a str,
-    in_query: InQuery,
+    uri: &'a Uri,
 }
 
 impl<'a> Head<'a> {
     pub fn of<B>(request: &'a Request<B>) -> Head<'a> {
-        let (headers, uri) = (request.headers(), request.uri());
+        Head { headers: request.headers(), uri: request.uri() }
+    }
+
+    /// The one `Authorization` header, if [`Head::token`] depends on nothing else.
+    pub(super) fn authorization(&self) -> Option<&'a [u8]> {
+        let mut values = self.headers.get_all(AUTHORIZATION).iter();
+        let (Some(value), None) = (values.next(), values.next()) else { return None };
+        let has_other_place = match self.uri.query() {
+            None => self.uri.path().trim_end_matches('/').ends_with("/websocket"),
+            Some(_) => self.in_query() != InQuery::Nowhere,
+        };
+        (!has_other_place).then_some(value.as_bytes())
+    }
+
+    fn in_query(&self) -> InQuery {
+        let Head { headers, uri } = self;
         let streams = |value: &hyper::header::HeaderValue| {
             let value = value.as_bytes().to_ascii_lowercase();
             value.windows(17).any(|part| part == b"text/event-stream")
@@ -43,7 +57,7 @@ impl<'a> Head<'a> {
             uri.path().split('/').filter(|part| !part.is_empty()).take(7).collect();
         // A page that is being closed can send a request, but no header with it.
         let stops_run = matches!(path[..], ["v1", "sessions", _, "runs", _, "stop"]);
-        let in_query = if path == ["v1", "socket", "websocket"] {
+        if path == ["v1", "socket", "websocket"] {
             InQuery::Token
         } else if stops_run
             // Official clients read the URL they are given, and set no header.
@@ -54,8 +68,7 @@ impl<'a> Head<'a> {
             InQuery::AccessToken
         } else {
             InQuery::Nowhere
-        };
-        Head { headers, query: uri.query().unwrap_or_default(), in_query }
+        }
     }
 
     /// The token, if there is one.
@@ -64,7 +77,7 @@ impl<'a> Head<'a> {
     /// `Malformed` if there are two, or what stands there is none.
     pub fn token(&self) -> Result<Option<Cow<'a, str>>, Challenge> {
         let header = self.header()?;
-        match self.in_query {
+        match self.in_query() {
             InQuery::Nowhere => Ok(header.map(Cow::Borrowed)),
             InQuery::AccessToken => match (header, parameter(&mut self.params()?, "access_token")?)
             {
@@ -89,7 +102,7 @@ impl<'a> Head<'a> {
     }
 
     fn params(&self) -> Result<Params, Challenge> {
-        params::decode(self.query).map_err(|_| Challenge::Malformed)
+        params::decode(self.uri.query().unwrap_or_default()).map_err(|_| Challenge::Malformed)
     }
 
     /// The token among the protocols that a WebSocket's client offers. It encodes with either
@@ -139,5 +152,6 @@ fn parameter(params: &mut Params, name: &str) -> Result<Option<String>, Challeng
 }
 
 fn is_token(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
+    // Without an early exit, the compiler checks many bytes at once.
+    text.bytes().fold(!text.is_empty(), |all, byte| all & byte.is_ascii_graphic() & (byte != b','))
 }

@@ -22,14 +22,15 @@ pub(super) type Digest = [u8; 32];
 #[derive(Debug)]
 pub(super) struct Refusals {
     recent: RefCell<Recent<Digest, Instant>>,
-    /// The latest of those times. Mostly it is below the limit, and no lookup is needed.
-    latest: Cell<Instant>,
+    /// The latest of those times, while it may reach the limit. Mostly there is none, and a check
+    /// needs neither the clock nor a lookup.
+    latest: Cell<Option<Instant>>,
 }
 
 impl Refusals {
     pub(super) fn new() -> Refusals {
         let recent = RefCell::new(Recent::new(REFUSALS_PER_CORE));
-        Refusals { recent, latest: Cell::new(Instant::now()) }
+        Refusals { recent, latest: Cell::new(None) }
     }
 
     /// Checks that a token was not refused the same request too often.
@@ -37,8 +38,10 @@ impl Refusals {
     /// # Errors
     /// `TooManyRefusals` if it was.
     pub(super) fn check(&self, token: &Digest, what: &[u8]) -> Result<(), Code> {
+        let Some(latest) = self.latest.get() else { return Ok(()) };
         let limit = Instant::now() + MOST;
-        if self.latest.get() < limit {
+        if latest < limit {
+            self.latest.set(None);
             return Ok(());
         }
         let until = self.recent.borrow_mut().get(&digest(token, what));
@@ -50,7 +53,7 @@ impl Refusals {
         let mut recent = self.recent.borrow_mut();
         let until = recent.get(&refused).map_or(now, |until| until.max(now)) + COUNTS;
         recent.put(refused, until);
-        self.latest.set(self.latest.get().max(until));
+        self.latest.set(self.latest.get().max(Some(until)));
     }
 }
 

@@ -26,6 +26,7 @@ use tokio_rustls::TlsConnector;
 use crate::harness::TIMEOUT;
 use crate::harness::authority::Authority;
 use crate::harness::browser::Browser;
+use crate::harness::issuer::Issuer;
 use crate::harness::server::{Server, free_port, starcite};
 use crate::harness::wait::until;
 
@@ -272,6 +273,53 @@ fn ten_tails_share_a_connection_with_requests() {
             sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(secured.metric("starcite_tails_closed_total{reason=\"client\"}"), 10.0);
+    });
+}
+
+#[test]
+fn tails_that_wake_together_get_their_events_on_a_silent_connection() {
+    let secured = Secured::start(&[]);
+    run(async {
+        let (writer, readers) = (Client::open(&secured).await, Client::open(&secured).await);
+        writer.session("s").await;
+        let mut tails = Vec::new();
+        for _ in 0..8 {
+            tails.push(readers.follow("s").await);
+        }
+        for n in 0..6 {
+            writer.append("s", n).await;
+            for tail in &mut tails {
+                assert_eq!(tail.next().await, Some(n as u64));
+            }
+            tails.remove(0);
+        }
+        assert_eq!(writer.call("DELETE", "/v1/sessions/s", "").await.0, StatusCode::OK);
+        for tail in tails {
+            assert!(whole(tail.body).await.ends_with(b"\"session_deleted\"}\n\n"));
+        }
+    });
+}
+
+#[test]
+fn each_stream_has_the_rights_of_its_own_token() {
+    let issuer = Issuer::start();
+    let environment = issuer.environment();
+    let secured = Secured::start(&environment.each_ref().map(|(name, value)| (*name, &**value)));
+    let [reader, writer] = ["session:read", "session:append"]
+        .map(|scope| format!("Bearer {}", issuer.token("acme", &json!({"scopes": [scope]}))));
+    let [reader, writer] = [&reader, &writer].map(|token| [("authorization", token.as_str())]);
+    run(async {
+        let client = Client::open(&secured).await;
+        let mut responses = Vec::new();
+        for (headers, status) in
+            [(&reader[..], 200), (&reader, 200), (&[], 401), (&writer, 403), (&reader, 200)]
+        {
+            let begun = client.begin("GET", "/v1/sessions", headers, true).await;
+            responses.push((begun.expect("it is taken").0, status));
+        }
+        for (response, status) in responses {
+            assert_eq!(response.await.expect("there is a response").status(), status);
+        }
     });
 }
 

@@ -60,13 +60,14 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "net/http/src/",
         &[
-            &["headers", "link", "origin", "problem", "request_body"],
+            &["chunks", "headers", "link", "origin", "problem"],
             &["meters", "params", "reply", "socket"],
-            &["compress", "multipart", "sse"],
+            &["compress", "lending", "multipart", "sse"],
+            &["request_body"],
             &["body"],
             &["server"],
             &["connection"],
-            &["first_request", "http2", "ws"],
+            &["first_request", "http1", "http2", "ws"],
             &["accept"],
         ],
     ),
