@@ -9,7 +9,7 @@ export interface Cancel {
 }
 
 export interface ClientOptions {
-  /** A function is asked when a token is needed, and again once the server says that it has expired. */
+  /** The client calls a function for its first request, after each expiry, and after a call that gave no token. */
   token?: string | (() => string | Promise<string>)
   /** For how long a request is repeated while the server is away; 30,000 if absent. */
   retryMs?: number

@@ -11,7 +11,8 @@ import type { IssuedToken } from "./api.js";
 export declare class StarciteError extends Error {
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
-     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
+     * if `fetch` cannot use the client's URL.
      */
     code: string;
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -38,6 +39,10 @@ export type Asked = {
     upload?: Upload;
     accept?: string;
     signal?: AbortSignal;
+    /**
+     * whether a request that has been sent outlives `signal`
+     */
+    needsResponse?: boolean;
     silenceMs?: number;
     /**
      * how long the server may hold the request before it responds
@@ -129,6 +134,8 @@ declare class Writer {
 export declare class Run extends Writer {
     #private;
     id: number;
+    /** The seq of its `run.started` event. */
+    seq: number;
     /** Whether a reader has asked to stop. */
     isStopped: boolean;
     /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
@@ -165,6 +172,8 @@ export type Page<Payload = JsonObject> = Omit<import("./api.js").EventPage, "eve
 export declare class Session extends Writer {
     #private;
     id: string;
+    /** The client that this handle came from. */
+    get client(): Starcite;
     /** @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
     get(options?: options.Cancel): Promise<SessionRecord>;
     /** Metadata merges by its top-level keys. @param {options.UpdateOptions} changes @returns {Promise<SessionRecord>} */
@@ -233,7 +242,7 @@ export declare class Starcite {
     #private;
     /** @param {string} [url] that of the page if absent @param {options.ClientOptions} [options] */
     constructor(url?: string, options?: options.ClientOptions);
-    /** A session that may be there or not: nothing is sent. @param {string} id */
+    /** A session that may be there or not: nothing is sent. @param {string} id @returns {Session} */
     session(id: string): Session;
     /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
     create(options?: options.CreateOptions): Promise<Session>;

@@ -61,7 +61,8 @@ export class StarciteError extends Error {
     super(message, { cause })
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
-     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
+     * if `fetch` cannot use the client's URL.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -93,7 +94,8 @@ function foreign(request, status, text) {
 const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
-const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+const isPassing = ({ code, status }) =>
+  !["no_streaming", "invalid_url"].includes(code) && ([0, 408, 429].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 function kindOf(value) {
@@ -123,23 +125,87 @@ const pause = (ms, signal) => {
   return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
 }
 
+// src/tokens.js
+// Gets the token for each request, and replaces one that is of no use.
+
+/** A timer with a longer delay fires at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1
+
+/** The client's token: a fixed one, or the latest result of the application's function. @internal */
+class Tokens {
+  #source
+  #timeoutMs
+  /** One call of the function serves all requests. @type {Promise<string | undefined> | undefined} */
+  #latest
+
+  /** @param {options.ClientOptions["token"]} source @param {number} timeoutMs for a call of the function */
+  constructor(source, timeoutMs) {
+    this.#source = source
+    this.#timeoutMs = Math.min(timeoutMs, TIMER_MS_MAX)
+    this.canRenew = typeof source === "function"
+  }
+
+  /**
+   * The token, and a function that drops it unless another request has replaced it already.
+   * @param {AbortSignal} [signal] @returns {Promise<{ token?: string, drop?: () => void }>}
+   */
+  async get(signal) {
+    const source = this.#source
+    /** @type {any} */ let timer
+    let drop
+    try {
+      if (typeof source !== "function") return { token: checkToken(source) }
+      const call = (this.#latest ??= (async () => checkToken(await source()))())
+      drop = () => void (this.#latest === call && this.drop())
+      /** @type {Promise<never>} */
+      const timeout = new Promise((_, reject) => {
+        timer = setTimeout(() => reject(new Error(`The function has not returned for ${this.#timeoutMs} ms`)), this.#timeoutMs)
+      })
+      return { token: await unless(signal, Promise.race([call, timeout])), drop }
+    } catch (cause) {
+      signal?.throwIfAborted()
+      drop?.()
+      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  drop() {
+    this.#latest = undefined
+  }
+}
+
+/**
+ * Rejects what cannot be a token, such as an error page. `fetch` would report it as it reports a network error. The message
+ * does not quote the text, which may contain a token.
+ * @param {unknown} value
+ */
+function checkToken(value) {
+  if (value === undefined) return undefined
+  const token = String(value).trim()
+  const place = token.search(/^[<{]|[^!-~]/)
+  if (place === -1) return token
+  throw new TypeError(`The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`)
+}
+
 // src/connection.js
 // Sends requests and reads streams, and retries both.
 
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
 const STREAM_CHECK_MS = 1000
 
-/** Sends requests, again where that helps, and holds the token. */
+/** Sends requests, and retries them where that helps. */
 class Connection {
   #options
-  /** The token that the function gave last. @type {Promise<string> | undefined} */
-  #token
+  #tokens
   /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
   #canStream
 
   /** @param {string} url @param {options.ClientOptions} options */
   constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
     this.#options = { url, retryMs, silenceMs, ...options }
+    this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
     this.streamsUploads = Boolean(options.streamUploads)
   }
@@ -152,6 +218,7 @@ class Connection {
    * @property {Upload} [upload] in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
+   * @property {boolean} [needsResponse] whether a request that has been sent outlives `signal`
    * @property {number} [silenceMs]
    * @property {number} [waitMs] how long the server may hold the request before it responds
    * @property {string} [token] in place of the client's
@@ -193,7 +260,7 @@ class Connection {
           // EventSource gives up at any status but 200, so the server refuses for now in this way.
           if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
           if (frame.event === "token_expired") {
-            this.#token = undefined
+            this.#tokens.drop()
             break
           }
           if (!isOpen) await onOpen?.(named)
@@ -216,30 +283,24 @@ class Connection {
   async #recover(error, tries, signal) {
     signal?.throwIfAborted()
     if (!(error instanceof StarciteError)) throw error
-    const isStale = error.status === 401 && typeof this.#options.token === "function" && !tries.hasNewToken
+    const lacksToken = error.code === "no_token"
+    if (lacksToken && !this.#tokens.canRenew) throw error
+    const isStale = error.status === 401 && this.#tokens.canRenew && !tries.hasNewToken
     if (isStale) return void (tries.hasNewToken = true)
     error.isUnknown = tries.isUnknown ||= error.isUnknown
-    tries.since ??= Date.now()
+    // The time that a stream has waited for the server does not count against the token's function.
+    tries.since = tries.hasBegun && !lacksToken ? undefined : (tries.since ?? Date.now())
     const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
-    const isLate = tries.since + this.#options.retryMs < Date.now() + wait
-    if (!isPassing(error) || (isLate && (!tries.hasBegun || error.code === "no_token"))) throw error
+    const isLate = (tries.since ?? Infinity) + this.#options.retryMs < Date.now() + wait
+    if (!isPassing(error) || isLate) throw error
     await pause(wait, signal)
-  }
-
-  /** Asks for a token, once for all who wait for it. @param {() => string | Promise<string>} token */
-  #ask(token) {
-    return (this.#token ??= (async () => token())().catch(cause => {
-      this.#token = undefined
-      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
-    }))
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
   async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
     const { url, fetch = globalThis.fetch } = this.#options
-    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
-    const asked = typeof given === "function" ? this.#ask(given) : given
-    const token = await unless(signal, Promise.resolve(asked))
+    const { silenceMs = this.#options.silenceMs, needsResponse } = own
+    const { token, drop } = own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
     const text = typeof body === "object" ? JSON.stringify(body) : body
     const search = new URLSearchParams()
     for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
@@ -255,7 +316,7 @@ class Connection {
     /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
     const within = (promise, ms = silenceMs) => {
       const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
-      return unless(signal, promise).finally(() => clearTimeout(timer))
+      return unless(needsResponse ? undefined : signal, promise).finally(() => clearTimeout(timer))
     }
     let refusal = ""
     /** @type {Response} */ let response
@@ -280,13 +341,17 @@ class Connection {
     } catch (/** @type {any} */ cause) {
       signal?.throwIfAborted()
       if (cause instanceof StarciteError) throw cause
+      // Only a page or the application's own `fetch` can complete a relative URL.
+      const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch
+      if (isRelative || cause.cause?.code === "ERR_INVALID_URL") {
+        throw new StarciteError("invalid_url", `"${url}" is not a URL such as http://127.0.0.1:4000`, request, { cause })
+      }
       const message = `The server has not answered: ${cause.cause ?? cause}`
       throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
     } finally {
       cut.abort()
     }
-    // Others may have asked for another one by now.
-    if (response.status === 401 && this.#token === asked) this.#token = undefined
+    if (response.status === 401) drop?.()
     const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
     throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
   }
@@ -729,6 +794,8 @@ export class Run extends Writer {
   constructor(session, { run, seq, ttlSeconds }) {
     super(session._connection, session._path, run)
     this.id = run
+    /** The seq of its `run.started` event. */
+    this.seq = seq
     /** Whether a reader has asked to stop. */
     this.isStopped = false
     /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
@@ -798,7 +865,8 @@ export class Run extends Writer {
     this._endUpload()
     await this._idle
     this.#over.abort()
-    await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
+    // The signal cancels only the wait: without this request, the session would stay locked.
+    await unless(signal, this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }))
   }
 
   /** A run that is left without `end` was left by an exception. */
@@ -883,11 +951,18 @@ const ENDS = /** @type {Record<string, string>} */ ({
 export class Session extends Writer {
   /** The `created_at` that `get` returned last. It binds no read. @type {string | undefined} */
   #lifeSeen
+  #client
 
-  /** @param {Connection} connection @param {string} id @internal */
-  constructor(connection, id) {
+  /** @param {Starcite} client @param {Connection} connection @param {string} id @internal */
+  constructor(client, connection, id) {
     super(connection, `/v1/sessions/${encodeURIComponent(id)}`)
     this.id = id
+    this.#client = client
+  }
+
+  /** The client that this handle came from. */
+  get client() {
+    return this.#client
   }
 
   /** @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
@@ -945,7 +1020,7 @@ export class Session extends Writer {
 
   /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
   fork({ seq, ...options } = {}) {
-    return create(this._connection, { ...options, fork: { session: this.id, seq } })
+    return create(this.#client, this._connection, { ...options, fork: { session: this.id, seq } })
   }
 
   /**
@@ -1087,9 +1162,16 @@ export class Session extends Writer {
   }
 
   /** Begins a run that you end yourself. @param {options.RunOptions} [options] */
-  async begin({ key = randomId(), ttlSeconds = 30, signal, ...about } = {}) {
-    const wanted = snake({ idempotencyKey: key, ttlSeconds, ...about })
-    const { run, seq } = await this._request("POST", "/runs", { body: wanted, signal })
+  async begin({ key, ttlSeconds = 30, signal, ...about } = {}) {
+    const body = snake({ idempotencyKey: key ?? randomId(), ttlSeconds, ...about })
+    // A run that starts after its caller has given up would lock the session. A caller with a key can still get that run.
+    const needsResponse = key === undefined
+    const begun = this._request("POST", "/runs", { body, signal, needsResponse })
+    const { run, seq } = await unless(signal, begun).catch(error => {
+      const end = { body: { status: "failed" } }
+      if (needsResponse) begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      throw error
+    })
     return new Run(this, { run, seq, ttlSeconds })
   }
 
@@ -1156,9 +1238,9 @@ export class Session extends Writer {
   }
 }
 
-/** @param {Connection} connection @param {options.CreateOptions} [options] */
-async function create(connection, { id, fork, signal, ...about } = {}) {
-  const session = new Session(connection, id === undefined ? `ses_${randomId()}` : id)
+/** @param {Starcite} client @param {Connection} connection @param {options.CreateOptions} [options] */
+async function create(client, connection, { id, fork, signal, ...about } = {}) {
+  const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
   const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
@@ -1167,7 +1249,7 @@ async function create(connection, { id, fork, signal, ...about } = {}) {
     // The server may copy the events of a fork for ten minutes before it responds.
     const silenceMs = fork && 600_000
     const created = await connection.request("POST", "/v1/sessions", { body, signal, silenceMs })
-    return shared ? new Session(connection, created.id) : session
+    return shared ? client.session(created.id) : session
   } catch (/** @type {any} */ error) {
     // If the response to an earlier attempt was lost, an unchanged session is the one that this attempt created.
     if (error?.code !== "session_exists" || !error.isUnknown) throw error
@@ -1219,14 +1301,14 @@ export class Starcite {
     this.#connection = new Connection(url.replace(/\/+$/, ""), options)
   }
 
-  /** A session that may be there or not: nothing is sent. @param {string} id */
+  /** A session that may be there or not: nothing is sent. @param {string} id @returns {Session} */
   session(id) {
-    return new Session(this.#connection, id)
+    return new Session(this, this.#connection, id)
   }
 
   /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
   create(options) {
-    return create(this.#connection, options)
+    return create(this, this.#connection, options)
   }
 
   /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */

@@ -21,14 +21,14 @@ export class Starcite {
     this.#connection = new Connection(url.replace(/\/+$/, ""), options)
   }
 
-  /** A session that may be there or not: nothing is sent. @param {string} id */
+  /** A session that may be there or not: nothing is sent. @param {string} id @returns {Session} */
   session(id) {
-    return new Session(this.#connection, id)
+    return new Session(this, this.#connection, id)
   }
 
   /** Makes a session. One that is there is refused as `session_exists`. @param {options.CreateOptions} [options] */
   create(options) {
-    return create(this.#connection, options)
+    return create(this, this.#connection, options)
   }
 
   /** Makes a session unless it is there. @param {string} id @param {options.OpenOptions} [options] */

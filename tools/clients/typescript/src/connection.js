@@ -2,23 +2,24 @@
 /** @import * as options from "../options.js" */
 /** @import { Upload } from "./upload.js" */
 import { StarciteError, foreign, isPassing, refused } from "./errors.js"
+import { Tokens } from "./tokens.js"
 import { pause, unless } from "./waiting.js"
 import { parsed } from "./wire.js"
 
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
 const STREAM_CHECK_MS = 1000
 
-/** Sends requests, again where that helps, and holds the token. */
+/** Sends requests, and retries them where that helps. */
 export class Connection {
   #options
-  /** The token that the function gave last. @type {Promise<string> | undefined} */
-  #token
+  #tokens
   /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
   #canStream
 
   /** @param {string} url @param {options.ClientOptions} options */
   constructor(url, { retryMs = 30_000, silenceMs = 15_000, ...options }) {
     this.#options = { url, retryMs, silenceMs, ...options }
+    this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
     this.streamsUploads = Boolean(options.streamUploads)
   }
@@ -31,6 +32,7 @@ export class Connection {
    * @property {Upload} [upload] in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
+   * @property {boolean} [needsResponse] whether a request that has been sent outlives `signal`
    * @property {number} [silenceMs]
    * @property {number} [waitMs] how long the server may hold the request before it responds
    * @property {string} [token] in place of the client's
@@ -72,7 +74,7 @@ export class Connection {
           // EventSource gives up at any status but 200, so the server refuses for now in this way.
           if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
           if (frame.event === "token_expired") {
-            this.#token = undefined
+            this.#tokens.drop()
             break
           }
           if (!isOpen) await onOpen?.(named)
@@ -95,30 +97,24 @@ export class Connection {
   async #recover(error, tries, signal) {
     signal?.throwIfAborted()
     if (!(error instanceof StarciteError)) throw error
-    const isStale = error.status === 401 && typeof this.#options.token === "function" && !tries.hasNewToken
+    const lacksToken = error.code === "no_token"
+    if (lacksToken && !this.#tokens.canRenew) throw error
+    const isStale = error.status === 401 && this.#tokens.canRenew && !tries.hasNewToken
     if (isStale) return void (tries.hasNewToken = true)
     error.isUnknown = tries.isUnknown ||= error.isUnknown
-    tries.since ??= Date.now()
+    // The time that a stream has waited for the server does not count against the token's function.
+    tries.since = tries.hasBegun && !lacksToken ? undefined : (tries.since ?? Date.now())
     const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
-    const isLate = tries.since + this.#options.retryMs < Date.now() + wait
-    if (!isPassing(error) || (isLate && (!tries.hasBegun || error.code === "no_token"))) throw error
+    const isLate = (tries.since ?? Infinity) + this.#options.retryMs < Date.now() + wait
+    if (!isPassing(error) || isLate) throw error
     await pause(wait, signal)
-  }
-
-  /** Asks for a token, once for all who wait for it. @param {() => string | Promise<string>} token */
-  #ask(token) {
-    return (this.#token ??= (async () => token())().catch(cause => {
-      this.#token = undefined
-      throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
-    }))
   }
 
   /** Sends a request once, and yields the answer as it comes. @param {string} method @param {string} path @param {Asked} asked */
   async *#send(method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
     const { url, fetch = globalThis.fetch } = this.#options
-    const { silenceMs = this.#options.silenceMs, token: given = this.#options.token } = own
-    const asked = typeof given === "function" ? this.#ask(given) : given
-    const token = await unless(signal, Promise.resolve(asked))
+    const { silenceMs = this.#options.silenceMs, needsResponse } = own
+    const { token, drop } = own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
     const text = typeof body === "object" ? JSON.stringify(body) : body
     const search = new URLSearchParams()
     for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
@@ -134,7 +130,7 @@ export class Connection {
     /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
     const within = (promise, ms = silenceMs) => {
       const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
-      return unless(signal, promise).finally(() => clearTimeout(timer))
+      return unless(needsResponse ? undefined : signal, promise).finally(() => clearTimeout(timer))
     }
     let refusal = ""
     /** @type {Response} */ let response
@@ -159,13 +155,17 @@ export class Connection {
     } catch (/** @type {any} */ cause) {
       signal?.throwIfAborted()
       if (cause instanceof StarciteError) throw cause
+      // Only a page or the application's own `fetch` can complete a relative URL.
+      const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch
+      if (isRelative || cause.cause?.code === "ERR_INVALID_URL") {
+        throw new StarciteError("invalid_url", `"${url}" is not a URL such as http://127.0.0.1:4000`, request, { cause })
+      }
       const message = `The server has not answered: ${cause.cause ?? cause}`
       throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
     } finally {
       cut.abort()
     }
-    // Others may have asked for another one by now.
-    if (response.status === 401 && this.#token === asked) this.#token = undefined
+    if (response.status === 401) drop?.()
     const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
     throw Object.assign(refused(request, response.status, refusal), { retryAfterMs })
   }

@@ -24,7 +24,8 @@ export class StarciteError extends Error {
     super(message, { cause })
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
-     * function failed, `no_streaming` if `fetch` cannot read a stream.
+     * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
+     * if `fetch` cannot use the client's URL.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -56,7 +57,8 @@ export function foreign(request, status, text) {
 export const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
-export const isPassing = ({ code, status }) => code !== "no_streaming" && ([0, 408, 429].includes(status) || 500 <= status)
+export const isPassing = ({ code, status }) =>
+  !["no_streaming", "invalid_url"].includes(code) && ([0, 408, 429].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 export function kindOf(value) {

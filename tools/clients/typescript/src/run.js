@@ -15,6 +15,8 @@ export class Run extends Writer {
   constructor(session, { run, seq, ttlSeconds }) {
     super(session._connection, session._path, run)
     this.id = run
+    /** The seq of its `run.started` event. */
+    this.seq = seq
     /** Whether a reader has asked to stop. */
     this.isStopped = false
     /** Aborts when a reader asks to stop, or when the run is lost. Give it to the model's call. */
@@ -84,7 +86,8 @@ export class Run extends Writer {
     this._endUpload()
     await this._idle
     this.#over.abort()
-    await this._request("POST", `/runs/${this.id}/end`, { body: { status, reason }, signal })
+    // The signal cancels only the wait: without this request, the session would stay locked.
+    await unless(signal, this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }))
   }
 
   /** A run that is left without `end` was left by an exception. */

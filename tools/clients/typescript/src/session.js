@@ -1,10 +1,11 @@
 // Creates, reads and changes one session.
 /** @import { JsonObject } from "../api.js" */
 /** @import * as options from "../options.js" */
+/** @import { Starcite } from "./client.js" */
 /** @import { Connection, Query } from "./connection.js" */
 import { StarciteError } from "./errors.js"
 import { Run, isInRun, isRunEvent } from "./run.js"
-import { pause } from "./waiting.js"
+import { pause, unless } from "./waiting.js"
 import { randomId, snake } from "./wire.js"
 import { Writer } from "./writer.js"
 
@@ -33,11 +34,18 @@ const ENDS = /** @type {Record<string, string>} */ ({
 export class Session extends Writer {
   /** The `created_at` that `get` returned last. It binds no read. @type {string | undefined} */
   #lifeSeen
+  #client
 
-  /** @param {Connection} connection @param {string} id @internal */
-  constructor(connection, id) {
+  /** @param {Starcite} client @param {Connection} connection @param {string} id @internal */
+  constructor(client, connection, id) {
     super(connection, `/v1/sessions/${encodeURIComponent(id)}`)
     this.id = id
+    this.#client = client
+  }
+
+  /** The client that this handle came from. */
+  get client() {
+    return this.#client
   }
 
   /** @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
@@ -95,7 +103,7 @@ export class Session extends Writer {
 
   /** Makes a session that begins with the events of this one. @param {options.ForkOptions} [options] */
   fork({ seq, ...options } = {}) {
-    return create(this._connection, { ...options, fork: { session: this.id, seq } })
+    return create(this.#client, this._connection, { ...options, fork: { session: this.id, seq } })
   }
 
   /**
@@ -237,9 +245,16 @@ export class Session extends Writer {
   }
 
   /** Begins a run that you end yourself. @param {options.RunOptions} [options] */
-  async begin({ key = randomId(), ttlSeconds = 30, signal, ...about } = {}) {
-    const wanted = snake({ idempotencyKey: key, ttlSeconds, ...about })
-    const { run, seq } = await this._request("POST", "/runs", { body: wanted, signal })
+  async begin({ key, ttlSeconds = 30, signal, ...about } = {}) {
+    const body = snake({ idempotencyKey: key ?? randomId(), ttlSeconds, ...about })
+    // A run that starts after its caller has given up would lock the session. A caller with a key can still get that run.
+    const needsResponse = key === undefined
+    const begun = this._request("POST", "/runs", { body, signal, needsResponse })
+    const { run, seq } = await unless(signal, begun).catch(error => {
+      const end = { body: { status: "failed" } }
+      if (needsResponse) begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      throw error
+    })
     return new Run(this, { run, seq, ttlSeconds })
   }
 
@@ -306,9 +321,9 @@ export class Session extends Writer {
   }
 }
 
-/** @param {Connection} connection @param {options.CreateOptions} [options] */
-export async function create(connection, { id, fork, signal, ...about } = {}) {
-  const session = new Session(connection, id === undefined ? `ses_${randomId()}` : id)
+/** @param {Starcite} client @param {Connection} connection @param {options.CreateOptions} [options] */
+export async function create(client, connection, { id, fork, signal, ...about } = {}) {
+  const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
   const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
@@ -317,7 +332,7 @@ export async function create(connection, { id, fork, signal, ...about } = {}) {
     // The server may copy the events of a fork for ten minutes before it responds.
     const silenceMs = fork && 600_000
     const created = await connection.request("POST", "/v1/sessions", { body, signal, silenceMs })
-    return shared ? new Session(connection, created.id) : session
+    return shared ? client.session(created.id) : session
   } catch (/** @type {any} */ error) {
     // If the response to an earlier attempt was lost, an unchanged session is the one that this attempt created.
     if (error?.code !== "session_exists" || !error.isUnknown) throw error

@@ -194,3 +194,20 @@ test("a run that a fork cuts has ended", async () => {
   assert.deepEqual(await Promise.all([3, 4].map(answer)), ["abd", "d"])
   assert.deepEqual(await take((await fork.fork()).answer({ since: 4 })), [{ text: "d" }])
 })
+
+test("a timeout frees the session, at the start of a run, within it and at its end", async () => {
+  const chat = await starcite.create()
+  const timeout = new AbortController()
+  const { signal } = timeout
+  const slow = new Starcite(server.url, { fetch: (...request) => fetch(...request).finally(() => timeout.abort()) })
+  const [ends, options] = [chat.follow({ types: ["run.ended"] }), { ttlSeconds: 60 }]
+  for (const cancelled of [
+    () => slow.session(chat.id).run(assert.fail, { ...options, signal }),
+    () => chat.run(run => run.pipe(model(1, signal)), options),
+    async () => (await chat.begin(options)).end({ status: "failed", signal }),
+  ]) {
+    await assert.rejects(cancelled, { name: "AbortError" })
+    assert.equal((await ends.next()).value.payload.status, "failed")
+  }
+  await ends.return()
+})

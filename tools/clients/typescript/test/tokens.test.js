@@ -59,6 +59,43 @@ describe("tokens", { concurrency: true }, () => {
     assert.equal(given.length, 2)
   })
 
+  const ERROR_PAGES = ["<html>\r\n<title>502</title>\r\n</html>\r\n", "Bad Gateway", '{"error":"down"}', "\u9519\u8bef"]
+
+  test("a stream outlives error pages in place of its next token", async () => {
+    const chat = await backend.create()
+    const given = [sign(2), ...ERROR_PAGES, `${sign(3600)}\n`]
+    const token = async () => {
+      if (given.length === 1) await chat.append("message", { text: "hi" })
+      return given.shift()
+    }
+    assert.deepEqual(texts(await take(new Starcite(server.url, { token }).session(chat.id).follow(), 1)), ["hi"])
+  })
+
+  test("a lasting failure to get a token is reported, and the next call asks again", async () => {
+    const { id } = await backend.create()
+    for (const result of [...ERROR_PAGES, { token: "t" }]) {
+      let token = result
+      const chat = new Starcite(server.url, { retryMs: 100, token: () => token }).session(id)
+      await assert.rejects(take(chat.follow()), { code: "no_token", isUnknown: false, message: /error page/ })
+      token = sign(3600)
+      assert.equal((await chat.get()).id, id)
+    }
+    let calls = 0
+    const hanging = new Starcite(server.url, { retryMs: 0, silenceMs: 10, token: () => new Promise(() => calls++) })
+    for (const count of [1, 2]) {
+      await assert.rejects(hanging.session(id).get(), { code: "no_token", message: /not returned/ })
+      assert.equal(calls, count)
+    }
+  })
+
+  test("a fixed token or a URL that no request can carry is not retried", async () => {
+    const create = (url, token) => new Starcite(url, { token, retryMs: Infinity }).create()
+    await assert.rejects(create(server.url, "two\nlines"), { code: "no_token", message: /"\\n" at index 3/ })
+    for (const url of ["", `localhost:${server.port}`, `${server.url}x`]) {
+      await assert.rejects(create(url), { code: "invalid_url", isUnknown: false })
+    }
+  })
+
   test("a token that is not renewed, or not to be had", async () => {
     const chat = await backend.create()
     const old = new Starcite(server.url, { token: sign(1) }).session(chat.id)
