@@ -1,12 +1,31 @@
 /**
- * Computes new versions of the AI SDK's messages. No function changes its arguments.
+ * Checks the AI SDK's messages, and computes new versions. No function changes its arguments.
  *
  * @import { UIMessage, UIMessageChunk } from "ai"
  */
-import { isToolUIPart, readUIMessageStream } from "ai"
+import { isToolUIPart, readUIMessageStream, safeValidateUIMessages } from "ai"
 
 /** The states of a tool call that still waits for a decision or an output. */
 const PENDING_STATES = ["input-available", "approval-requested", "approval-responded"]
+const DELTA_TYPES = ["text-delta", "reasoning-delta", "tool-input-delta"]
+/** A model that takes such a call for a failure would repeat it. */
+const OUTCOME_UNKNOWN =
+  "The tool call was interrupted, and its outcome is unknown. It may have taken effect, " +
+  "so check before you repeat it."
+
+/** A value as its readers get it. @template T @param {T} value @returns {T} */
+export const asJson = value => JSON.parse(JSON.stringify(value))
+
+/** @param {UIMessage} one @param {UIMessage} other */
+export const hasSameParts = (one, other) => JSON.stringify(one.parts) === JSON.stringify(other.parts)
+
+/** Why the values are not UI messages, if so. @param {unknown[]} messages */
+export async function findDefect(messages) {
+  const checked = await safeValidateUIMessages({ messages })
+  if (checked.success) return undefined
+  const [issue] = /** @type {any} */ (checked.error.cause)?.issues ?? []
+  return issue ? `${issue.message}, at [${issue.path.join(", ")}]` : checked.error.message
+}
 
 /**
  * The message that `useChat` shows after it has received the chunks.
@@ -34,7 +53,7 @@ function joinDeltas(chunks) {
     const [text, id] =
       chunk.type === "tool-input-delta" ? ["inputTextDelta", "toolCallId"] : ["delta", "id"]
     const last = joined.at(-1)
-    if (chunk.type.endsWith("-delta") && last?.type === chunk.type && last[id] === chunk[id]) {
+    if (DELTA_TYPES.includes(chunk.type) && last?.type === chunk.type && last[id] === chunk[id]) {
       last[text] += chunk[text]
       last.providerMetadata = chunk.providerMetadata ?? last.providerMetadata
     } else joined.push({ ...chunk })
@@ -49,6 +68,33 @@ function joinDeltas(chunks) {
  * @returns {UIMessage} `stored` itself if the copy adds nothing
  */
 export function withToolResponses(stored, copy) {
+  return mapPendingCalls(stored, copy, (part, call) => withOutput(withDecision(part, call), call))
+}
+
+/**
+ * Like `withToolResponses`, but without the outputs.
+ * @param {UIMessage} stored @param {UIMessage | undefined} copy
+ */
+export function withDecisions(stored, copy) {
+  return mapPendingCalls(stored, copy, withDecision)
+}
+
+/**
+ * Whether a stored message has decisions that wait only for the outputs in a page's copy.
+ * @param {UIMessage} stored @param {UIMessage} copy the result of `withToolResponses`
+ */
+export function completesDecisions(stored, copy) {
+  /** @type {(message: UIMessage, ...states: string[]) => boolean} */
+  const has = ({ parts }, ...states) => parts.some(it => isToolUIPart(it) && states.includes(it.state))
+  const isComplete = copy !== stored && !has(copy, "input-available", "approval-requested")
+  return isComplete && has(stored, "approval-responded")
+}
+
+/**
+ * @param {UIMessage} stored @param {UIMessage | undefined} copy
+ * @param {(part: any, call: any) => any} change
+ */
+function mapPendingCalls(stored, copy, change) {
   if (copy?.id !== stored.id) return stored
   // Calls are matched by position, because some providers reuse their ids in each step.
   const calls = copy.parts.filter(isToolUIPart).values()
@@ -56,7 +102,7 @@ export function withToolResponses(stored, copy) {
     if (!isToolUIPart(part)) return part
     const call = calls.next().value
     const isPending = call?.toolCallId === part.toolCallId && PENDING_STATES.includes(part.state)
-    return isPending ? withOutput(withDecision(part, call), call) : part
+    return isPending ? change(part, call) : part
   })
 }
 
@@ -90,7 +136,8 @@ export function settled(message) {
       return { ...part, state: "output-denied", approval: { ...part.approval, approved: false } }
     }
     const removed = { output: undefined, preliminary: undefined, rawInput: undefined }
-    const errorText = "The tool call was interrupted."
+    const hasStarted = part.state !== "input-streaming"
+    const errorText = hasStarted ? OUTCOME_UNKNOWN : "The tool call was interrupted."
     return { ...part, ...removed, state: "output-error", input: part.input ?? {}, errorText }
   })
 }

@@ -1,5 +1,7 @@
 import type { TextStreamPart, UIMessage, UIMessageChunk } from "ai";
-import type { Run, Session, Starcite } from "./starcite.js";
+import type { Usage } from "./ai-entries.js";
+import type { Members } from "./options.js";
+import type { Session, Starcite } from "./starcite.js";
 export type Turn<Message extends UIMessage = UIMessage> = {
     /**
      * the stored chat, up to the message to answer or to continue
@@ -9,6 +11,10 @@ export type Turn<Message extends UIMessage = UIMessage> = {
      * aborts when a reader stops or replaces the answer
      */
     abortSignal: AbortSignal;
+    /**
+     * counts tokens that no returned `streamText` reports
+     */
+    addUsage: (usage: Usage) => void;
     session: Session;
     /**
      * the request's body, with the members that the page added
@@ -23,6 +29,10 @@ export type RespondOptions = {
      * the most messages to read for the model; all if absent
      */
     last?: number;
+    /**
+     * of the session, if the request creates it
+     */
+    metadata?: Members;
     /**
      * when pages give up on a route that has crashed; 30 if absent
      */
@@ -41,32 +51,12 @@ export type Body = {
     messages: UIMessage[];
     version?: number;
 } & Record<string, unknown>;
-export type Put = {
-    position: number;
-    message: UIMessage;
-    partial?: true;
-};
-export type Started = {
-    run: Run;
-    history: UIMessage[];
-    /**
-     * the partial message that the chunks extend
-     */
-    start: UIMessage;
-    /**
-     * of the answer
-     */
-    position: number;
-    /**
-     * of the partial message
-     */
-    seq: number;
-};
 /**
  * @template {UIMessage} [Message=UIMessage]
  * @typedef {object} Turn
  * @property {Message[]} messages the stored chat, up to the message to answer or to continue
  * @property {AbortSignal} abortSignal aborts when a reader stops or replaces the answer
+ * @property {(usage: Usage) => void} addUsage counts tokens that no returned `streamText` reports
  * @property {Session} session
  * @property {Record<string, unknown>} body the request's body, with the members that the page added
  */
@@ -78,6 +68,7 @@ export type Started = {
 /**
  * @typedef {object} RespondOptions
  * @property {number} [last] the most messages to read for the model; all if absent
+ * @property {Members} [metadata] of the session, if the request creates it
  * @property {number} [ttlSeconds] when pages give up on a route that has crashed; 30 if absent
  * @property {(answering: Promise<void>) => void} [waitUntil] keeps a serverless function running
  * @property {(error: unknown) => void} [onError] gets the errors of the answer; logs if absent
@@ -85,15 +76,6 @@ export type Started = {
 /**
  * `version` is the seq of the newest message that the page shows.
  * @typedef {{ id: string, messages: UIMessage[], version?: number } & Record<string, unknown>} Body
- */
-/** @typedef {{ position: number, message: UIMessage, partial?: true }} Put */
-/**
- * @typedef {object} Started
- * @property {Run} run
- * @property {UIMessage[]} history
- * @property {UIMessage} start the partial message that the chunks extend
- * @property {number} position of the answer
- * @property {number} seq of the partial message
  */
 /**
  * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,

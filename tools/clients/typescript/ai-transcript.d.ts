@@ -1,19 +1,23 @@
-import type { UIMessage, UIMessageChunk } from "ai";
+import type { UIMessageChunk } from "ai";
+import type { Entry, MessageDetails, RunEnd, Status } from "./ai-entries.js";
 import type { Session } from "./starcite.js";
-export declare const MESSAGE_TYPE = "ai.message";
-export declare const CHUNK_TYPE = "ai.chunk";
-export declare const REDACTION_TYPE = "events.redacted";
-export type Entry = {
-    position: number;
+export type ChatSummary = {
     /**
-     * of the event that stored this version of the message
+     * whether the chat has messages before the loaded ones
      */
-    seq: number;
-    message: UIMessage;
+    hasOlder: boolean;
     /**
-     * whether chunks may follow the event
+     * by the id of their message
      */
-    isPartial: boolean;
+    details: Record<string, MessageDetails | undefined>;
+    /**
+     * of the newest message, even an answer that has no part to show
+     */
+    lastStatus?: Status;
+    /**
+     * the user whose pages run the tools of the newest answer
+     */
+    askedBy?: string;
 };
 export type Answer = {
     /**
@@ -28,25 +32,24 @@ export type Answer = {
     /**
      * how the run ended
      */
-    end?: {
-        status: string;
-        reason?: string;
-    };
+    end?: RunEnd;
 };
 /**
- * @typedef {object} Entry
- * @property {number} position
- * @property {number} seq of the event that stored this version of the message
- * @property {UIMessage} message
- * @property {boolean} isPartial whether chunks may follow the event
+ * @typedef {object} ChatSummary
+ * @property {boolean} hasOlder whether the chat has messages before the loaded ones
+ * @property {Record<string, MessageDetails | undefined>} details by the id of their message
+ * @property {Status} [lastStatus] of the newest message, even an answer that has no part to show
+ * @property {string} [askedBy] the user whose pages run the tools of the newest answer
  */
 /**
  * @typedef {object} Answer
  * @property {Entry} start the partial message
  * @property {UIMessageChunk[]} chunks
  * @property {Entry} [result] the whole message, if the route has stored it
- * @property {{ status: string, reason?: string }} [end] how the run ended
+ * @property {RunEnd} [end] how the run ended
  */
+/** @param {number} last the option that limits the messages to read */
+export declare function checkLast(last: number): void;
 /** The newest messages of one chat. */
 export declare class Transcript {
     #private;
@@ -62,7 +65,11 @@ export declare class Transcript {
     get activeAnswer(): Answer | undefined;
     get hasOlder(): boolean;
     /** The messages to show. An answer that ended before its first part is left out. */
-    get messages(): UIMessage<any, import("ai").UIDataTypes, import("ai").UITools>[];
+    get messages(): import("ai").UIMessage<unknown, import("ai").UIDataTypes, import("ai").UITools>[];
+    /** The actor of the newest answer's question, if that is a user. */
+    get askedBy(): string | undefined;
+    /** @returns {ChatSummary} */
+    get summary(): ChatSummary;
     /**
      * Reads the newest messages of a session.
      * @param {Session} session @param {number} count @param {AbortSignal} [signal]
@@ -70,6 +77,11 @@ export declare class Transcript {
     static load(session: Session, count: number, signal?: AbortSignal): Promise<Transcript>;
     /** Reads up to `count` more messages. @param {number} count @param {AbortSignal} [signal] */
     loadOlder(count: number, signal?: AbortSignal): Promise<void>;
+    /**
+     * Reads older messages until one has the id.
+     * @param {unknown} id @param {AbortSignal} [signal]
+     */
+    search(id: unknown, signal?: AbortSignal): Promise<Entry | undefined>;
     /** Applies the events that the session has now. @param {AbortSignal} [signal] */
     catchUp(signal?: AbortSignal): Promise<void>;
     /** Applies new events, and yields the type of each change. @param {AbortSignal} signal */

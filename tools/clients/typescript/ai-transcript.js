@@ -6,32 +6,39 @@
  * An answer is a run: a partial message, the chunks that extend it, and then the whole message.
  * A redacted message is left out.
  *
- * @import { UIMessage, UIMessageChunk } from "ai"
+ * @import { UIMessageChunk } from "ai"
+ * @import { Entry, MessageDetails, RunEnd, Status } from "./ai-entries.js"
  * @import { Event, Session } from "./starcite.js"
  */
+import { CHUNK_TYPE, MESSAGE_TYPE, REDACTION_TYPE, entryOf, noteEnd, readEvents } from "./ai-entries.js"
 import { settled, withChunks } from "./ai-messages.js"
-import { StarciteError, isRunEvent } from "./starcite.js"
+import { isRunEvent } from "./starcite.js"
 
-export const MESSAGE_TYPE = "ai.message"
-export const CHUNK_TYPE = "ai.chunk"
-export const REDACTION_TYPE = "events.redacted"
 const SELECTION = { types: [MESSAGE_TYPE, CHUNK_TYPE, "run.ended", REDACTION_TYPE], join: "delta" }
 const PAGE_EVENTS_MAX = 1000
+/** The page size of the search for a message. */
+const SEARCH_MESSAGES = 200
 
 /**
- * @typedef {object} Entry
- * @property {number} position
- * @property {number} seq of the event that stored this version of the message
- * @property {UIMessage} message
- * @property {boolean} isPartial whether chunks may follow the event
+ * @typedef {object} ChatSummary
+ * @property {boolean} hasOlder whether the chat has messages before the loaded ones
+ * @property {Record<string, MessageDetails | undefined>} details by the id of their message
+ * @property {Status} [lastStatus] of the newest message, even an answer that has no part to show
+ * @property {string} [askedBy] the user whose pages run the tools of the newest answer
  */
 /**
  * @typedef {object} Answer
  * @property {Entry} start the partial message
  * @property {UIMessageChunk[]} chunks
  * @property {Entry} [result] the whole message, if the route has stored it
- * @property {{ status: string, reason?: string }} [end] how the run ended
+ * @property {RunEnd} [end] how the run ended
  */
+
+/** @param {number} last the option that limits the messages to read */
+export function checkLast(last) {
+  if (last === Infinity || (Number.isInteger(last) && 0 < last)) return
+  throw new RangeError(`\`last\` must be a positive integer, not ${last}`)
+}
 
 /** The newest messages of one chat. */
 export class Transcript {
@@ -70,6 +77,23 @@ export class Transcript {
       .map(entry => (entry === last ? entry.message : settled(entry.message)))
   }
 
+  /** The actor of the newest answer's question, if that is a user. */
+  get askedBy() {
+    const [previous, answer] = [this.entries.at(-2), this.entries.at(-1)]
+    if (answer?.message.role !== "assistant") return undefined
+    // The question may have been removed.
+    const isQuestion = previous?.position === answer.position - 1 && previous.message.role === "user"
+    const actor = isQuestion ? previous.actor : answer.details.author
+    return String(actor).startsWith("user:") ? actor : undefined
+  }
+
+  /** @returns {ChatSummary} */
+  get summary() {
+    const { entries, hasOlder, askedBy } = this
+    const details = Object.fromEntries(entries.map(entry => [entry.message.id, entry.details]))
+    return { hasOlder, details, lastStatus: entries.at(-1)?.details.status, askedBy }
+  }
+
   /**
    * Reads the newest messages of a session.
    * @param {Session} session @param {number} count @param {AbortSignal} [signal]
@@ -79,8 +103,8 @@ export class Transcript {
     const page = await session.events({ last: 1, types: [MESSAGE_TYPE], signal })
     transcript.#createdAt = page.created_at
     for (const event of page.events) await transcript.#apply(event)
+    if (transcript.activeAnswer || transcript.entries[0]?.statusRun) await transcript.catchUp(signal)
     if (transcript.activeAnswer) {
-      await transcript.catchUp(signal)
       // A run that a fork cuts through has no event that ends it.
       const { forked_from } = await session.get({ signal })
       const isCut = (transcript.activeAnswer?.start.seq ?? Infinity) <= (forked_from?.seq ?? 0)
@@ -104,6 +128,17 @@ export class Transcript {
   }
 
   /**
+   * Reads older messages until one has the id.
+   * @param {unknown} id @param {AbortSignal} [signal]
+   */
+  async search(id, signal) {
+    for (; ; await this.loadOlder(SEARCH_MESSAGES, signal)) {
+      const entry = this.entries.find(({ message }) => message.id === id)
+      if (entry || !this.hasOlder) return entry
+    }
+  }
+
+  /**
    * @param {{ position: number, seq: number }} first
    * @param {number} count @param {AbortSignal} [signal]
    */
@@ -111,15 +146,21 @@ export class Transcript {
     /** @type {Entry[]} */ const older = []
     let position = first.position
     let before = /** @type {number | null} */ (first.seq)
+    /** The first end of a run after the event. @type {RunEnd | undefined} */ let end
     while (older.length < count && 0 < position && before !== null) {
-      // A question takes one event, and an answer two.
-      const limit = Math.min(2 * (count - older.length), PAGE_EVENTS_MAX)
-      const options = { before, limit, types: [MESSAGE_TYPE], createdAt: this.#createdAt, signal }
+      // A question takes one event, and an answer three.
+      const limit = Math.min(3 * (count - older.length), PAGE_EVENTS_MAX)
+      const types = [MESSAGE_TYPE, "run.ended"]
+      const options = { before, limit, types, createdAt: this.#createdAt, signal }
       const page = await this.#session.events(options)
       for (const event of page.events.reverse()) {
-        const entry = this.#entryOf(event)
+        if (isRunEvent(event)) end = /** @type {RunEnd} */ (event.payload)
+        if (event.type !== MESSAGE_TYPE) continue
+        const entry = entryOf(this.#session, event)
+        if (end && !entry.isPartial) noteEnd(entry, end)
+        end = undefined
         if (position <= entry.position || older.length === count) continue
-        if (entry.isPartial) entry.message = await this.#readInterrupted(entry, signal)
+        if (entry.isPartial) await this.#readInterrupted(entry, signal)
         older.push(entry)
         position = entry.position
       }
@@ -161,7 +202,7 @@ export class Transcript {
     if (event.seq <= this.cursor) return
     this.cursor = event.seq
     if (event.type === CHUNK_TYPE) this.activeAnswer?.chunks.push(event.payload)
-    else if (event.type === MESSAGE_TYPE) await this.#put(this.#entryOf(event))
+    else if (event.type === MESSAGE_TYPE) await this.#put(entryOf(this.#session, event))
     else if (event.type === REDACTION_TYPE) await this.#reload()
     else if (isRunEvent(event)) await this.#endAnswer(event.payload)
   }
@@ -176,9 +217,10 @@ export class Transcript {
     if (entry.isPartial) this.answer = { start: entry, chunks: [] }
   }
 
-  /** @param {NonNullable<Answer["end"]>} end */
+  /** @param {RunEnd} end */
   async #endAnswer(end) {
-    const answer = this.activeAnswer
+    const [answer, newest] = [this.activeAnswer, this.entries.at(-1)]
+    if (newest) noteEnd(newest, end)
     if (!answer) return
     const { start, chunks, result } = answer
     if (!result) start.message = settled(await withChunks(start.message, chunks))
@@ -189,34 +231,20 @@ export class Transcript {
    * Rebuilds an answer whose route never stored the whole message.
    * @param {Entry} start @param {AbortSignal} [signal]
    */
-  async #readInterrupted({ seq, message }, signal) {
+  async #readInterrupted(start, signal) {
     const chunks = []
-    for await (const event of this.#eventsAfter(seq, signal)) {
+    for await (const event of this.#eventsAfter(start.seq, signal)) {
+      if (isRunEvent(event)) noteEnd(start, event.payload)
       if (event.type === CHUNK_TYPE) chunks.push(event.payload)
       else if (event.type === MESSAGE_TYPE || isRunEvent(event)) break
     }
-    return settled(await withChunks(message, chunks))
+    // A run that a fork cuts through has no end.
+    noteEnd(start, { status: "stopped" })
+    start.message = settled(await withChunks(start.message, chunks))
   }
 
-  /**
-   * @param {number | null} cursor @param {AbortSignal} [signal]
-   * @returns {AsyncGenerator<Event<any>, void, void>}
-   */
-  async *#eventsAfter(cursor, signal) {
-    while (cursor !== null) {
-      const options = { ...SELECTION, cursor, createdAt: this.#createdAt, signal }
-      const page = await this.#session.events(options)
-      yield* page.events
-      cursor = page.next_cursor
-    }
-  }
-
-  /** @param {Event<any>} event @returns {Entry} */
-  #entryOf({ seq, payload: { position, message, partial } }) {
-    if (Number.isInteger(position) && 0 <= position && Array.isArray(message?.parts)) {
-      return { position, seq, message, isPartial: partial === true }
-    }
-    const cause = `Event ${seq} (${MESSAGE_TYPE}) has no valid \`position\` and \`message\``
-    throw new StarciteError("invalid_event", cause, `GET /v1/sessions/${this.#session.id}/events`)
+  /** @param {number} cursor @param {AbortSignal} [signal] */
+  #eventsAfter(cursor, signal) {
+    return readEvents(this.#session, { ...SELECTION, cursor, createdAt: this.#createdAt, signal })
   }
 }

@@ -1,4 +1,5 @@
 import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai";
+import type { ChatSummary } from "./ai-transcript.js";
 import type { Starcite } from "./starcite.js";
 export type TransportOptions = {
     /**
@@ -34,6 +35,9 @@ export type SendOptions = ChatRequestOptions & {
     messages: UIMessage[];
     abortSignal?: AbortSignal;
 };
+export type ChatState = ChatSummary & {
+    isLoaded: boolean;
+};
 /**
  * @typedef {object} TransportOptions
  * @property {string} [api] the route; `/api/chat` if absent
@@ -56,6 +60,7 @@ export type SendOptions = ChatRequestOptions & {
  *   abortSignal?: AbortSignal
  * }} SendOptions
  */
+/** @typedef {ChatSummary & { isLoaded: boolean }} ChatState */
 /**
  * The transport of one chat.
  * @template {UIMessage} [Message=UIMessage]
@@ -73,6 +78,13 @@ export declare class StarciteChatTransport<Message extends UIMessage = UIMessage
     get isLoaded(): boolean;
     /** Whether `loadOlder` would add messages. */
     get hasOlder(): boolean;
+    /** What the page knows besides the messages. Each change replaces the object. */
+    getState: () => ChatState;
+    /**
+     * Calls the listener after each change of the state, until the returned function is called.
+     * @type {(listener: () => void) => () => void}
+     */
+    subscribe: (listener: () => void) => () => void;
     /**
      * Keeps the chat equal to the stored chat, until the returned function is called. Call it in an
      * effect, which may run after every render.

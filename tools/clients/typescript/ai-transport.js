@@ -2,12 +2,14 @@
  * The page's side of a chat: sends messages to the route, and reads everything else from Starcite.
  *
  * @import { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
- * @import { Answer } from "./ai-transcript.js"
+ * @import { Answer, ChatSummary } from "./ai-transcript.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { isToolUIPart } from "ai"
-import { withToolResponses } from "./ai-messages.js"
-import { CHUNK_TYPE, REDACTION_TYPE, Transcript } from "./ai-transcript.js"
+import { CHUNK_TYPE, REDACTION_TYPE } from "./ai-entries.js"
+import { completesDecisions, withDecisions, withToolResponses } from "./ai-messages.js"
+import { Outbox } from "./ai-outbox.js"
+import { Transcript } from "./ai-transcript.js"
 import { StarciteError } from "./starcite.js"
 
 /** How often a page checks whether another page has created the chat. */
@@ -37,6 +39,7 @@ const GONE_CODES = ["session_deleted", "session_not_found", "resume_invalidated"
  *   abortSignal?: AbortSignal
  * }} SendOptions
  */
+/** @typedef {ChatSummary & { isLoaded: boolean }} ChatState */
 
 /**
  * The transport of one chat.
@@ -47,6 +50,9 @@ export class StarciteChatTransport {
   #session
   #options
   #transcript
+  #outbox = new Outbox()
+  /** @type {ChatState} */ #state = { isLoaded: false, hasOlder: false, details: {} }
+  /** @type {Set<() => void>} */ #listeners = new Set()
   /** @type {ChatHelpers<Message> | undefined} */ #chat
   #isMounted = false
   #isLoaded = false
@@ -91,6 +97,18 @@ export class StarciteChatTransport {
     return this.#transcript.hasOlder
   }
 
+  /** What the page knows besides the messages. Each change replaces the object. */
+  getState = () => this.#state
+
+  /**
+   * Calls the listener after each change of the state, until the returned function is called.
+   * @type {(listener: () => void) => () => void}
+   */
+  subscribe = listener => {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
   /**
    * Keeps the chat equal to the stored chat, until the returned function is called. Call it in an
    * effect, which may run after every render.
@@ -123,6 +141,7 @@ export class StarciteChatTransport {
       const shownIds = new Set(shown.map(({ id }) => id))
       return [...older.filter(({ id }) => !shownIds.has(id)), ...shown]
     })
+    this.#publish()
   }
 
   /** For `useChat`. `connect` resumes answers, so this only retries after a failure to read. */
@@ -138,6 +157,9 @@ export class StarciteChatTransport {
   async sendMessages(options) {
     const request = (this.#request = {})
     const { abortSignal: signal } = options
+    const last = options.messages.at(-1)
+    const isContinuation = last?.role === "assistant" && options.trigger !== "regenerate-message"
+    const delivery = this.#outbox.track(last)
     const sender = this.#chat?.sendMessage
     /** Resolves to the seq of the answer. @type {Promise<number> | undefined} */ let started
     const onAbort = () => {
@@ -147,6 +169,11 @@ export class StarciteChatTransport {
         if (started && this.#isMounted && this.#chat?.sendMessage === sender) this.#stop(started)
       })
     }
+    /** @param {{ seq?: number, error?: Error }} outcome */
+    const note = outcome => {
+      if (delivery) Object.assign(delivery, outcome)
+      this.#publish()
+    }
     const close = () => {
       signal?.removeEventListener("abort", onAbort)
       if (this.#request === request) this.#request = undefined
@@ -155,6 +182,7 @@ export class StarciteChatTransport {
     }
     signal?.addEventListener("abort", onAbort)
     this.#wake()
+    this.#publish()
     try {
       this.#throwFailure()
       if (options.chatId !== this.id) {
@@ -162,8 +190,6 @@ export class StarciteChatTransport {
       }
       this.#startTail()
       await this.#until(() => !this.#isLoading && !this.#stopping, signal)
-      const last = options.messages.at(-1)
-      const isContinuation = last?.role === "assistant"
       // The AI SDK may remember an unsent approval in an answer that another tab has moved past.
       const isMisdirected = isContinuation && (options.messageId ?? last.id) !== last.id
       const active = this.#transcript.activeAnswer
@@ -173,7 +199,8 @@ export class StarciteChatTransport {
       else if (!isMisdirected) {
         const response = this.#post(options)
         started = response.then(({ seq }) => seq)
-        started.catch(() => {})
+        // The request outlives a stop, and only its outcome says whether the message is stored.
+        started.then(seq => note({ seq }), error => note({ error }))
         answer = await this.#awaitAnswer(response, signal)
         // An answer that has ended already would appear whole, and then start again.
         if (!answer?.result && !answer?.end) this.#setMessages()
@@ -181,7 +208,16 @@ export class StarciteChatTransport {
       if (answer) return toStream(this.#chunks(answer, request, signal), close)
       this.#isStale = true
       return toStream([].values(), close)
-    } catch (error) {
+    } catch (/** @type {any} */ error) {
+      if (error?.code === "forbidden_tool_output") {
+        // The page only watches another user's answer. With its outputs, it would send them again.
+        this.#setMessages(withDecisions)
+        this.#isStale = true
+        return toStream([].values(), close)
+      }
+      if (!started) note({ error })
+      // The AI SDK has removed the answer that was to be regenerated, but it is still stored.
+      if (options.trigger === "regenerate-message") this.#isStale = true
       close()
       throw error
     }
@@ -193,6 +229,14 @@ export class StarciteChatTransport {
    */
   async #post({ trigger, messageId, messages, ...options }) {
     const { api, credentials, fetch = globalThis.fetch } = this.#options
+    const last = messages.at(-1)
+    messages = messages.filter(message => message === last || !this.#outbox.has(message.id))
+    if (trigger === "regenerate-message" && last?.role !== "user") {
+      // No question precedes the answer, so the request names the answer itself.
+      const stored = this.#transcript.messages
+      messageId ??= stored[stored.findIndex(({ id }) => id === last?.id) + 1]?.id
+      messages = []
+    }
     const sent = messages.slice(-2).flatMap((message, index, { length }) => {
       if (message.role !== "assistant") return index === length - 1 ? [message] : []
       const parts = [{ type: "step-start" }, ...message.parts.filter(isToolUIPart)]
@@ -288,7 +332,9 @@ export class StarciteChatTransport {
       .catch(error => {
         if (tail.signal.aborted) return
         this.#failure = this.#tailError = error
-        if (GONE_CODES.includes(error.code)) this.#transcript = new Transcript(this.#session)
+        if (!GONE_CODES.includes(error.code)) return
+        this.#transcript = new Transcript(this.#session)
+        this.#outbox.prune({ entries: [], cursor: Infinity })
       })
       .finally(() => {
         if (tail.signal.aborted) return
@@ -302,6 +348,7 @@ export class StarciteChatTransport {
     this.#tail?.abort()
     this.#tail = this.#chat = undefined
     this.#isLoaded = false
+    this.#publish()
   }
 
   /** Loads the newest page, and applies new events. @param {AbortSignal} signal */
@@ -367,7 +414,17 @@ export class StarciteChatTransport {
   #markStale() {
     this.#isStale = true
     this.#wake()
+    // An idle chat gets its state together with its messages.
+    if (this.#request) this.#publish()
     this.#scheduleShow()
+  }
+
+  #publish() {
+    this.#outbox.prune(this.#transcript)
+    const { summary } = this.#transcript
+    const details = { ...summary.details, ...this.#outbox.details }
+    this.#state = { ...summary, details, isLoaded: this.#isLoaded }
+    for (const listener of this.#listeners) listener()
   }
 
   /** The delay lets the AI SDK finish with a stream that has just ended. */
@@ -382,23 +439,32 @@ export class StarciteChatTransport {
     // After a stop, the partial answer stays as it is until the route has stored it.
     const isLeft = active?.start.seq === this.#leftSeq || active?.result
     const isDue = this.#isStale && this.#isLoaded && !isLeft
-    if (isDue) this.#setMessages()
+    const canContinue = isDue && this.#setMessages() && this.#tail && !this.#outbox.isBlocking
     // Unlike `resumeStream`, a request without a message keeps the earlier parts of an answer.
-    if (this.#failure || (isDue && active && this.#tail)) void this.#chat.sendMessage()
+    if (this.#failure || canContinue) void this.#chat.sendMessage()
   }
 
-  #setMessages() {
+  /**
+   * @param {typeof withToolResponses} withResponses what stays of the page's copy of the answer
+   * @returns whether the answer is in progress, or waits only for this page's outputs
+   */
+  #setMessages(withResponses = withToolResponses) {
     const { messages, entries, activeAnswer } = this.#transcript
+    const version = entries.at(-1)?.seq ?? 0
+    const isNew = version !== this.#version
     this.#isStale = false
     this.#leftSeq = 0
-    this.#version = entries.at(-1)?.seq ?? 0
+    this.#version = version
+    this.#outbox.prune(this.#transcript)
     const last = structuredClone(messages.pop())
+    let newest = last
     this.#chat?.setMessages(shown => {
-      if (!last) return []
       // The user may have responded to only some of the calls so far.
-      const newest = activeAnswer ? last : withToolResponses(last, shown.at(-1))
-      return /** @type {Message[]} */ ([...messages, newest])
+      if (last && !activeAnswer) newest = withResponses(last, shown.find(({ id }) => id === last.id))
+      return /** @type {Message[]} */ (this.#outbox.merge(newest ? [...messages, newest] : [], shown))
     })
+    this.#publish()
+    return Boolean(activeAnswer || (isNew && last && newest && completesDecisions(last, newest)))
   }
 
   /** @param {() => boolean} condition @param {AbortSignal} [signal] */

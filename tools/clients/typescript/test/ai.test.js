@@ -5,7 +5,7 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { createUIMessageStream } from "ai"
 import { Transcript } from "../ai-transcript.js"
-import { redactMessage, respond } from "../ai.js"
+import { addMessage, loadMessages, redactMessage, respond } from "../ai.js"
 import { Starcite } from "../starcite.js"
 import { guides } from "./frameworks.js"
 import { numbers, serve } from "./server.js"
@@ -189,4 +189,119 @@ test("a redacted message leaves the chat with its versions, also for a live read
   await live.catchUp()
   assert.deepEqual([live.messages, await stored("redacted")], [[], []])
   assert.deepEqual(textsOf((await ask("e", "Again", "Four")).messages), ["Again"])
+})
+
+const hasSecret = async session => JSON.stringify(await session.events({ limit: 1000 })).includes("Secret")
+
+test("a removed answer takes the earlier answers in its place, and a replaced one is found by its id", async () => {
+  const [id, ids] = ["versions", []]
+  const session = starcite.session(id)
+  for (const answer of ["Secret 1", "Secret 2", "Harmless"]) {
+    await post({ id, messages: [question("q")] }, words(answer))
+    ids.push((await load(id)).messages[1].id)
+  }
+  const fork = await session.fork()
+  await redactMessage(fork, ids[2], { forks: true })
+  assert.deepEqual([await hasSecret(fork), await stored(fork.id), await hasSecret(session)], [false, ["q"], true])
+  await redactMessage(session, ids[1])
+  assert.deepEqual([await hasSecret(session), await stored(id)], [false, ["q", "Harmless"]])
+})
+
+test("the copies that forks have stored are named, or removed", async () => {
+  for (const forks of [false, true]) {
+    const session = await starcite.create()
+    const ask = ({ id }) => post({ id, messages: [question("q", "Secret")] })
+    await post({ id: session.id, messages: [question("a")] })
+    const [early, clean] = [await session.fork(), await session.fork()]
+    await ask(session)
+    const middle = await session.fork()
+    const orphan = await middle.fork()
+    for (const fork of [early, orphan]) await ask(fork)
+    await middle.delete()
+    if (!forks) assert.deepEqual((await redactMessage(session, "q")).kept_by.sort(), [early.id, orphan.id].sort())
+    assert.equal((await redactMessage(session, "q", { forks: true })).kept_by, undefined)
+    for (const chat of [session, early, orphan]) {
+      assert.deepEqual([await hasSecret(chat), await stored(chat.id)], [false, ["a", "Because", "Because"]])
+    }
+    assert.deepEqual((await clean.redactions()).ranges, [])
+  }
+})
+
+test("a removal that fails at any request completes when it is repeated", async () => {
+  const session = await starcite.create()
+  const output = async () => (await session.append("note"), streamOf(words("Secret")))
+  for (const id of "qrq") await post({ id: session.id, messages: [question(id, "Secret")] }, output)
+  let redactions = 0
+  const refuses = url => url.includes("/redact?") && redactions++ % 2 === 1
+  const client = new Starcite(server.url, { retryMs: 0, fetch: (url, init) => (refuses(url) ? Promise.reject("Offline") : fetch(url, init)) })
+  for (const { id } of (await load(session.id)).messages) {
+    for (let receipt; !receipt; ) {
+      receipt = await redactMessage(client.session(session.id), id).catch(({ code }) => assert.equal(code, "no_answer"))
+    }
+  }
+  assert.deepEqual([4 < redactions, await hasSecret(session), await stored(session.id)], [true, false, []])
+})
+
+test("values are stored as JSON.stringify gives them", async () => {
+  class Decimal {
+    digits = [19, 99]
+    toJSON() {
+      return this.digits.join(".")
+    }
+  }
+  const output = { price: new Decimal(), url: new URL("https://shop.example/"), at: new Date(0), save() {} }
+  const data = { type: "data-row-delta", data: output }
+  const chunks = [call("1"), { type: "tool-output-available", toolCallId: "1", output }, data, data]
+  assert.deepEqual((await post({ id: "json", messages: [question("a")] }, chunks)).errors, [])
+  const json = JSON.parse(JSON.stringify(output))
+  assert.deepEqual((await load("json")).messages[1].parts.map(part => part.output ?? part.data), [json, json, json])
+  const { errors } = await post({ id: "json", messages: [question("b")] }, [{ ...data, data: 1n }])
+  assert.match(errors[0].message, /BigInt/)
+  assert.equal((await loadMessages(starcite.session("json"))).lastStatus, "failed")
+})
+
+test("the application gets an opening message of the assistant", async () => {
+  await addMessage(await starcite.open("opening"), { ...question("Cancel it?"), role: "assistant" })
+  assert.deepEqual(textsOf((await post({ id: "opening", messages: [question("Yes")] })).messages), ["Cancel it?", "Yes"])
+})
+
+test("added messages wait for the answer, and each is stored once", async () => {
+  const session = await starcite.create()
+  let adding
+  const { errors } = await post({ id: session.id, messages: [question("q")] }, async () => {
+    adding = Promise.all([..."abca"].map(id => addMessage(session, question(id))))
+    await assert.rejects(addMessage(session, question("d"), { waitMs: 0 }), { code: "run_active" })
+    return streamOf(words("Because"))
+  })
+  await adding
+  assert.deepEqual(await addMessage(session, question("q", "Other")), question("q"))
+  for (const message of [undefined, { role: "user", content: "Hi" }, { role: "assistant", parts: [] }]) {
+    await assert.rejects(addMessage(session, message), { code: "invalid_event", message: /role|parts/ })
+  }
+  const texts = await stored(session.id)
+  assert.deepEqual([errors, texts.slice(0, 2), texts.slice(2).sort()], [[], ["q", "Because"], [..."abc"]])
+})
+
+test("a function that returns chunks reports its usage", async () => {
+  await post({ id: "usage", messages: [question("q")] }, ({ addUsage }) => {
+    for (const n of [1, 2]) addUsage({ inputTokens: n, inputTokenDetails: { cacheReadTokens: n }, raw: { tier: 1 } })
+    return streamOf(words("Because"))
+  })
+  const { messages, details } = await loadMessages(starcite.session("usage"))
+  assert.deepEqual(details[messages[1].id].usage, { inputTokens: 3, inputTokenDetails: { cacheReadTokens: 3 } })
+})
+
+test("the answers that version 0.3.0 stored get their status from their run", async () => {
+  const session = await starcite.create()
+  const [live, statuses] = [await load(session.id), ["failed", "done", "stopped", "failed"]]
+  for (const [position, status] of statuses.entries()) {
+    const [run, message] = [await session.begin(), { ...question(`a${position}`), role: "assistant" }]
+    await run.append("ai.message", { position, message: { ...message, parts: [] }, partial: true })
+    await run.append("ai.message", { position, message })
+    await run.end({ status })
+  }
+  await live.catchUp()
+  for (const { details } of [live.summary, await loadMessages(session)]) {
+    assert.deepEqual(Object.values(details).map(({ status }) => status), statuses)
+  }
 })

@@ -14,7 +14,7 @@ export const root = fileURLToPath(new URL("..", import.meta.url))
 export const tsc = join(root, "node_modules/typescript7/bin/tsc")
 const modules = [
   ...["starcite", "resumable-stream", "assistant-ui", "mcp", "claude-agent-sdk", "langgraph"],
-  ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages", "ai-redaction"],
+  ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages", "ai-redaction", "ai-entries", "ai-backend", "ai-react"],
 ]
 const schemasWanted = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Redactions", "Session"]
 

@@ -93,7 +93,8 @@ const chat = `
 import { useChat } from "@ai-sdk/react"
 import { convertToModelMessages, streamText, toUIMessageStream, tool, jsonSchema, type UIMessage } from "ai"
 import { Starcite } from "starcite"
-import { StarciteChatTransport, respond } from "starcite/ai"
+import { StarciteChatTransport, addMessage, loadMessages, respond, type MessageDetails } from "starcite/ai"
+import { useStoredChat } from "starcite/ai/react"
 
 type Message = UIMessage<{ mood: string }>
 const starcite = new Starcite()
@@ -104,14 +105,19 @@ export const plain = (request: Request): Promise<Response> =>
     streamText({ model: "m", tools, messages: await convertToModelMessages(messages), abortSignal }),
   )
 export const typed = (request: Request) =>
-  respond<Message>(starcite, request, ({ messages }) => {
-    const { stream } = streamText({ model: "m", prompt: messages[0].metadata?.mood ?? "" })
+  respond<Message>(starcite, request, ({ messages, addUsage }) => {
+    const { stream } = streamText({ model: "m", onStepEnd: step => addUsage(step.usage), prompt: messages[0].metadata?.mood ?? "" })
     return toUIMessageStream({ stream })
   })
 
 const [transport, typedTransport] = [new StarciteChatTransport(starcite, "a"), new StarciteChatTransport<Message>(starcite, "b")]
 export const disconnect: () => void = transport.connect(useChat({ id: transport.id, transport }))
 typedTransport.connect(useChat<Message>({ id: "b", transport: typedTransport }))
+export const details: MessageDetails | undefined = useStoredChat(useChat<Message>(), typedTransport).details.a
+
+const { id } = await addMessage(starcite.session("b"), { role: "assistant", parts: [{ type: "text", text: "Hi" }] })
+const loaded = await loadMessages<Message>(starcite.session("b"))
+export const read: [string?, number?] = [loaded.messages[0].metadata?.mood, loaded.details[id]?.usage?.totalTokens]
 `
 
 test("a TypeScript project can install and use it", async context => {

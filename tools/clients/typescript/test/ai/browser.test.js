@@ -2,12 +2,16 @@
 import assert from "node:assert/strict"
 import { fork } from "node:child_process"
 import { once } from "node:events"
+import { readFile } from "node:fs/promises"
 import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
 import { fileURLToPath } from "node:url"
+import { transformAsync } from "@babel/core"
+import reactCompiler from "babel-plugin-react-compiler"
 import { build } from "esbuild"
 import { redactMessage } from "../../ai.js"
 import { Starcite } from "../../starcite.js"
+import { guides } from "../frameworks.js"
 import { serveWithTokens } from "../issuer.js"
 import { folder, numbers } from "../server.js"
 import { eventually, launch } from "./browser.js"
@@ -256,6 +260,28 @@ test("a long chat opens at its end, and pages backwards", async () => {
   await allShow("ready", "Question 1", "Answer 1", "Edited", "Answer 10")
 })
 
+test("the guide's page offers older messages under React Compiler", async () => {
+  await (await backend.open("chat")).appendBatch(numbers(70).map(position => {
+    const message = { id: `m${position}`, role: "user", parts: [{ type: "text", text: "Hello" }] }
+    return { type: "ai.message", payload: { position, message } }
+  }))
+  const [, page] = /```tsx\n(.*?)```/s.exec(await readFile(join(guides, "use-chat.md"), "utf8"))
+  const source = `${page.replace('"http://127.0.0.1:4000"', `"${server.url}", { token: "${sign(3600)}" }`)}
+    import { createRoot } from "react-dom/client"
+    createRoot(document.body).render(<Chat />)`
+  const parserOpts = { plugins: ["jsx", "typescript"] }
+  const { code } = await transformAsync(source, { filename: "page.tsx", plugins: [reactCompiler], parserOpts })
+  assert.match(code, /react\/compiler-runtime/)
+  const stdin = { contents: code, loader: "tsx", resolveDir: here(".") }
+  const { outputFiles } = await build({ stdin, bundle: true, jsx: "automatic", minifyWhitespace: true, write: false })
+  await first.open(`${app.url}/script/chat`)
+  await first.run(`(() => { ${outputFiles[0].text} })()`)
+  const seen = "[document.querySelectorAll('p').length, document.querySelector('button').textContent]"
+  await first.until(seen, [50, "Older"])
+  await first.run("document.querySelector('button').click()")
+  await first.until(seen, [70, "Ask"])
+})
+
 test("a redacted message leaves every tab, also during an answer", async () => {
   const redact = async index => {
     const { id } = await first.run(`chat.messages.at(${index})`)
@@ -272,7 +298,7 @@ test("a redacted message leaves every tab, also during an answer", async () => {
 
   await send(first, "Count")
   await allShow("streaming", "Answer 1", "Hello", "Count", "1 2 ")
-  assert.deepEqual(textsOf((await script("redacted")).prompts[2]), ["Hello", "Count"])
+  assert.deepEqual(textsOf((await script("redacted")).prompts[2]), ["Answer 1", "Hello", "Count"])
   await assert.rejects(redact(-1), { code: "run_active" })
   await redact(-2)
   await allShow("streaming", "Answer 1", "Hello", "1 2 ")
@@ -374,6 +400,7 @@ test("the partial answer stays after kill -9 of the app", async () => {
   await shows(first, "error", "Count", "1 2 ")
   app = await started
   await checkReload("crash")
+  await second.until("transport.getState().lastStatus", "lost")
   await send(second, "Hello")
   await shows(second, "ready", "Count", "1 2 ", "Hello", "Answer 1")
   assert.deepEqual(textsOf((await script("crash")).prompts[0]), ["Count", "1 2 ", "Hello"])

@@ -69,7 +69,7 @@ export class Script {
     }
     yield* calls
     const finishReason = { unified: calls.length === 0 ? "stop" : "tool-calls" }
-    yield { type: "finish", finishReason, usage: { inputTokens: {}, outputTokens: {} } }
+    yield { type: "finish", finishReason, usage: { inputTokens: { total: 11 }, outputTokens: { total: 7 } } }
   }
 }
 
@@ -81,5 +81,7 @@ const CALLS = {
     [["weather", { city: "Oslo" }]],
   ],
   Book: [[["book", { city: "Oslo" }], ["book", { city: "Rome" }]], [["book", { city: "Bern" }]]],
+  Locate: [[["locate", {}]]],
+  Travel: [[["locate", {}], ["book", { city: "Oslo" }]]],
   Wait: [[["wait", {}]]],
 }

@@ -1,0 +1,245 @@
+/**
+ * Starts the run of a request, and stores what the page sent. The run is the lock on the chat: no
+ * earlier answer can write after its start.
+ *
+ * @import { UIMessage } from "ai"
+ * @import { Entry, MessageDetails } from "./ai-entries.js"
+ * @import { Body, RespondOptions } from "./ai-route.js"
+ * @import { Run, Session, Starcite } from "./starcite.js"
+ */
+import { generateId } from "ai"
+import { MESSAGE_TYPE } from "./ai-entries.js"
+import { hasSameParts, settled, withDecisions, withToolResponses } from "./ai-messages.js"
+import { Transcript } from "./ai-transcript.js"
+import { StarciteError } from "./starcite.js"
+
+/** How long a request waits for an active run to end or to store a message. */
+const [RUN_WAIT_MS, RUN_POLL_MS] = [10_000, 100]
+/** Each round of simultaneous requests stores at least one of them. */
+const ROUNDS_MAX = 20
+
+/**
+ * The payload of an `ai.message`.
+ * @typedef {{ position: number, message: UIMessage } & Partial<MessageDetails>} Put
+ */
+/**
+ * @typedef {object} Started
+ * @property {Run} run
+ * @property {UIMessage[]} history
+ * @property {Put} start the partial message that the chunks extend
+ * @property {number} seq of the partial message
+ */
+/** @typedef {RespondOptions & { last: number }} Options */
+
+/**
+ * Starts a new answer. A user's message goes in place of the message with its id, or else at the
+ * end of the chat. Without one, the answer replaces the answer that the request names.
+ * @param {Starcite} starcite @param {Body} body @param {Options} options
+ * @returns {Promise<Started | number>} the seq of the answer, if another request has ended it
+ */
+export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }) {
+  const session = starcite.session(body.id)
+  const transcript = await load(session, last).catch(async error => {
+    if (error.code !== "session_not_found" || !questionOf(body)) throw error
+    return load(await starcite.open(body.id, { metadata }), last)
+  })
+  /** @type {UIMessage} */ const answer = { id: generateId(), role: "assistant", parts: [] }
+  for (let round = 1; ; round++) {
+    // A request that will be refused must not end the answer in progress.
+    await findReplaced(transcript, body, last)
+    try {
+      const run = await session.begin({ takeover: true, ttlSeconds })
+      return await endOnError(run, () => storeTurn({ session, run, transcript }, body, answer, last))
+    } catch (error) {
+      if (!isReplaced(error) || round === ROUNDS_MAX) throw error
+    }
+    await awaitRival(session)
+    await transcript.catchUp()
+    // An append whose response was lost may have stored the messages.
+    const stored = transcript.entries.find(({ message }) => message.id === answer.id)
+    if (stored) return stored.seq
+  }
+}
+
+/**
+ * Continues the newest answer with the page's approvals and tool outputs. Only one request for each
+ * version of the answer starts a run, so two tabs cannot execute an approved tool twice.
+ * @param {Session} session @param {Body} body @param {Options} options
+ * @returns {Promise<Started | number>} the seq of the newest message if the page is out of date
+ */
+export async function continueAnswer(session, { messages, version }, { last, ttlSeconds }) {
+  if (!Number.isInteger(version)) {
+    throw invalid("`version` must be the seq of the newest message; use StarciteChatTransport")
+  }
+  const transcript = await load(session, last)
+  const newestSeq = () => transcript.entries.at(-1)?.seq ?? 0
+  for (const deadline = Date.now() + RUN_WAIT_MS; newestSeq() === version; ) {
+    const run = await session.begin({ ttlSeconds }).catch(error => {
+      if (error.code !== "run_active" || deadline < Date.now()) throw error
+    })
+    if (!run) {
+      await awaitPoll()
+      await transcript.catchUp()
+      continue
+    }
+    const started = await endOnError(run, async () => {
+      await transcript.catchUp()
+      if (newestSeq() !== version) return
+      return storeContinuation({ session, run, transcript }, messages.at(-1))
+    })
+    if (started) return started
+    await run.end({ status: "stopped", reason: "superseded" })
+  }
+  return newestSeq()
+}
+
+/** The user's message that a request sends. @param {Body} body */
+export const questionOf = ({ messages }) => messages.slice(-1).find(({ role }) => role === "user")
+
+/** Whether a newer question or a timeout has ended the run. @param {unknown} error */
+export const isReplaced = error => error instanceof StarciteError && error.code === "run_ended"
+
+/** @param {string} message */
+export function invalid(message) {
+  return new StarciteError("invalid_chat_request", message, "POST", { status: 400 })
+}
+
+/** @template T @param {Run} run @param {() => Promise<T>} work */
+export async function endOnError(run, work) {
+  try {
+    return await work()
+  } catch (error) {
+    const reason = error instanceof StarciteError ? error.code : undefined
+    // If this request fails too, the run times out.
+    await run.end({ status: "failed", reason }).catch(() => {})
+    throw error
+  }
+}
+
+/** Waits before the next check of the chat's run. */
+export const awaitPoll = () => new Promise(resolve => setTimeout(resolve, RUN_POLL_MS))
+
+/**
+ * Whatever `last` says, the route needs the newest answer and its question.
+ * @param {Session} session @param {number} last
+ */
+const load = (session, last) => Transcript.load(session, Math.max(last, 2))
+
+/**
+ * Waits until the request that has taken over has stored its message. Two requests could otherwise
+ * take the run from each other for good.
+ * @param {Session} session
+ */
+async function awaitRival(session) {
+  for (const deadline = Date.now() + RUN_WAIT_MS; Date.now() < deadline; await awaitPoll()) {
+    const { run, last_seq } = await session.get()
+    if (!run || run.seq < last_seq) return
+  }
+}
+
+/**
+ * The stored message that a request replaces, if any. Loads the history before it.
+ * @param {Transcript} transcript @param {Body} body @param {number} last
+ */
+async function findReplaced(transcript, body, last) {
+  const question = questionOf(body)
+  const id = question?.id ?? body.messageId ?? transcript.messages.at(-1)?.id
+  const mayBeOld = body.messageId != null || body.trigger === "regenerate-message"
+  const replaced = mayBeOld
+    ? await transcript.search(id)
+    : transcript.entries.find(({ message }) => message.id === id)
+  const loaded = replaced ? transcript.entries.indexOf(replaced) : transcript.entries.length
+  await transcript.loadOlder(last - loaded)
+
+  const role = replaced?.message.role
+  if (question && role && role !== "user") throw invalid(`The id ${id} belongs to an answer`)
+  if (!question && role !== "assistant") throw invalid(`The chat has no answer ${id}`)
+  if (!replaced) return undefined
+  const { entries } = transcript
+  if (!question && replaced === entries[0]) {
+    throw invalid(`The answer ${id} cannot be regenerated, because no message precedes it`)
+  }
+  const later = entries.slice(entries.indexOf(replaced) + 1)
+  const version = body.version ?? Infinity
+  if (later.some(({ seq, message }) => message.role === "user" && version < seq)) {
+    const cause = "The request would remove a new message that the page did not show yet"
+    throw new StarciteError("chat_changed", cause, "POST", { status: 409 })
+  }
+  return replaced
+}
+
+/** @typedef {{ session: Session, run: Run, transcript: Transcript }} LockedChat */
+
+/** @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last */
+async function storeTurn(chat, body, answer, last) {
+  const { run, transcript } = chat
+  await transcript.catchUp()
+  const replaced = await findReplaced(transcript, body, last)
+  const [question, newest] = [questionOf(body), transcript.entries.at(-1)]
+  /** @type {Put[]} */ const puts = []
+  if (newest && !replaced) {
+    const { message } = await takeResponses(chat, newest, body.messages.at(-2))
+    if (message !== newest.message) puts.push(versionOf(newest, message))
+  }
+  let position = replaced?.position ?? (newest ? newest.position + 1 : 0)
+  if (question) {
+    // A question keeps its author and time when somebody regenerates its answer.
+    const isCopy = replaced && hasSameParts(replaced.message, question)
+    puts.push(isCopy ? versionOf(replaced, question) : { position, message: question })
+    position++
+  }
+  const kept = transcript.entries.filter(entry => entry.position < (puts[0]?.position ?? position))
+  return storeStart(run, puts, { position, message: answer }, historyOf([...kept, ...puts]))
+}
+
+/** @param {LockedChat} chat @param {UIMessage | undefined} copy the page's copy of the answer */
+async function storeContinuation(chat, copy) {
+  const { run, transcript } = chat
+  const newest = transcript.entries.at(-1)
+  if (newest?.message.role !== "assistant" || newest.message.id !== copy?.id) {
+    throw invalid(`The message ${copy?.id} is not the newest answer of the chat`)
+  }
+  const { message, isRefused } = await takeResponses(chat, newest, copy)
+  if (isRefused) {
+    // The decisions count, but the model cannot continue without the outputs.
+    if (message !== newest.message) await run.append(MESSAGE_TYPE, versionOf(newest, message))
+    const cause = `Only ${transcript.askedBy}, who asked the question, can send its tool outputs`
+    throw new StarciteError("forbidden_tool_output", cause, "POST", { status: 403 })
+  }
+  const { author, usage } = newest.details
+  const history = [...historyOf(transcript.entries.slice(0, -1)), message]
+  return storeStart(run, [], { position: newest.position, message, author, usage }, history)
+}
+
+/**
+ * The newest answer with the page's decisions, and with its tool outputs unless they are refused.
+ * @param {LockedChat} chat @param {Entry} newest @param {UIMessage | undefined} copy
+ */
+async function takeResponses({ session, run, transcript: { askedBy } }, newest, copy) {
+  const decided = withDecisions(newest.message, copy)
+  const message = withToolResponses(decided, copy)
+  if (message === decided || !askedBy) return { message, isRefused: false }
+  // Only the server knows whose token the route has. A service acts for every user.
+  const [{ actor }] = (await session.events({ cursor: run.seq - 1, limit: 1 })).events
+  const isRefused = actor !== askedBy && !actor?.startsWith("service:")
+  return { message: isRefused ? decided : message, isRefused }
+}
+
+/** @param {Entry} entry @param {UIMessage} message @returns {Put} */
+const versionOf = ({ position, details }, message) => ({ position, message, ...details })
+
+/** @param {{ message: UIMessage }[]} entries */
+function historyOf(entries) {
+  return entries.map(({ message }) => settled(message)).filter(({ parts }) => 0 < parts.length)
+}
+
+/**
+ * Stores the messages and the start of their answer, all or none.
+ * @param {Run} run @param {Put[]} puts @param {Put} start @param {UIMessage[]} history
+ * @returns {Promise<Started>}
+ */
+async function storeStart(run, puts, start, history) {
+  const payloads = [...puts, { ...start, partial: true }]
+  const receipts = await run.appendBatch(payloads.map(payload => ({ type: MESSAGE_TYPE, payload })))
+  return { run, history, start, seq: receipts[payloads.length - 1].seq }
+}

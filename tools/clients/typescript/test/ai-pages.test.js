@@ -1,0 +1,232 @@
+// Chats of several users, with the real route, transport and `Chat`, on a server that requires tokens.
+import assert from "node:assert/strict"
+import { readFile } from "node:fs/promises"
+import { join } from "node:path"
+import { after, test } from "node:test"
+import {
+  lastAssistantMessageIsCompleteWithApprovalResponses as hasApprovals,
+  lastAssistantMessageIsCompleteWithToolCalls as hasOutputs,
+} from "ai"
+import { addMessage, loadMessages, redactMessage, respond } from "../ai.js"
+import { Starcite } from "../starcite.js"
+import { eventually } from "./ai/browser.js"
+import { Script } from "./ai/model.js"
+import { generateWith, openPage, route, shows, textsOf } from "./ai/pages.js"
+import { guides } from "./frameworks.js"
+import { serveWithTokens } from "./issuer.js"
+import { numbers, take } from "./server.js"
+
+const { server, sign } = await serveWithTokens({ after })
+const backend = new Starcite(server.url, { token: sign(3600) })
+const sendAutomaticallyWhen = state => hasApprovals(state) || hasOutputs(state)
+
+/**
+ * A shared chat. `open` gives a user's page. Its `fetch` reaches the server from the route, and
+ * `around` wraps the requests to the route.
+ */
+async function share(context) {
+  const [session, script] = [await backend.create(), new Script()]
+  async function open(user, { fetch, around = send => send(), ...options } = {}) {
+    const token = sign(3600, { sub: `user:${user}` })
+    const send = route(new Starcite(server.url, { token, fetch }), generateWith(script))
+    const post = (...request) => around(() => send(...request))
+    return openPage(context, new Starcite(server.url, { token }), session.id, post, options)
+  }
+  return { session, script, open, stored: async () => textsOf(await loadMessages(session)) }
+}
+
+const detailsOf = page => page.messages.map(({ id }) => page.getState().details[id])
+const unavailable = () => new Response("Bad Gateway", { status: 502 })
+const results = script => script.prompts.at(-1).filter(({ role }) => role === "tool").flatMap(({ content }) => content)
+
+for (const isStored of [false, true]) {
+  test(`a message is stored once if another takes over ${isStored ? "before its lost response" : "before it"}`, async context => {
+    const { open, stored } = await share(context)
+    const bob = await open("bob")
+    let appends = 0
+    const ann = await open("ann", {
+      async fetch(url, init) {
+        if (!url.includes("/append") || 0 < appends++) return fetch(url, init)
+        if (isStored) await fetch(url, init)
+        await bob.ask("From Bob")
+        return unavailable()
+      },
+    })
+    await ann.ask("From Ann")
+    const expected = isStored ? ["From Ann", "From Bob", "Answer 1"] : ["From Bob", "Answer 1", "From Ann", "Answer 2"]
+    for (const page of [ann, bob]) await shows(page, "ready", ...expected)
+    assert.deepEqual(await stored(), expected)
+  })
+}
+
+test("the messages of many users who send at once are all stored", async context => {
+  const { open, stored } = await share(context)
+  const names = numbers(6).map(n => `u${n}`)
+  const pages = await Promise.all(names.map(name => open(name)))
+  await Promise.all(pages.map((page, n) => page.ask(names[n])))
+  const texts = await stored()
+  assert.deepEqual(texts.filter(text => names.includes(text)).sort(), names)
+  for (const page of pages) await shows(page, "ready", ...texts)
+})
+
+test("an unsent message stays with its error while the chat goes on", async context => {
+  const { open, script, stored } = await share(context)
+  let requests = 0
+  const [ann, bob] = [await open("ann", { around: send => (requests++ ? send() : unavailable()) }), await open("bob")]
+  await ann.ask("Unsent")
+  void bob.ask("Count")
+  await shows(ann, "error", "Count", "", "Unsent")
+  script.release()
+  await shows(ann, "error", "Count", "1 2 3 4", "Unsent")
+  const { error } = ann
+  assert.deepEqual([error.code, requests], ["route_failed", 1])
+
+  await ann.ask("Next")
+  await shows(ann, "ready", "Count", "1 2 3 4", "Unsent", "Next", "Answer 2")
+  assert.deepEqual(detailsOf(ann)[2], { status: "unsent", error })
+  await ann.regenerate({ messageId: ann.messages[2].id })
+  const all = ["Count", "1 2 3 4", "Next", "Answer 2", "Unsent", "Answer 3"]
+  await shows(ann, "ready", ...all)
+  assert.deepEqual([await stored(), detailsOf(ann)[4].status], [all, "done"])
+})
+
+test("a message whose response is lost appears once, with its answer", async context => {
+  const ann = await (await share(context)).open("ann", { around: send => send().then(unavailable) })
+  await ann.ask("Hello")
+  await eventually(() => [textsOf(ann), detailsOf(ann).map(it => it?.status)], [["Hello", "Answer 1"], ["done", "done"]])
+})
+
+test("an edit does not remove a message that was sent at the same time", async context => {
+  const { open, stored } = await share(context)
+  const bob = await open("bob")
+  await bob.ask("First")
+  const ann = await open("ann", { around: send => bob.ask("Second").then(send) })
+  await ann.sendMessage({ text: "Edited", messageId: ann.messages[0].id })
+  await shows(ann, "error", "Edited", "Answer 1", "Second", "Answer 2")
+  assert.deepEqual([ann.error.code, detailsOf(ann)[0].status], ["chat_changed", "unsent"])
+  assert.deepEqual(await stored(), ["First", "Answer 1", "Second", "Answer 2"])
+})
+
+test("regenerating works after the removal of an answer or of its question", async context => {
+  const { open, session, stored } = await share(context)
+  const ann = await open("ann")
+  const remove = index => redactMessage(session, ann.messages.at(index).id)
+  for (const text of ["One", "Two"]) await ann.ask(text)
+  await remove(-1)
+  await shows(ann, "ready", "One", "Answer 1", "Two")
+  await ann.regenerate()
+  await remove(-2)
+  await shows(ann, "ready", "One", "Answer 1", "Answer 3")
+  await ann.regenerate()
+  await shows(ann, "ready", "One", "Answer 1", "Answer 4")
+  assert.deepEqual(await stored(), textsOf(ann))
+
+  for (const index of [-1, 0]) await remove(index)
+  await shows(ann, "ready", "Answer 1")
+  await ann.regenerate()
+  await shows(ann, "error", "Answer 1")
+  assert.match(ann.error.message, /no message precedes it/)
+})
+
+test("the model learns that an interrupted tool may have taken effect", async context => {
+  const { open, script } = await share(context)
+  const ann = await open("ann")
+  void ann.ask("Wait")
+  await shows(ann, "streaming", "Wait", "input-available")
+  await ann.ask("Thanks")
+  assert.match(results(script)[0].output.value, /may have taken effect/)
+})
+
+test("only the user who asked answers a page tool", async context => {
+  const { open, script, stored } = await share(context)
+  const statuses = []
+  const around = send => send().then(response => (statuses.push(response.status), response))
+  const [ann, bob] = [await open("ann", { sendAutomaticallyWhen }), await open("bob", { sendAutomaticallyWhen, around })]
+  const locate = (page, output) => page.addToolOutput({ toolCallId: page.lastMessage.parts.at(-1).toolCallId, output })
+  await ann.ask("Locate")
+  await shows(bob, "ready", "Locate", "input-available")
+  assert.equal(bob.getState().askedBy, "user:ann")
+  await locate(bob, "Bob's home")
+  await shows(bob, "ready", "Locate", "input-available")
+  assert.deepEqual(statuses, [403])
+  await locate(await open("ann", { sendAutomaticallyWhen }), "Ann's home")
+  for (const page of [ann, bob]) await shows(page, "ready", "Locate", "output-availableAnswer 2")
+  assert.equal(results(script)[0].output.value, "Ann's home")
+
+  // An output can also travel with the next question.
+  await ann.ask("Locate")
+  const eve = await open("eve")
+  await locate(eve, "Eve's home")
+  await eve.ask("Hello")
+  assert.equal((await stored())[3], "output-error")
+})
+
+test("another user's approval counts beside the asker's tool output", async context => {
+  const { open, script } = await share(context)
+  const ann = await open("ann", { sendAutomaticallyWhen })
+  await ann.ask("Travel")
+  const bob = await open("bob", { sendAutomaticallyWhen })
+  const [{ toolCallId }, { approval }] = bob.lastMessage.parts.slice(-2)
+  await ann.addToolOutput({ toolCallId, output: "Ann's home" })
+  await bob.addToolOutput({ toolCallId, output: "Bob's home" })
+  await bob.addToolApprovalResponse({ id: approval.id, approved: true })
+  for (const page of [ann, bob]) await shows(page, "ready", "Travel", "output-availableoutput-availableAnswer 2")
+  assert.deepEqual(results(script).map(({ output }) => output.value), ["Ann's home", "Booked Oslo"])
+  assert.deepEqual(script.booked, ["Oslo"])
+  const { author, usage } = detailsOf(bob)[1]
+  assert.deepEqual([author, usage.inputTokens, usage.outputTokens], ["user:ann", 22, 14])
+})
+
+test("live pages, reloaded pages and the backend have the same details", async context => {
+  const { open, script, session } = await share(context)
+  const ann = await open("ann")
+  await ann.ask("Hello")
+  const [asked] = detailsOf(ann)
+  const bob = await open("bob")
+  await bob.regenerate()
+  script.release()
+  await bob.ask("Fail")
+  await eventually(async () => !(await session.get()).run)
+  void bob.ask("Count")
+  await eventually(() => textsOf(ann).slice(-2), ["Count", "1 2 "])
+  const during = await loadMessages(session, { last: 2 })
+  assert.deepEqual([textsOf(during), during.lastStatus, during.hasOlder], [["Count", "1 2 "], "streaming", true])
+  await ann.ask("Bye")
+  await addMessage(session, { role: "assistant", parts: [{ type: "text", text: "Shipped" }] })
+
+  const { messages, details } = await loadMessages(session)
+  const all = messages.map(({ id }) => details[id])
+  assert.deepEqual(all.map(({ author, status, usage }) => [author, status, usage?.totalTokens]), [
+    ["user:ann", "done", undefined], ["user:bob", "done", 18],
+    ["user:bob", "done", undefined], ["user:bob", "failed", undefined],
+    ["user:bob", "done", undefined], ["user:bob", "stopped", undefined],
+    ["user:ann", "done", undefined], ["user:ann", "done", 18],
+    ["service:backend", "done", undefined],
+  ])
+  assert.deepEqual(all[0], asked)
+  assert.equal(asked.time, (await session.events({ types: ["ai.message"] })).events[0].inserted_at)
+  for (const page of [ann, bob, await open("eve")]) await eventually(() => detailsOf(page), all)
+})
+
+test("the guide's route tags a new chat with its user", async context => {
+  const guide = await readFile(join(guides, "use-chat.md"), "utf8")
+  const code = /```ts\n(const principal.*?)```/s.exec(guide)[1].replace(" as const", "")
+  const scope = { backend, Starcite, respond, url: server.url, signedInUserId: "alice", generate: generateWith(new Script()) }
+  const handle = new Function("request", ...Object.keys(scope), code)
+  const post = (_, init) => handle(new Request("http://app/", init), ...Object.values(scope))
+  await (await openPage(context, backend, "tagged", post)).ask("My diagnosis")
+  assert.deepEqual((await take(backend.list({ metadata: { user: "alice" } }))).map(({ id }) => id), ["tagged"])
+})
+
+test("a fork that the caller cannot reach is named, and refuses the removal", async () => {
+  const principal = { tenant_id: "acme", id: "ann", type: "user" }
+  const session = await backend.create({ owner: principal })
+  for (const id of "ab") await addMessage(session, { id, role: "user", parts: [{ type: "text", text: id }] })
+  const fork = await session.fork()
+  const { token } = await backend.issueToken({ principal, scopes: ["session:read", "session:delete"] })
+  const own = new Starcite(server.url, { token }).session(session.id)
+  assert.deepEqual((await redactMessage(own, "a")).kept_by, [fork.id])
+  await assert.rejects(redactMessage(own, "b", { forks: true }), { status: 403 })
+  await redactMessage(session, "b", { forks: true })
+  assert.deepEqual(textsOf(await loadMessages(fork)), ["a"])
+})

@@ -1,0 +1,28 @@
+// Pages without a browser: the AI SDK's `Chat` with the transport, and the route as its `fetch`.
+import { Chat } from "@ai-sdk/react"
+import { convertToModelMessages, isStepCount, streamText } from "ai"
+import { StarciteChatTransport, respond } from "../../ai.js"
+import { eventually } from "./browser.js"
+
+export const textsOf = ({ messages }) => messages.map(({ parts }) => parts.map(part => part.text ?? part.state ?? "").join(""))
+export const shows = (chat, ...expected) => eventually(() => [chat.status, ...textsOf(chat)], expected)
+
+/** The application's function for a `Script`. */
+export const generateWith = ({ model, tools }) => async ({ messages, abortSignal }) => {
+  const settings = { model, tools, toolApproval: { book: "user-approval" }, stopWhen: isStepCount(5) }
+  return streamText({ ...settings, messages: await convertToModelMessages(messages), abortSignal, onError() {} })
+}
+
+export const route = (starcite, generate, options) => (_, init) =>
+  respond(starcite, new Request("http://app/", init), generate, options)
+
+/** A page that has loaded its chat, and leaves it after the test. */
+export async function openPage(test, starcite, id, fetch, options) {
+  const transport = new StarciteChatTransport(starcite, id, { fetch })
+  const chat = new Chat({ id, transport, ...options })
+  const setMessages = update => void (chat.messages = update(chat.messages))
+  const leave = transport.connect({ setMessages, sendMessage: chat.sendMessage })
+  test.after(() => (leave(), chat.stop()))
+  await eventually(() => transport.getState().isLoaded)
+  return Object.assign(chat, { getState: transport.getState, ask: text => chat.sendMessage({ text }) })
+}
