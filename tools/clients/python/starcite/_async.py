@@ -31,7 +31,7 @@ from ._joins import first_seq, prepend
 from ._local import Local, async_current_owner, current_owner
 from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request, Upload
 from ._text import Parts
-from ._timeouts import is_timeout
+from ._timeouts import Timeouts
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -957,12 +957,13 @@ class AsyncRun:
 
     # Async only: the server may start the run although a timeout cancels the request.
     async def _begin_shielded(self) -> Any:
+        self._timeouts = Timeouts()
         beginning = asyncio.ensure_future(self._begin())
         try:
             return await asyncio.shield(beginning)
         except asyncio.CancelledError as error:
             with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
-                if await is_timeout(error):
+                if await self._timeouts.have_raised(error):
                     await self._session._ask("POST", "runs", (await beginning)["run"], "end", body={"status": "failed"})
             raise
         finally:
@@ -977,7 +978,7 @@ class AsyncRun:
         # Async only: the process outlives a timeout. Without the shield, anyio would cancel each further await.
         if isinstance(error, asyncio.CancelledError):
             with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
-                if await is_timeout(error):
+                if await self._timeouts.have_raised(error):
                     await self._end(error)
 
     async def _end(self, error: BaseException | None) -> bool:

@@ -8,21 +8,41 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import AsyncGenerator, Coroutine, Iterator
+from collections.abc import AsyncGenerator, Coroutine, Generator, Iterator
 from contextlib import suppress
-from types import MethodType
+from functools import partial
+from types import CoroutineType, FrameType, MethodType
 from typing import Any, Callable
 
+import anyio
 
-async def is_timeout(error: asyncio.CancelledError) -> bool:
-    """Whether a timeout has raised this error in the current task."""
-    # anyio names the cause. A task's stack is visible only while the task is suspended, so another task looks at it.
-    return "deadline exceeded" in str(error) or await asyncio.ensure_future(_has_timed_out(asyncio.current_task()))
+#: A timer can fire one tick early, and the clock of Windows has the longest ticks.
+CLOCK_TICK_SECONDS = 0.016
+
+
+class Timeouts:
+    """The timeouts around the current task. They are visible only while the task is suspended."""
+
+    def __init__(self) -> None:
+        self._around_gather: list[tuple[Any, Callable[[], bool]]] = []
+        asyncio.get_running_loop().call_soon(self._note_gathers, asyncio.current_task())
+
+    async def have_raised(self, error: asyncio.CancelledError) -> bool:
+        # anyio names the cause in its newer versions.
+        if "deadline exceeded" in str(error):
+            return True
+        if any(gather._cancel_requested and has_expired() for gather, has_expired in self._around_gather):
+            return True
+        return await asyncio.ensure_future(_has_timed_out(asyncio.current_task()))
+
+    def _note_gathers(self, task: object) -> None:
+        """`gather` returns with its first cancelled child, so the other children no longer find the timeout."""
+        for gather in filter(_is_gather, _reachable(task, _cancellers)):
+            self._around_gather += [(gather, has_expired) for has_expired in _timeouts(gather, _cancellers)]
 
 
 async def _has_timed_out(task: object) -> bool:
-    tasks = (one for one in _reachable(task, _waiters) if isinstance(one, asyncio.Task))
-    return any(_has_expired(call) for one in tasks for call in _reachable(one.get_coro(), _callees))
+    return any(has_expired() for has_expired in _timeouts(task, _waiters))
 
 
 def _reachable(first: object, following: Callable[[Any], Iterator[object]]) -> Iterator[object]:
@@ -34,30 +54,69 @@ def _reachable(first: object, following: Callable[[Any], Iterator[object]]) -> I
             left.extend(following(one))
 
 
-def _waiters(future: object) -> Iterator[object]:
+def _waiters(future: object, is_followed: Callable[[object], bool] = asyncio.isfuture) -> Iterator[object]:
     """The futures that this one wakes: through `await`, `wait_for`, `gather` or a task group."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
         receiver = getattr(callback, "__self__", None)
         held = [getattr(receiver, "_parent_task", receiver), *getattr(callback, "args", ())]
         for cell in getattr(callback, "__closure__", None) or ():
             with suppress(ValueError):  # The cell is empty.
-                held.append(cell.cell_contents)
+                held += filter(is_followed, [cell.cell_contents])
         yield from filter(asyncio.isfuture, held)
 
 
-def _callees(call: object) -> Iterator[object]:
-    """What a coroutine awaits. The step of an async generator has no attribute for its generator."""
-    held = [getattr(call, "cr_await", None), getattr(call, "ag_await", None), *gc.get_referents(call)]
-    return (one for one in held if issubclass(type(one), (Coroutine, AsyncGenerator)))
+def _cancellers(future: object) -> Iterator[object]:
+    """The waiters that pass their cancellation on, which `shield` and `wait` do not."""
+    return _waiters(future, _is_gather)
 
 
-def _has_expired(call: object) -> bool:
-    frame = getattr(call, "cr_frame", None)
-    # Before Python 3.12, the timer of `wait_for` resolves a future, which a cancellation would have cancelled.
-    if frame and frame.f_globals is vars(asyncio.tasks) and frame.f_code.co_name == "wait_for":
-        waiter = frame.f_locals.get("waiter")
-        if waiter is not None:
-            return bool(waiter.done() and not waiter.cancelled())
-    # A with-statement keeps the `__aexit__` of its manager on the stack. `expired()` also holds for a past timeout.
-    held: list[Any] = [one.__self__ if type(one) is MethodType else one for one in gc.get_referents(call)]
-    return any(type(one) is getattr(asyncio, "Timeout", None) and "expiring" in repr(one) for one in held)
+def _is_gather(future: object) -> bool:
+    return asyncio.isfuture(future) and hasattr(future, "_cancel_requested")
+
+
+def _held(call: object) -> Iterator[object]:
+    """What a coroutine awaits, and the managers that it has entered: a with-statement keeps their exit methods."""
+    if type(call) is MethodType:
+        yield call.__self__
+    elif type(call).__module__ == "contextlib":
+        yield getattr(call, "gen", None)
+        yield from (callback for _, callback in getattr(call, "_exit_callbacks", ()))
+    elif issubclass(type(call), (Coroutine, AsyncGenerator, Generator)):
+        # The step of an async generator has no attribute for its generator.
+        held = [getattr(call, "cr_await", None), getattr(call, "ag_await", None), *gc.get_referents(call)]
+        yield from (one for one in held if issubclass(type(one), (Coroutine, AsyncGenerator, MethodType, FrameType)))
+    elif type(call) is FrameType:
+        # Before Python 3.11, the stack is in the frame.
+        yield from (one for one in gc.get_referents(call) if type(one) is MethodType)
+
+
+def _timeouts(future: object, waiters: Callable[[object], Iterator[object]]) -> Iterator[Callable[[], bool]]:
+    """For each active timeout of the future or its waiters, a function that tells whether it has expired."""
+    tasks = (one for one in _reachable(future, waiters) if isinstance(one, asyncio.Task))
+    held: list[Any] = [one for task in tasks for one in _reachable(task.get_coro(), _held)]
+    for one in held:
+        if type(one) is getattr(asyncio, "Timeout", None):
+            # `expired()` also holds for a past timeout.
+            if "expired" not in repr(one):
+                yield one.expired
+        elif issubclass(type(one), anyio.CancelScope):
+            if getattr(one, "_active", False):
+                yield partial(_has_scope_expired, one)
+        elif type(one) is CoroutineType and one.cr_frame and one.cr_frame.f_globals is vars(asyncio.tasks):
+            names = one.cr_frame.f_locals
+            if one.cr_code.co_name == "wait_for" and "timeout_handle" in names:
+                # In uvloop, a handle that is due at once has no `when`.
+                yield partial(_has_wait_expired, names["waiter"], getattr(names["timeout_handle"], "when", float)())
+
+
+def _has_scope_expired(scope: anyio.CancelScope) -> bool:
+    return scope.cancel_called and _is_past(scope.deadline)
+
+
+def _has_wait_expired(waiter: asyncio.Future[None], deadline: float) -> bool:
+    """Before Python 3.12, the timer of `wait_for` resolves a future, which a cancellation would have cancelled."""
+    return waiter.done() and not waiter.cancelled() and _is_past(deadline)
+
+
+def _is_past(deadline: float) -> bool:
+    return deadline <= asyncio.get_running_loop().time() + CLOCK_TICK_SECONDS

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Coroutine
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any, Callable
 
@@ -74,7 +75,22 @@ if sys.version_info >= (3, 11):
         async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as tasks:
             tasks.create_task(work)
 
-    LIMITS += [timeout, task_group]
+    async def wrapped(work: Work) -> None:
+        @asynccontextmanager
+        async def limit() -> AsyncIterator[None]:
+            async with AsyncExitStack() as stack:
+                await stack.enter_async_context(asyncio.timeout(SECONDS))
+                yield
+
+        async with limit():
+            await work
+
+    async def deadline_around_group(work: Work) -> None:
+        with anyio.fail_after(SECONDS):
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(work)
+
+    LIMITS += [timeout, task_group, wrapped, deadline_around_group]
 
 
 @pytest.mark.parametrize("limit", LIMITS)
@@ -86,6 +102,44 @@ def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable
         assert await statuses(chat) == ["failed"]
         async with chat.run():
             pass
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("limit", [one for one in LIMITS if one.__name__ in ("wait_for", "fail_after", "timeout")])
+def test_a_timeout_ends_a_run_that_gather_has_left(
+    shared_server: Server, limit: Callable[[Work], Awaitable[None]]
+) -> None:
+    async def test() -> None:
+        chat = await AsyncStarcite(shared_server.url).create()
+        tasks = []
+
+        async def both() -> None:
+            tasks.append(asyncio.ensure_future(hang(chat)))
+            await asyncio.gather(asyncio.sleep(3600), *tasks)
+
+        with pytest.raises((TimeoutError, asyncio.TimeoutError)):
+            await limit(both())
+        await asyncio.wait(tasks)
+        assert await statuses(chat) == ["failed"]
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("is_shielded", [False, True])
+def test_a_cancelled_gather_leaves_its_run_to_be_lost(shared_server: Server, is_shielded: bool) -> None:
+    async def test() -> None:
+        chat, started = await AsyncStarcite(shared_server.url).create(), asyncio.Event()
+        task = asyncio.ensure_future(hang(chat, started))
+        both = asyncio.gather(asyncio.sleep(3600), task)
+        if is_shielded:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(asyncio.shield(both), SECONDS)
+        waiting = asyncio.ensure_future(asyncio.wait_for(both, 3600))
+        await started.wait()
+        both.cancel()
+        await asyncio.wait([task, waiting])
+        assert await statuses(chat) == []
 
     asyncio.run(test())
 
