@@ -78,10 +78,12 @@ def without_marks(text: str, metadata: Json, omitted: Counter[str]) -> str:
 
 def unwrapped(message: Json) -> Json:
     """The report of Deep Research, if the message of a tool holds one. Otherwise the message."""
-    state = ((message.get("metadata") or {}).get("chatgpt_sdk") or {}).get("widget_state") or {}
-    state = json.loads(state) if isinstance(state, str) else state
-    if isinstance(state, dict) and (report := state.get("report_message")):
-        return {"create_time": message.get("create_time"), **report, "id": message["id"]}
+    # Other widgets keep any value as their state.
+    with suppress(*UNREADABLE):
+        state = message["metadata"]["chatgpt_sdk"]["widget_state"]
+        state = json.loads(state) if isinstance(state, str) else state
+        if report := state["report_message"]:
+            return {"create_time": message.get("create_time"), **report, "id": message["id"]}
     return message
 
 
