@@ -5,6 +5,7 @@ mod console;
 mod elixir;
 mod expression;
 mod listing;
+pub(crate) mod transfer;
 
 use std::path::PathBuf;
 
@@ -171,7 +172,9 @@ impl Ops {
             Action::Undrain { node } => {
                 format!("node {} marked ready", console.undrain(node.as_deref())?)
             }
-            Action::Transfer { group, node, .. } => transfer(&console, &group, node.as_deref())?,
+            Action::Transfer { group, node, .. } => {
+                transfer::run(&console, &group, node.as_deref())?
+            }
             Action::MoveSessions { to, from, session } => {
                 let what = match (&from, &session) {
                     (_, Some(session)) => ("session", session.as_str()),
@@ -202,23 +205,6 @@ fn wait(console: &Console, wait: Wait, milliseconds: u64) -> Result<String, Fail
         return Ok(format!("{key}=true"));
     }
     Err(Failure::failed(format!("timeout waiting for {key} after {milliseconds}ms")))
-}
-
-fn transfer(console: &Console, group: &str, node: Option<&str>) -> Result<String, Failure> {
-    let Some(node) = node else {
-        console.release(group)?;
-        return Ok(format!("group {group} may be led by any node that holds it"));
-    };
-    let node = console.transfer(group, node)?;
-    let leads = || console.leader(group).is_ok_and(|leader| leader.as_deref() == Some(&*node));
-    if console.wait_until(WAIT_MS, leads) {
-        return Ok(format!("group {group} led by {node}"));
-    }
-    let seconds = WAIT_MS / 1_000;
-    let text = format!(
-        "timed out after {seconds} s: {node} does not lead group {group} yet; the transfer stays requested"
-    );
-    Err(Failure::failed(text))
 }
 
 fn double_groups(

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::operate::ops::{Call, inspect, members_text, parse};
+use crate::operate::ops::{Call, inspect, members_text, parse, transfer};
 
 fn text(text: &str) -> String {
     text.to_owned()
@@ -112,4 +112,31 @@ fn members_are_lines() {
         "settled=false groups_moving=2 groups_without_leader=1",
     ];
     assert_eq!(members_text(&answer), lines.join("\n"));
+}
+
+#[test]
+fn a_transfer_that_times_out_names_its_obstacle() {
+    let cases = [
+        ("/group/leader", json!(null), "the group has no leader"),
+        ("/group/preferred", json!("c"), "a later order"),
+        ("/group/voters", json!(["a", "c"]), "b no longer holds"),
+        ("/nodes/0/state", json!("suspect"), "b is unreachable"),
+        ("/nodes/0/state", json!("draining"), "b is drained or stopping"),
+        ("/nodes/0/report", json!({"reason": "draining"}), "b is drained or stopping"),
+        ("/nodes/0/report", json!({"reason": "raft_sync", "no_space": true}), "disk of b is full"),
+        ("/nodes/0/report", json!({"damaged_table": "page 3"}), "damaged table (page 3)"),
+        ("/nodes/0/report", json!({"reason": "raft_sync"}), "b is not ready (raft_sync)"),
+        ("/nodes/0/report", json!({"slow": true}), "b is too short of CPU"),
+        ("/nodes/0/lag_entries", json!(90_000), "b is 90000 entries behind"),
+        ("/nodes/0/lag_entries", json!(1), "has not taken over from a"),
+    ];
+    for (field, value, expected) in cases {
+        let mut state = json!({
+            "group": {"leader": "a", "preferred": "b", "voters": ["a", "b", "c"]},
+            "nodes": [{"node": "b", "state": "ready", "lag_entries": 0, "report": {}}],
+        });
+        *state.pointer_mut(field).unwrap() = value;
+        let obstacle = transfer::obstacle("b", &state["group"], &state);
+        assert!(obstacle.contains(expected), "{field}: {obstacle}");
+    }
 }

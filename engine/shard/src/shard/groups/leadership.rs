@@ -46,14 +46,28 @@ impl Shard {
         replicas(placed_as, &self.targets.write, self.options.cluster.factor)
     }
 
-    /// Whether this node should lead no group that another node can lead: operators drain it, it is
-    /// about to stop, it has no room to write, a table is damaged, or it gets too little CPU while
-    /// other nodes have enough.
+    /// Whether this node transfers its leaderships away: it must resign, or it gets too little CPU
+    /// while other nodes have enough.
     pub(crate) fn is_draining(&self) -> bool {
+        self.must_resign() || self.is_slow()
+    }
+
+    /// Whether this node gives up even the groups that operators want it to lead: they drain it, it
+    /// is about to stop, it has no room to write, or a table is damaged.
+    fn must_resign(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
             || self.pages.damage.is_some()
-            || self.is_slow()
+    }
+
+    /// Notes that a group's leader is transferring its leadership away.
+    pub(crate) fn note_transfer(&mut self, slot: usize) {
+        let group = &self.groups[slot];
+        if let Some(leader) = group.node.status().leader
+            && self.targets.preferred(group.id) == Some(tag(leader))
+        {
+            self.neighbours.note_resignation(leader, self.targets.seq);
+        }
     }
 
     /// Whether a node is alive and accepts leaderships.
@@ -64,14 +78,13 @@ impl Shard {
     /// Transfers leaderships to the nodes that should have them, a few each second. A node that is
     /// being drained may be about to stop, so it transfers a quarter of them at once.
     pub(crate) fn spread_leaders(&mut self, now: Now) {
-        // A group is not served while its leader changes, which takes long on a busy node.
-        if self.stalls.is_slow() && !self.is_draining() {
-            return;
-        }
         let led = self.involved().filter(|group| group.is_serving()).count();
         let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
         let mut left = share.max(TRANSFERS_PER_SECOND);
-        for slot in self.active_groups.involved.to_vec() {
+        let mut slots = self.active_groups.involved.to_vec();
+        // An operator's transfer does not queue behind the balancing.
+        slots.sort_by_key(|slot| self.targets.preferred(self.groups[*slot].id).is_none());
+        for slot in slots {
             if left == 0 {
                 return;
             }
@@ -88,25 +101,31 @@ impl Shard {
     }
 
     /// The node that should lead a group in place of this one. That is the node that operators
-    /// prefer, else the first of those that should hold the group, if it can take over and is not
-    /// being drained. If this node must give up its leaderships and none of them can take over, it
-    /// is any other voter that can.
-    pub(crate) fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
+    /// prefer, even if either node is short of CPU. Otherwise it is the first of those that should
+    /// hold the group, if it can take over and is not being drained. If this node must give up its
+    /// leaderships and none of them can take over, it is any other voter that can.
+    fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
-        let own = self.options.cluster.own;
-        if !group.is_serving() {
+        let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
+        if !group.is_serving() || (preferred == Some(tag(own)) && !self.must_resign()) {
             return None;
         }
         let draining = self.is_draining();
         let fit = |id: &&NodeId| {
+            let is_willing = self.can_lead(**id, group.id)
+                && (draining || self.neighbours.is_settled(**id, now.monotonic));
+            let is_ordered = preferred == Some(tag(**id))
+                && !self.targets.drains(tag(**id))
+                && self.neighbours.can_lead_on_order(**id, group.id, self.targets.seq);
             **id != own
-                && self.can_lead(**id, group.id)
-                && (draining || self.neighbours.is_settled(**id, now.monotonic))
+                && (is_willing || is_ordered)
                 && is_caught_up(&group.node, **id)
                 && !has_declined(group, **id, now)
         };
+        // A group is not served while its leader changes, which takes long on a busy node.
+        let balances = draining || !self.stalls.is_slow();
         let voters = &group.node.membership().voters;
-        for name in self.targets.preferred(group.id).iter().chain(&group.wanted) {
+        for name in preferred.iter().chain(group.wanted.iter().filter(|_| balances)) {
             if *name == tag(own) && !draining {
                 return None;
             }

@@ -76,6 +76,9 @@ struct Neighbour {
     ready: Vec<bool>,
     intent: u64,
     draining: bool,
+    /// The version of the operators' targets under which it gave up a group that they want it to
+    /// lead.
+    resigned_under: Option<u64>,
     /// Its wall-clock time, and when that arrived here.
     clock: Option<(u64, Micros)>,
     /// How often it gets this shard's pulse.
@@ -147,6 +150,22 @@ impl Neighbours {
         self.is_alive(node, group) && !draining
     }
 
+    /// Whether a node can lead a group for which operators prefer it, in this version of their
+    /// targets. Its pulse does not say why it accepts no leaderships. But a node that is only short
+    /// of CPU keeps such a group, so a node that has given one up has a graver reason.
+    pub(crate) fn can_lead_on_order(&self, node: NodeId, group: GroupId, intent: u64) -> bool {
+        let is_able = |it: &Neighbour| it.is_ready() && it.resigned_under != Some(intent);
+        self.is_alive(node, group) && self.nodes.get(&node).is_some_and(is_able)
+    }
+
+    /// Notes that a node gives up a group for which this version of the targets prefers it.
+    pub(crate) fn note_resignation(&mut self, node: NodeId, intent: u64) {
+        if let Some(neighbour) = self.nodes.get_mut(&node) {
+            // With older targets, the node may not know that it is preferred.
+            neighbour.resigned_under = Some(intent.min(neighbour.intent));
+        }
+    }
+
     /// Whether at least half of the other live nodes report that they accept no leaderships. Then
     /// this node is slow because of the load, and the others are no better.
     pub(crate) fn are_slow(&self) -> bool {
@@ -196,6 +215,9 @@ impl Shard {
                 if self.machine.divisions.exists(group) {
                     if matches!(message.body, Body::VoteRequest { transferred: true, .. }) {
                         self.groups[slot].offered = Some((from, now.monotonic));
+                        self.note_transfer(slot);
+                    } else if matches!(message.body, Body::TimeoutNow) {
+                        self.note_transfer(slot);
                     }
                     self.raft_message(slot, message);
                 } else {
@@ -271,6 +293,7 @@ impl Shard {
             // It has probably missed the pulses of this shard too.
             neighbour.pace.hurry();
             neighbour.since = now.monotonic;
+            neighbour.resigned_under = None;
             self.returned(from, pulse.shard, shards);
         }
     }
@@ -285,6 +308,7 @@ impl Shard {
             ready: Vec::new(),
             intent: 0,
             draining: false,
+            resigned_under: None,
             clock: None,
             pace: PulsePace::default(),
         };

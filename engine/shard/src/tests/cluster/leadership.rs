@@ -63,6 +63,14 @@ impl Net {
         refused
     }
 
+    /// Time passes, in which some nodes stall for nine tenths of it.
+    fn stall(&mut self, nodes: &[NodeId], millis: u64) {
+        for _ in 0..millis / 100 {
+            self.pass_without(nodes, 90);
+            self.pass(10);
+        }
+    }
+
     fn set_full(&mut self, own: NodeId, full: bool) {
         self.nodes.get_mut(&own).unwrap().disk.full = full;
     }
@@ -180,6 +188,55 @@ fn a_transfer_that_only_deposes_the_leader_is_not_repeated_at_once() {
     assert_ne!(tag(net.leaders()[&group.0]), last);
     net.pass(6_000);
     assert_eq!(tag(net.leaders()[&group.0]), last, "it is offered the group again");
+}
+
+/// The leader of group 2, another node, and targets that prefer the other node.
+fn order(net: &Net) -> (NodeId, NodeId, OperatorTargets) {
+    let from = net.leaders()[&2];
+    let to = founders().into_iter().find(|own| *own != from).unwrap();
+    let preferred = vec![(GroupId(2), tag(to))];
+    (from, to, OperatorTargets { preferred, ..targets(2, &[1, 2, 3], &[]) })
+}
+
+#[test]
+fn an_operators_transfer_wins_over_stalls_on_either_node() {
+    // After the shorter time a node is slow, and after the longer time it is starved.
+    for millis in [1_000, 3_000] {
+        for stalling in [0..1, 1..2, 0..2] {
+            let mut net = spread();
+            let (from, to, order) = order(&net);
+            let stalling = &[from, to][stalling];
+            net.stall(stalling, millis);
+            net.want(&order);
+            net.pass(500);
+            for _ in 0..50 {
+                assert_eq!(net.leaders()[&2], to, "{stalling:?} stalled for {millis} ms");
+                net.stall(stalling, 100);
+            }
+            if stalling == [to] {
+                assert_eq!(net.led(to), 1, "it gives up its other groups");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_preferred_node_that_is_stopping_does_not_get_its_group_back() {
+    let mut net = spread();
+    let (_, to, order) = order(&net);
+    net.want(&order);
+    net.pass(1_000);
+    assert_eq!(net.leaders()[&2], to);
+    let (given, led) = (net.given(), net.led(to));
+    // Only the node itself knows why it accepts no leaderships.
+    net.give(to, Input::Targets(OperatorTargets { draining: vec![tag(to)], ..order.clone() }));
+    net.pass(12_000);
+    assert_eq!((net.given() - given, net.led(to)), (led, 0));
+    net.kill(to);
+    net.restart(to);
+    net.want(&order);
+    net.stall(&[to], 5_000);
+    assert_eq!(net.leaders()[&2], to, "after its restart it is only short of CPU");
 }
 
 #[test]

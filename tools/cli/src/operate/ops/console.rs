@@ -232,15 +232,14 @@ impl Console {
         self.ask("GET", "/ops/members")
     }
 
-    pub(crate) fn leader(&self, group: &str) -> Result<Option<String>, Trouble> {
-        let group = self.ask("GET", &format!("/ops/groups/{}", escape(group)))?;
-        Ok(group["leader"].as_str().map(str::to_owned))
+    /// The leader and the members of a group.
+    pub(crate) fn group(&self, group: &str) -> Result<Value, Trouble> {
+        self.ask("GET", &format!("/ops/groups/{}", escape(group)))
     }
 
     /// The nodes that should hold a group.
     pub(crate) fn replicas(&self, group: &str) -> Result<Vec<String>, Trouble> {
-        let group = self.ask("GET", &format!("/ops/groups/{}", escape(group)))?;
-        Ok(words(&group["replicas"]))
+        Ok(words(&self.group(group)?["replicas"]))
     }
 
     /// Waits for a condition; returns false after the timeout. A server that does not respond may
