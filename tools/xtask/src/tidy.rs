@@ -50,7 +50,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("histories", &[]),
     ("services", &[]),
     ("cli", &["archive", "net", "node", "runtime", "shard", "model", "histories", "services"]),
-    ("bench", &["archive", "net", "node", "runtime", "shard", "raft", "model", "services"]),
+    ("bench", &["archive", "net", "runtime", "shard", "model", "services"]),
     ("sim", &["objects", "shard", "raft", "model", "histories"]),
     ("xtask", &["model", "services"]),
 ];
