@@ -9,7 +9,6 @@ use crate::options::Peer;
 use crate::process::Process;
 use crate::redis;
 use crate::scratch::Scratch;
-use crate::server::free_address;
 
 /// A server process. It is killed when this is dropped.
 #[derive(Debug)]
@@ -28,7 +27,7 @@ impl PeerServer {
     /// If it is not installed, or does not respond.
     pub(crate) fn start(peer: Peer, parent: &Path) -> Result<PeerServer, String> {
         let scratch = Scratch::new(parent)?;
-        let address = free_address()?;
+        let address = services::free_address();
         let process = match peer {
             Peer::Redis => redis::start(address, scratch.path())?,
             Peer::DurableStreams => {

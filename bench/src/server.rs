@@ -3,7 +3,7 @@
 pub(crate) mod command;
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use model::config;
 use model::metric::Metric;
 use net::ClientStream;
+use services::free_address;
 
 use crate::address::Address;
 use crate::client::{self, Malformed};
@@ -70,7 +71,7 @@ impl Server {
         dir: &Path,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
-        Server::spawn(program, dir, free_address()?, environment)?.when_ready()
+        Server::spawn(program, dir, free_address(), environment)?.when_ready()
     }
 
     /// Starts a cluster with its data below `dir`, or a single node, and waits until it is ready.
@@ -102,7 +103,7 @@ impl Server {
         nodes: usize,
         common: &[(&'static str, String)],
     ) -> Result<Vec<Server>, String> {
-        Member::of_cluster(dir, nodes, common)?.iter().map(|it| it.spawn(program)).collect()
+        Member::of_cluster(dir, nodes, common).iter().map(|it| it.spawn(program)).collect()
     }
 
     fn spawn(
@@ -169,16 +170,13 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// # Errors
-    /// If there are no free ports.
     pub(crate) fn of_cluster(
         dir: &Path,
         nodes: usize,
         common: &[(&'static str, String)],
-    ) -> Result<Vec<Member>, String> {
-        let addresses = free_addresses(2 * nodes)?;
-        let (clients, peers) = addresses.split_at(nodes);
-        let members: Vec<_> = (0..nodes).map(|node| format!("n{node}@{}", peers[node])).collect();
+    ) -> Vec<Member> {
+        let members: Vec<_> =
+            (0..nodes).map(|node| format!("n{node}@{}", free_address())).collect();
         let member = |node: usize| {
             let own = [
                 (config::NODE_NAME.name, format!("n{node}")),
@@ -186,9 +184,9 @@ impl Member {
                 (config::SECRET_KEY_BASE.name, "the secret of a benchmark".to_owned()),
             ];
             let environment = [common, &own].concat();
-            Member { dir: dir.join(format!("n{node}")), address: clients[node], environment }
+            Member { dir: dir.join(format!("n{node}")), address: free_address(), environment }
         };
-        Ok((0..nodes).map(member).collect())
+        (0..nodes).map(member).collect()
     }
 
     /// Starts the node without waiting.
@@ -198,21 +196,6 @@ impl Member {
     pub(crate) fn spawn(&self, program: &Path) -> Result<Server, String> {
         Server::spawn(program, &self.dir, self.address, &self.environment)
     }
-}
-
-/// An unused address. Another process could take it before the server does; the server then fails
-/// to start and reports it.
-pub(crate) fn free_address() -> Result<SocketAddr, String> {
-    Ok(free_addresses(1)?[0])
-}
-
-/// Unused addresses that differ from each other.
-pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, String> {
-    let listeners: Result<Vec<_>, _> =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect();
-    listeners
-        .and_then(|listeners| listeners.iter().map(TcpListener::local_addr).collect())
-        .map_err(|error| format!("there is no free port: {error}"))
 }
 
 fn ready(address: SocketAddr) -> bool {

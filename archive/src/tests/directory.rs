@@ -3,7 +3,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::thread;
 
-use services::Directory as Temporary;
+use services::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::bucket::{Bucket, Only};
@@ -15,7 +15,7 @@ fn runtime() -> Runtime {
 
 #[test]
 fn what_a_killed_writer_left_is_removed() {
-    let folder = Temporary::new();
+    let folder = TempDir::in_memory();
     let unfinished = folder.path().join("unfinished");
     fs::create_dir(&unfinished).unwrap();
     let (left, written) = (unfinished.join("left"), unfinished.join("written"));
@@ -49,7 +49,7 @@ fn list(directory: &Directory, prefix: &str, after: Option<&str>) -> Vec<String>
 
 #[test]
 fn pages_of_nested_folders_are_in_byte_order() {
-    let folder = Temporary::new();
+    let folder = TempDir::in_memory();
     // `-` and `.` sort before `/`, and `0` after it.
     let forms = ["a/#/1", "a/#/b/1", "a/#-", "a/#.json", "a/#0x", "a/7/many/#", "a-#", "b/#"];
     let keys = (0..350).flat_map(|number| forms.map(|form| form.replace('#', &number.to_string())));
@@ -70,7 +70,7 @@ fn pages_of_nested_folders_are_in_byte_order() {
 
 #[test]
 fn a_folder_is_read_for_the_first_and_the_last_page_only() {
-    let folder = Temporary::new();
+    let folder = TempDir::in_memory();
     for number in 0..3_500 {
         create(folder.path(), &format!("a/{number:04}"));
     }
@@ -89,7 +89,7 @@ fn a_folder_is_read_for_the_first_and_the_last_page_only() {
 
 #[test]
 fn a_deletion_that_removes_a_folder_fails_no_writer() {
-    let folder = Temporary::new();
+    let folder = TempDir::in_memory();
     thread::scope(|scope| {
         for writer in 0..4 {
             let directory = Directory::new(folder.path());

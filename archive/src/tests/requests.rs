@@ -14,7 +14,7 @@ use model::ids::{Micros, Seq, SessionId};
 use objects::record::RecordDocument;
 use objects::store::{Store, Trouble};
 use objects::{Objects, forgetting};
-use services::Directory as Temporary;
+use services::TempDir;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Place, Put};
 use crate::directory::Directory;
@@ -114,7 +114,7 @@ fn lines(first: u64, last: u64) -> Vec<Line> {
 #[test]
 fn a_flush_costs_one_request_before_protocol_5() {
     let mut row = row("ses");
-    let (directory, requests) = (Temporary::new(), RefCell::new([0; 3]));
+    let (directory, requests) = (TempDir::in_memory(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
     let place = Place { endpoint, bucket, prefix };
     let open = || {
@@ -177,7 +177,7 @@ fn a_flush_costs_one_request_before_protocol_5() {
 
 #[test]
 fn a_flush_also_writes_the_record_and_checksums() {
-    let (directory, requests) = (Temporary::new(), RefCell::new([0; 3]));
+    let (directory, requests) = (TempDir::in_memory(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
     let place = Place { endpoint, bucket, prefix };
     let archive = Objects::new(Counting(Directory::new(directory.path()), &requests, place), 4);
@@ -200,7 +200,7 @@ fn a_flush_also_writes_the_record_and_checksums() {
 
 #[test]
 fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
-    let directory = Temporary::new();
+    let directory = TempDir::in_memory();
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let written = runtime.block_on(archive.write(&life(&row("ses")), &row("ses"), &lines(1, 10)));

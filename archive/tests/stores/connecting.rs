@@ -7,7 +7,7 @@ use std::process::Command;
 
 use archive::Browser;
 use model::config::ArchiveSettings;
-use services::{Directory, Postgres};
+use services::{Postgres, TempDir};
 
 /// Connects with a connection string, and runs a query that needs no table.
 fn connects(url: &str) -> Result<(), String> {
@@ -31,7 +31,7 @@ fn compare(server: &Postgres, cases: &[(bool, &str)]) {
 }
 
 /// Certificates created with `openssl` as in PostgreSQL's manual.
-struct Certificates(Directory);
+struct Certificates(TempDir);
 
 impl Certificates {
     fn openssl(&self, words: &str) {
@@ -93,7 +93,7 @@ fn as_psql_does() {
         ],
     );
 
-    let made = Certificates(Directory::new());
+    let made = Certificates(TempDir::in_memory());
     made.request("old", "localhost", RSA);
     made.sign("old", "-signkey old.key");
     made.openssl(&format!(

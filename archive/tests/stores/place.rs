@@ -15,7 +15,7 @@ use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
-use services::{Bucket, Directory, Postgres, Seaweed, Transaction};
+use services::{Bucket, Postgres, Seaweed, TempDir, Transaction};
 
 /// Tests fail if an operation takes longer.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ pub(crate) enum Kind {
 pub(crate) struct TestArchive {
     pub(crate) kind: Kind,
     pub(crate) environment: Environment,
-    directory: Directory,
+    directory: TempDir,
     pub(crate) name: String,
     ready: Mutex<Vec<Client>>,
 }
@@ -45,7 +45,7 @@ impl TestArchive {
     pub(crate) fn new(kind: Kind) -> TestArchive {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!("test-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        let directory = Directory::new();
+        let directory = TempDir::in_memory();
         let environment: Vec<(&str, String)> = match kind {
             Kind::Local => vec![
                 ("STARCITE_ARCHIVE_ADAPTER", "local".to_owned()),

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use crate::process::Process;
 use crate::scenario::until;
-use crate::server::free_addresses;
 
 /// The first line of every connection.
 pub(super) const CONNECT: &str = "CONNECT {\"verbose\":false}\r\n";
@@ -23,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// # Errors
 /// If it is not installed, or does not start.
 pub(crate) fn start(dir: &Path, nodes: usize) -> Result<Vec<(SocketAddr, Process)>, String> {
-    let addresses = free_addresses(2 * nodes)?;
+    let addresses: Vec<_> = (0..2 * nodes).map(|_| services::free_address()).collect();
     let (clients, peers) = addresses.split_at(nodes);
     let routes: Vec<String> = peers.iter().map(|peer| format!("nats://{peer}")).collect();
     let start = |node: usize| {

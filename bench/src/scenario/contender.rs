@@ -17,7 +17,7 @@ use crate::redis;
 use crate::request::Target;
 use crate::scenario::{binaries, target, until};
 use crate::scratch::Scratch;
-use crate::server::{Server, free_address};
+use crate::server::Server;
 use crate::workload::create_sessions;
 
 /// How long a new cluster may take to spread its leaders over the nodes.
@@ -116,7 +116,7 @@ impl Contender {
                 (nodes.collect(), protocol, leader)
             }
             Program::Other(Broker::Redis) => {
-                let address = free_address()?;
+                let address = services::free_address();
                 let names = (0..answers).map(|answer| format!("answer-{answer}")).collect();
                 let node = (address, redis::start(address, scratch.path())?);
                 (vec![node], Protocol { kind: Kind::Redis, names }, 0)

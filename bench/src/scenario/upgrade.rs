@@ -129,7 +129,7 @@ impl Cluster {
             (config::EVENT_STORE_MAX_SIZE.name, "1GB".to_owned()),
             (config::SESSION_STORE_MAX_SIZE.name, format!("{}KB", chats * KILOBYTES_PER_CHAT)),
         ];
-        let members = Member::of_cluster(dir, NODES, &environment)?;
+        let members = Member::of_cluster(dir, NODES, &environment);
         let servers = members.iter().map(|it| it.spawn(program)).collect::<Result<Vec<_>, _>>()?;
         let servers = servers.into_iter().map(Server::when_ready).collect::<Result<_, _>>()?;
         Ok(Cluster { servers, members })

@@ -27,7 +27,8 @@ fn serve(config: Arc<ServerConfig>, listener: &TcpListener, request_bytes: usize
 #[test]
 fn a_connection_in_tls_sends_and_receives_like_any_other() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let file = std::env::temp_dir().join(format!("starcite-bench-{}.pem", std::process::id()));
+    let directory = services::TempDir::new();
+    let file = directory.path().join("server.pem");
     fs::write(&file, made.cert.pem()).unwrap();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -44,7 +45,7 @@ fn a_connection_in_tls_sends_and_receives_like_any_other() {
     let length = request.len();
     let server = thread::spawn(move || serve(Arc::new(config), &listener, length));
 
-    let address = Address::secured(address, ClientTls::with_certificate(file.clone()), "localhost");
+    let address = Address::secured(address, ClientTls::with_certificate(file), "localhost");
     let mut connection = Connection::open(address).unwrap();
     connection.request().extend_from_slice(&request);
     for _ in 0..2 {
@@ -63,5 +64,4 @@ fn a_connection_in_tls_sends_and_receives_like_any_other() {
     }
     drop(connection);
     server.join().unwrap();
-    fs::remove_file(file).unwrap();
 }

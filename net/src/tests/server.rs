@@ -3,8 +3,6 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,6 +12,7 @@ use model::ids::{Placement, ShardId};
 use node::storage::layout::ShardDir;
 use node::{Cores, ListenerTask, Readiness, Settings, Stopper};
 use runtime::{SyncStrategy, rt};
+use services::TempDir;
 use shard::NodeId;
 use shard::cluster::Cluster;
 use shard::opening::Opening;
@@ -38,7 +37,7 @@ pub(super) struct Server {
     pub(super) ops_address: Option<SocketAddr>,
     pub(super) stopper: Stopper,
     cores: Option<Cores>,
-    directory: PathBuf,
+    _directory: TempDir,
 }
 
 /// The settings in which a test's server differs from others.
@@ -75,12 +74,9 @@ impl Server {
     }
 
     pub(super) fn special(special: Special) -> Server {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("starcite-net-{}-{number}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
+        let directory = TempDir::new();
         let settings = Settings {
-            data_dir: directory.clone(),
+            data_dir: directory.path().to_owned(),
             cores: Some(1),
             placement: Placement::new(16, 1),
             sync: SyncStrategy::Link,
@@ -89,7 +85,7 @@ impl Server {
             intent: Default::default(),
             archive: None,
         };
-        let data_dir = directory.clone();
+        let data_dir = directory.path().to_owned();
         let (tell, started) = sync_channel(1);
         let tell = Mutex::new(Some(tell));
         let task: ListenerTask = Arc::new(move |gateway| {
@@ -129,7 +125,7 @@ impl Server {
         let shard = fresh_shard(&settings);
         let cores = Cores::start(&settings, vec![(ShardId(0), shard)], task).unwrap();
         let ((address, ops_address), stopper) = started.recv().unwrap();
-        Server { address, ops_address, stopper, cores: Some(cores), directory }
+        Server { address, ops_address, stopper, cores: Some(cores), _directory: directory }
     }
 
     pub(super) fn connect(&self) -> Client {
@@ -154,7 +150,6 @@ impl Drop for Server {
         if let Some(cores) = self.cores.take() {
             let _ = cores.join();
         }
-        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 

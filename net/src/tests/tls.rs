@@ -2,8 +2,6 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -17,6 +15,7 @@ use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion, version,
 };
 use serde_json::{Value, json};
+use services::TempDir;
 use tungstenite::Message;
 use tungstenite::client::IntoClientRequest;
 
@@ -26,21 +25,20 @@ use crate::{ServerTls, StartingNode, StartupListener};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A certificate and its key, in a directory of their own.
-struct Files(PathBuf);
+struct Files(TempDir);
 
 impl Files {
     fn new() -> Files {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("starcite-server-tls-{}-{count}", std::process::id());
-        let files = Files(std::env::temp_dir().join(name));
-        fs::create_dir_all(&files.0).unwrap();
+        let files = Files(TempDir::new());
         files.renew();
         files
     }
 
     fn named(&self) -> ServerTlsFiles {
-        ServerTlsFiles { certificate: self.0.join("server.pem"), key: self.0.join("server.key") }
+        ServerTlsFiles {
+            certificate: self.0.path().join("server.pem"),
+            key: self.0.path().join("server.key"),
+        }
     }
 
     /// Writes another certificate with another key.
@@ -56,12 +54,6 @@ impl Files {
 
     fn certificate(&self) -> CertificateDer<'static> {
         CertificateDer::from_pem_file(self.named().certificate).unwrap()
-    }
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -260,10 +252,7 @@ fn a_renewed_certificate_is_shown_and_a_broken_one_is_not() {
 #[test]
 fn a_starting_server_responds_over_tls() {
     let files = Files::new();
-    let address = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap()
-    };
+    let address = services::free_address();
     let token = Secret::new(*b"0123");
     let progress = StartProgress::default();
     let node =

@@ -4,15 +4,15 @@ use std::env::consts::ARCH;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::directory::Directory;
 use crate::install::debian_package;
+use crate::temp_dir::TempDir;
 
 /// A wall clock that a test can set. It runs at the normal speed. The monotonic clock stays as it
 /// is, as it does when an operator or NTP sets the time.
 #[derive(Debug)]
 pub struct FakeClock {
     library: PathBuf,
-    directory: Directory,
+    directory: TempDir,
 }
 
 impl FakeClock {
@@ -27,7 +27,7 @@ impl FakeClock {
         let file = format!("usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
         let installed = Some(Path::new("/").join(&file)).filter(|path| path.exists());
         let library = installed.unwrap_or_else(|| debian_package(PACKAGE).join(&file));
-        let clock = FakeClock { library, directory: Directory::new() };
+        let clock = FakeClock { library, directory: TempDir::in_memory() };
         clock.set_offset(0);
         clock
     }

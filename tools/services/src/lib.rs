@@ -7,10 +7,9 @@
 //! fails if its server cannot be installed or started.
 //!
 //! Hosted services cannot run in a test, so [`MemoryStore`] and [`KeyIssuer`] imitate them. These
-//! two need no installation, and belong to every tier.
+//! two need no installation, and belong to every tier, as do [`free_port`] and [`TempDir`].
 #![forbid(unsafe_code)]
 
-mod directory;
 mod faketime;
 mod gate;
 mod http;
@@ -25,8 +24,8 @@ mod postgres;
 mod process;
 mod proxy;
 mod seaweed;
+mod temp_dir;
 
-pub use directory::Directory;
 pub use faketime::FakeClock;
 pub use gate::{lock, needs, released_binary, skipped};
 pub use install::{
@@ -37,7 +36,8 @@ pub use memory_disk::in_memory_or;
 pub use memory_store::{Conditions, Lists, MemoryStore, Rate, Rules};
 pub use namespace::Namespace;
 pub use pgbouncer::PgBouncer;
-pub use ports::free_port;
+pub use ports::{free_address, free_port};
 pub use postgres::{Postgres, Transaction};
 pub use proxy::{Proxy, ProxyKind, RunningProxy};
 pub use seaweed::{Bucket, Seaweed};
+pub use temp_dir::TempDir;

@@ -5,18 +5,18 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::directory::Directory;
 use crate::install::apt;
 use crate::ports::free_port;
 use crate::postgres::Postgres;
 use crate::process::{Process, listens};
+use crate::temp_dir::TempDir;
 
 /// A pooler in transaction mode: each transaction may run on another connection to the server.
 #[derive(Debug)]
 pub struct PgBouncer {
     port: u16,
     _process: Process,
-    _directory: Directory,
+    _directory: TempDir,
 }
 
 impl PgBouncer {
@@ -35,7 +35,7 @@ impl PgBouncer {
         // Older versions lack this setting, and prepared statements.
         let unprepared = minor.is_some_and(|minor| 20 < minor);
         let unprepared = if unprepared { "max_prepared_statements = 0\n" } else { "" };
-        let (directory, port) = (Directory::new(), free_port());
+        let (directory, port) = (TempDir::in_memory(), free_port());
         let settings = format!(
             "[databases]\n* = {}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
              unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 4\n{unprepared}",

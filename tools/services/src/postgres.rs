@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
-use crate::directory::Directory;
 use crate::gate::needs;
 use crate::install::{apt, python_package, run};
 use crate::ports::free_port;
 use crate::process::{Process, listens};
+use crate::temp_dir::TempDir;
 
 const PASSWORD: &str = "a-secret-for-tests";
 /// Where Debian installs each version.
@@ -25,7 +25,7 @@ pub struct Postgres {
     programs: PathBuf,
     /// The user it runs as, because it refuses to run as root.
     user: Option<&'static str>,
-    directory: Directory,
+    directory: TempDir,
     port: u16,
     process: Option<Process>,
 }
@@ -43,7 +43,7 @@ impl Postgres {
     /// If it cannot be installed or started.
     pub fn start() -> Postgres {
         needs("PostgreSQL");
-        let directory = Directory::new();
+        let directory = TempDir::in_memory();
         let is_root = fs::metadata(directory.path()).expect("it was just made").uid() == 0;
         let programs = programs(is_root);
         let user = is_root.then(|| if user("postgres").is_some() { "postgres" } else { "nobody" });

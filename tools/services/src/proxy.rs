@@ -6,9 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::directory::Directory;
 use crate::install::debian_package;
 use crate::process::{Process, listens};
+use crate::temp_dir::TempDir;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProxyKind {
@@ -29,7 +29,7 @@ pub struct Proxy {
 #[derive(Debug)]
 pub struct RunningProxy {
     _process: Process,
-    _directory: Directory,
+    _directory: TempDir,
 }
 
 impl Proxy {
@@ -48,7 +48,7 @@ impl Proxy {
     /// # Panics
     /// If it does not start.
     pub fn start(&self, site: &str, ports: &[u16]) -> RunningProxy {
-        let directory = Directory::new();
+        let directory = TempDir::in_memory();
         let place = directory.path().display();
         let (text, options) = match self.kind {
             ProxyKind::Nginx => {

@@ -8,11 +8,11 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::directory::Directory;
 use crate::gate::needs;
 use crate::install;
 use crate::ports::free_port;
 use crate::process::Process;
+use crate::temp_dir::TempDir;
 
 const ACCESS_KEY: &str = "starcite";
 const SECRET_KEY: &str = "a secret for tests";
@@ -21,7 +21,7 @@ const SECRET_KEY: &str = "a secret for tests";
 #[derive(Debug)]
 pub struct Seaweed {
     program: PathBuf,
-    directory: Directory,
+    directory: TempDir,
     ports: Ports,
     process: Option<Process>,
     tls: Option<Tls>,
@@ -90,7 +90,8 @@ impl Seaweed {
         ];
         let others = parts.into_iter().map(|part| (part, free_port())).collect();
         let ports = Ports { s3: free_port(), filer: free_port(), others };
-        let mut store = Seaweed { program, directory: Directory::new(), ports, process: None, tls };
+        let mut store =
+            Seaweed { program, directory: TempDir::in_memory(), ports, process: None, tls };
         store.run();
         store
     }

@@ -202,10 +202,10 @@ impl Runner {
     /// Removes what a test has left: a killed one leaves everything, and a passed one the data of
     /// servers that it keeps in statics. Much of that is in memory.
     fn remove_scratch(&self, pid: u32) {
-        let prefixes = ["starcite", "starcite-services"].map(|it| format!("{it}-{pid}-"));
+        let prefix = format!("starcite-{pid}-");
         for entry in self.scratch.iter().flat_map(fs::read_dir).flatten().flatten() {
             let name = entry.file_name();
-            if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            if name.to_string_lossy().starts_with(&prefix) {
                 let _ = fs::remove_dir_all(entry.path());
             }
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::config::{Adapter, ArchiveSettings};
-use services::{Directory, KeyIssuer, MemoryStore};
+use services::{KeyIssuer, MemoryStore, TempDir};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -24,14 +24,14 @@ const SERVICES: [&str; 3] = ["web-identity", "container", "instance"];
 struct World {
     issuer: KeyIssuer,
     store: MemoryStore,
-    directory: Directory,
+    directory: TempDir,
 }
 
 impl World {
     fn new() -> World {
         let issuer = KeyIssuer::start(TOKEN);
         let store = MemoryStore::start_for(&issuer);
-        let world = World { issuer, store, directory: Directory::new() };
+        let world = World { issuer, store, directory: TempDir::in_memory() };
         world.write("token", &format!("{TOKEN}\n"));
         world
     }

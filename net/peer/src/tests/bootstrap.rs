@@ -15,9 +15,7 @@ use crate::{NewNode, meet};
 
 /// Ports on which no process listens.
 fn ports(count: usize) -> Vec<u16> {
-    let taken: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
-    taken.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
+    (0..count).map(|_| services::free_port()).collect()
 }
 
 fn new_node(cluster: ClusterConfig) -> NewNode {

@@ -2,8 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -17,6 +15,7 @@ use node::storage::layout::ShardDir;
 use node::{Cores, Founding, Gateway, ListenerTask, Settings, Stopper};
 use raft::{Body, Index, Life, Message, NodeId, Term};
 use runtime::SyncStrategy;
+use services::TempDir;
 use shard::cluster::Cluster;
 use shard::opening::Opening;
 use shard::peer::{PeerMessage, Pulse};
@@ -51,7 +50,7 @@ pub(super) struct Node {
     listener: TcpListener,
     stopper: Stopper,
     cores: Option<Cores>,
-    directory: PathBuf,
+    _directory: TempDir,
 }
 
 fn member(config: &ClusterConfig, incarnation: u32) -> MemberId {
@@ -74,15 +73,9 @@ impl Node {
     }
 
     fn new(files: Option<[TlsFiles; 2]>, task: impl FnOnce(Gateway) + Send + 'static) -> Node {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let directory =
-            std::env::temp_dir().join(format!("starcite-links-{}-{number}", std::process::id()));
+        let directory = TempDir::new();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
-        let ports = [port(&taken), port(&listener)];
-        drop(taken);
+        let ports = [services::free_port(), listener.local_addr().unwrap().port()];
         let [tls, of_test] = files.map_or([None, None], |files| files.map(Some));
         let config = ClusterConfig { tls, ..cluster("a", &ports, 2) };
         let other = ClusterConfig { tls: of_test, ..cluster("b", &ports, 2) };
@@ -91,7 +84,7 @@ impl Node {
         let founding =
             Founding { cluster: CLUSTER, groups: GROUPS, factor: 2, members, names: Vec::new() };
         let settings = Settings {
-            data_dir: directory.clone(),
+            data_dir: directory.path().to_owned(),
             cores: Some(1),
             placement: Placement::new(GROUPS, 1),
             sync: SyncStrategy::Link,
@@ -128,7 +121,15 @@ impl Node {
         let cores = Cores::start(&settings, vec![(ShardId(0), shard)], task).unwrap();
         let stopper = started.recv_timeout(TIMEOUT).expect("the listeners open");
         let credentials = Credentials::load(&other).unwrap();
-        Node { config, founding, credentials, listener, stopper, cores: Some(cores), directory }
+        Node {
+            config,
+            founding,
+            credentials,
+            listener,
+            stopper,
+            cores: Some(cores),
+            _directory: directory,
+        }
     }
 
     /// The identity and key of the test as b.
@@ -200,7 +201,6 @@ impl Drop for Node {
             let ended = cores.join();
             assert!(std::thread::panicking() || ended.is_ok(), "{ended:?}");
         }
-        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 

@@ -19,6 +19,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, version};
+use services::TempDir;
 use shard::peer::PeerMessage;
 
 use super::links::{Node, nothing_lacks, vote};
@@ -34,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A certificate authority, and a directory for the certificates that it signs.
 pub(super) struct Authority {
-    directory: PathBuf,
+    directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
     signed: AtomicU32,
 }
@@ -45,22 +46,18 @@ impl Authority {
     }
 
     fn called(name: &str) -> Authority {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let directory =
-            std::env::temp_dir().join(format!("starcite-tls-{}-{count}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
+        let directory = TempDir::new();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
-        fs::write(directory.join("ca.pem"), certificate.pem()).unwrap();
+        fs::write(directory.path().join("ca.pem"), certificate.pem()).unwrap();
         Authority { directory, issuer: Issuer::new(params, key), signed: AtomicU32::new(0) }
     }
 
     fn pem(&self) -> PathBuf {
-        self.directory.join("ca.pem")
+        self.directory.path().join("ca.pem")
     }
 
     /// A certificate with one name, and its key.
@@ -74,16 +71,10 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let number = self.signed.fetch_add(1, Ordering::Relaxed);
-        let at = |kind: &str| self.directory.join(format!("{number}.{kind}"));
+        let at = |kind: &str| self.directory.path().join(format!("{number}.{kind}"));
         fs::write(at("pem"), certificate.pem()).unwrap();
         fs::write(at("key"), key.serialize_pem()).unwrap();
         TlsFiles { certificate: at("pem"), key: at("key"), authorities: self.pem() }
-    }
-}
-
-impl Drop for Authority {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 
@@ -167,7 +158,7 @@ fn two_nodes_of_different_authorities_do_not() {
         // The dialing side accepts the other one's certificate, but not the reverse.
         let mut both = fs::read(one.pem()).unwrap();
         both.extend(fs::read(two.pem()).unwrap());
-        let file = one.directory.join("both.pem");
+        let file = one.directory.path().join("both.pem");
         fs::write(&file, both).unwrap();
         let a = load("a", TlsFiles { authorities: file, ..one.sign("a") }).unwrap();
         let [dialing, accepting] = converse(Some(&a), Some(&b));
@@ -215,8 +206,8 @@ fn what_others_would_refuse_is_refused_at_the_start() {
     let one_sided = authority.sign_as("a", |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
-    let missing = authority.directory.join("missing.pem");
-    let large = authority.directory.join("large.pem");
+    let missing = authority.directory.path().join("missing.pem");
+    let large = authority.directory.path().join("large.pem");
     fs::write(&large, vec![b'\n'; 1024 * 1024]).unwrap();
     let at = |path: &Path, why: &str| format!("{}: {why}", path.display());
     let own = |files: &TlsFiles, why: &str| {

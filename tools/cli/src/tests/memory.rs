@@ -10,7 +10,8 @@ fn the_machines_memory_is_known() {
 
 #[test]
 fn the_lowest_limit_of_all_groups_above_counts() {
-    let root = std::env::temp_dir().join(format!("starcite-groups-{}", std::process::id()));
+    let directory = services::TempDir::new();
+    let root = directory.path();
     let group = |path: &str, file: &str, limit: &str| {
         fs::create_dir_all(root.join(path)).unwrap();
         fs::write(root.join(path).join(file), limit).unwrap();
@@ -21,7 +22,6 @@ fn the_lowest_limit_of_all_groups_above_counts() {
     group("memory", "memory.limit_in_bytes", "9223372036854771712\n");
     group("memory/docker", "memory.limit_in_bytes", "700\n");
     let limits = ["0::/a/b\n", "0::/a/c\n", "0::/\n", "5:cpu:/a\n4:memory,x:/docker\n0::/\n"]
-        .map(|groups| group_limit(groups, &root));
-    fs::remove_dir_all(&root).unwrap();
+        .map(|groups| group_limit(groups, root));
     assert_eq!(limits, [Some(1000), Some(500), None, Some(700)]);
 }

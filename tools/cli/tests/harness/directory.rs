@@ -1,14 +1,15 @@
-//! Temporary directories.
+//! Chooses the place of a temporary directory, and gives it to the user of the servers.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::{fs, thread};
+use std::thread;
+
+use services::TempDir;
 
 use crate::harness::confined;
 
 /// A directory that is deleted with its handle.
 #[derive(Debug)]
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory(TempDir);
 
 impl Directory {
     /// Creates an empty directory on the disk of the build.
@@ -28,23 +29,13 @@ impl Directory {
     }
 
     pub(crate) fn below(place: &Path) -> Directory {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("starcite-{}-{count}", std::process::id());
-        let path = place.join(name);
-        fs::create_dir_all(&path).expect("a directory for a test can be made");
-        confined::hand_over(&path);
-        Directory(path)
+        let directory = TempDir::below(place);
+        confined::hand_over(directory.path());
+        Directory(directory)
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        self.0.path()
     }
 }
 

@@ -1,18 +1,17 @@
 //! The real server as a child process: started on a new directory and port, killed, restarted, and
 //! ended with its handle.
 
-use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+pub(crate) use services::free_port;
 
 use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
@@ -24,31 +23,6 @@ use crate::harness::session::Api;
 /// Serializes tests that use both cores or measure memory.
 pub(crate) fn alone() -> File {
     services::lock("alone")
-}
-
-/// A free port. Servers may share a port by `SO_REUSEPORT`, so each test gets another one, below
-/// the kernel's range for clients.
-pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    /// A port is unbound before its server starts and while that is down. The UDP port of the same
-    /// number reserves it against tests in other processes.
-    static CLAIMS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
-    /// More than the running tests use, and far below the usual limit on open files.
-    const CLAIMS_MAX: usize = 256;
-    let base = std::process::id() % 100 * 100;
-    for _ in 0..10_000 {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(20_000 + (base + step) % 10_000).expect("below 30000");
-        if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-        {
-            let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
-            claims.push_front(claim);
-            claims.truncate(CLAIMS_MAX);
-            return port;
-        }
-    }
-    panic!("no port is free");
 }
 
 /// The binary under test with a clean environment.

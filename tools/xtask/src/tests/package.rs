@@ -1,13 +1,15 @@
 //! Unpacks the package and runs the server as the systemd unit does.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
+
+use services::{TempDir, free_port};
 
 use crate::package::{MAINTAINER, changelog_text};
 use crate::{cargo, package, root};
@@ -19,23 +21,6 @@ fn binary(root: &Path) -> PathBuf {
         cargo::run(&mut cargo::test_command(root, &["--quiet", "--no-run"])).expect("it builds");
     }
     cargo::target(root).join("debug/starcite")
-}
-
-/// A folder that is deleted with its handle.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Folder {
-        let path = env::temp_dir().join(format!("starcite-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).expect("a folder for the test");
-        Folder(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
 }
 
 /// A server that ends with the test.
@@ -64,11 +49,6 @@ fn variables(text: &str) -> Vec<(String, String)> {
     lines.map(pair).collect()
 }
 
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("its address").port()
-}
-
 /// The status line of a response.
 fn get(port: u16, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("it listens");
@@ -82,10 +62,10 @@ fn get(port: u16, path: &str) -> String {
 #[test]
 fn what_is_packed_runs_as_the_unit_says() {
     let root = root().expect("the top of the tree");
-    let folder = Folder::new("package");
-    let (tree, installed) = (folder.0.join("tree"), folder.0.join("installed"));
+    let folder = TempDir::new();
+    let (tree, installed) = (folder.path().join("tree"), folder.path().join("installed"));
     package::stage(&root, &binary(&root), &tree).expect("it is laid out");
-    let tar = package::tar(&tree, &folder.0).expect("it is packed");
+    let tar = package::tar(&tree, folder.path()).expect("it is packed");
     fs::create_dir(&installed).expect("a folder to install in");
     let mut unpack = Command::new("tar");
     unpack.args(["--extract", "--strip-components=1", "--file"]).arg(&tar);
@@ -103,13 +83,13 @@ fn what_is_packed_runs_as_the_unit_says() {
     // The only change that a new installation needs; port and folder are specific to this test.
     let edited = fs::read_to_string(&settings).expect("it is text");
     let edited = edited.replace("#STARCITE_AUTH_MODE=", "STARCITE_AUTH_MODE=none");
-    let (port, socket) = (free_port(), folder.0.join("notify"));
+    let (port, socket) = (free_port(), folder.path().join("notify"));
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
     systemd.set_read_timeout(Some(Duration::from_secs(30))).expect("a time limit");
     let mut command = Command::new(at_root(program));
     command.args(words.split(' ')).env_clear().envs(variables(&edited));
     command.env("PORT", port.to_string()).env("STARCITE_BIND", "127.0.0.1");
-    command.env("STARCITE_DATA_DIR", folder.0.join("data"));
+    command.env("STARCITE_DATA_DIR", folder.path().join("data"));
     command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "900000");
     let mut server = Server(command.spawn().expect("it starts"));
 
@@ -179,8 +159,8 @@ fn is_in_debian_package(root: &Path, tree: &Path) {
 #[test]
 fn every_shell_has_completions_and_every_command_a_page() {
     let root = root().expect("the top of the tree");
-    let folder = Folder::new("completions");
-    let tree = folder.0.join("tree");
+    let folder = TempDir::new();
+    let tree = folder.path().join("tree");
     package::stage(&root, &binary(&root), &tree).expect("it is laid out");
     is_in_debian_package(&root, &tree);
     for file in ["usr/share/starcite/alerts.yaml", "usr/share/starcite/grafana.json"] {

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
-use services::Directory;
+use services::TempDir;
 
 use crate::runner::{Ended, Lane, Limits, Outcome, Runner, Test};
 use crate::suites::Suite;
@@ -13,7 +13,7 @@ use crate::suites::Suite;
 /// What the harness prints after one passed test.
 const PASSED: &str = "echo 'test result: ok. 1 passed; 0 failed'";
 
-fn runner(directory: &Directory) -> Runner {
+fn runner(directory: &TempDir) -> Runner {
     let limits = Limits { at_once: 1, time: Duration::from_secs(60) };
     Runner {
         directory: directory.path().join("tests"),
@@ -25,7 +25,7 @@ fn runner(directory: &Directory) -> Runner {
     }
 }
 
-fn script(directory: &Directory, text: &str) -> Test {
+fn script(directory: &TempDir, text: &str) -> Test {
     let mut command = Command::new("sh");
     command.args(["-c", text]).current_dir(directory.path());
     Test { name: text.to_owned(), command, lane: Lane::Normal, has_harness: true }
@@ -53,14 +53,14 @@ fn each_test_has_its_own_outcome() {
         ("env -i PATH=\"$PATH\" node -v".to_owned(), Outcome::Needs("node".to_owned())),
         (format!("go version; {PASSED}"), Outcome::Needs("go".to_owned())),
     ];
-    let directory = Directory::new();
+    let directory = TempDir::in_memory();
     let tests = cases.iter().map(|(text, _)| script(&directory, text)).collect();
     assert_eq!(outcomes(&runner(&directory), tests), cases.map(|(_, outcome)| outcome));
 }
 
 #[test]
 fn a_test_that_would_pass_at_its_second_try_fails() {
-    let directory = Directory::new();
+    let directory = TempDir::in_memory();
     let text = format!("test -e tries && {PASSED} && exit; echo try >> tries; exit 1");
     let found = outcomes(&runner(&directory), vec![script(&directory, &text)]);
     assert_eq!(found, [failed("exit status: 1")]);
@@ -69,7 +69,7 @@ fn a_test_that_would_pass_at_its_second_try_fails() {
 
 #[test]
 fn a_test_that_hangs_is_killed_and_its_files_are_removed() {
-    let directory = Directory::new();
+    let directory = TempDir::in_memory();
     let mut runner = runner(&directory);
     let text = "mkdir starcite-$$-0; sleep 600 & echo $! > child; wait";
     runner.normal.time = Duration::from_secs(3);
@@ -87,7 +87,7 @@ fn a_test_that_hangs_is_killed_and_its_files_are_removed() {
 
 #[test]
 fn a_test_that_waits_for_a_lock_lets_the_next_one_run() {
-    let directory = Directory::new();
+    let directory = TempDir::in_memory();
     let first = format!(
         "echo waits >> $TEST_NOTES; for _ in $(seq 600); do test -e second && break; sleep 0.1; \
          done; echo runs >> $TEST_NOTES; test -e second && {PASSED}"
@@ -114,7 +114,7 @@ fn real_tests_are_listed_and_name_their_tier() {
         Outcome::Needs("cargo-deny".to_owned()),
         failed("the harness reports no passed test"),
     ];
-    assert_eq!(outcomes(&runner(&Directory::new()), tests.into()), expected);
+    assert_eq!(outcomes(&runner(&TempDir::in_memory()), tests.into()), expected);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use services::Directory;
+use services::TempDir;
 
 use crate::record::Record;
 use crate::report::Report;
@@ -31,7 +31,7 @@ fn selected(tier: Tier, words: &[&str], state: u64) -> (Vec<String>, String) {
         ended("it::harness::browser", Outcome::Needs("chromium".to_owned()), 0),
         ended("it::storage::disk", skipped(&["no root"]), 2),
     ];
-    let (mut record, directory) = (Record::default(), Directory::new());
+    let (mut record, directory) = (Record::default(), TempDir::in_memory());
     results.iter().for_each(|ended| record.add(ended, &Tier::Ci.run_name(STATE)));
     let file = directory.path().join("times.tsv");
     record.write(&file).expect("it can be written");
