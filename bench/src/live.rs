@@ -4,6 +4,7 @@
 //! and no allocation. A generator that falls behind sends all overdue tokens of an answer in one
 //! write. A token's delay counts from the time that it was due, whenever it was written.
 
+pub(crate) mod http2;
 pub(crate) mod library;
 pub(crate) mod nats;
 pub(crate) mod protocol;
@@ -35,7 +36,22 @@ const RETRY: Duration = Duration::from_millis(50);
 /// The timeout for the first token of all answers.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The connections of all answers.
+/// Live answers that have begun.
+pub(crate) trait Load {
+    /// Writes and reads until a time of the timetable, or until all tokens have arrived.
+    ///
+    /// # Errors
+    /// If the generator cannot continue.
+    fn run_until(&mut self, end: Duration) -> Result<(), String>;
+
+    /// The results so far.
+    fn tally(&self) -> &Tally;
+
+    /// Closes all connections, and returns the results.
+    fn finish(self: Box<Self>) -> Tally;
+}
+
+/// The connections of all answers, without TLS.
 pub(crate) struct Generator<'a> {
     protocol: &'a Protocol,
     nodes: &'a [SocketAddr],
@@ -51,7 +67,7 @@ pub(crate) struct Generator<'a> {
     pub(crate) start: Instant,
     /// The number of scheduled tokens that the writers have been given.
     offered: u64,
-    pub(crate) tally: Tally,
+    tally: Tally,
 }
 
 /// A connection, by the number of its answer.
@@ -125,26 +141,6 @@ impl<'a> Generator<'a> {
         }
         generator.start = Instant::now();
         Ok(generator)
-    }
-
-    /// Writes and reads until a time of the timetable, or until all tokens have arrived.
-    ///
-    /// # Errors
-    /// If epoll fails.
-    pub(crate) fn run_until(&mut self, end: Duration) -> Result<(), String> {
-        let end = self.start + end;
-        while Instant::now() < end && !self.tally.is_complete() {
-            self.offer();
-            let next = self.timetable.time(self.offered).map_or(end, |time| self.start + time);
-            self.poll(next.min(end))?;
-        }
-        Ok(())
-    }
-
-    /// Closes all connections, and returns the results.
-    pub(crate) fn finish(mut self) -> Tally {
-        self.tally.finish(self.start.elapsed());
-        self.tally
     }
 
     /// Gives each writer its due tokens.
@@ -283,6 +279,27 @@ impl<'a> Generator<'a> {
             self.protocol.follow(answer, self.tally.next_token(answer), &mut socket.output);
         }
         socket.flush(&self.epoll).map(drop)
+    }
+}
+
+impl Load for Generator<'_> {
+    fn run_until(&mut self, end: Duration) -> Result<(), String> {
+        let end = self.start + end;
+        while Instant::now() < end && !self.tally.is_complete() {
+            self.offer();
+            let next = self.timetable.time(self.offered).map_or(end, |time| self.start + time);
+            self.poll(next.min(end))?;
+        }
+        Ok(())
+    }
+
+    fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    fn finish(mut self: Box<Self>) -> Tally {
+        self.tally.finish(self.start.elapsed());
+        self.tally
     }
 }
 

@@ -125,6 +125,9 @@ pub(crate) enum Way {
     Pipe,
     /// One streamed append into a run, and the run's stream.
     Run,
+    /// The same over TLS and HTTP/2, with JWTs. A hundred writers share a connection, and each
+    /// reader has its own connection and JWT.
+    Production,
     /// Requests of a Durable Streams producer, one at a time, and a read with `live=sse`.
     DurableStreams,
     /// `run.pipe` of the TypeScript client in one `node` process, and the run's stream.
@@ -139,6 +142,8 @@ pub(crate) enum Way {
 pub(crate) enum Broker {
     /// Streams of one `redis-server`, with `appendfsync always`: `XADD` and `XREAD BLOCK`.
     Redis,
+    /// The same with `valkey-server`.
+    Valkey,
     /// JetStream of `nats-server` 2.11 or later, with `sync_interval: always` and a replica on
     /// each node.
     Nats,
@@ -187,8 +192,9 @@ impl fmt::Display for Api {
 pub(crate) struct Append {
     #[command(flatten)]
     pub(crate) place: Where,
-    /// Another running server, measured in turns with the first one, with the same token.
-    #[arg(long, requires = "url", value_name = "URL")]
+    /// Another binary of Starcite, measured in turns with the first one. With `--url`, another
+    /// running server that accepts the same token.
+    #[arg(long, value_name = "PATH|URL")]
     pub(crate) versus: Option<String>,
     /// The API to append with; several are measured in turns.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "sessions")]
@@ -230,9 +236,9 @@ pub(crate) struct Append {
     /// load.
     #[arg(long)]
     pub(crate) against_disk: bool,
-    /// Apply the same load to another installed program, in turns with the server.
-    #[arg(long, value_enum, value_name = "PEER")]
-    pub(crate) beside: Option<Peer>,
+    /// Apply the same load to other installed programs, in turns with the server.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PEER")]
+    pub(crate) beside: Vec<Peer>,
 }
 
 /// A program to compare with.
@@ -240,6 +246,8 @@ pub(crate) struct Append {
 pub(crate) enum Peer {
     /// Streams of `redis-server`, with `appendonly yes` and `appendfsync always`.
     Redis,
+    /// The same with `valkey-server`.
+    Valkey,
     /// `durable-streams-server`, which the package `durable-streams` of crates.io installs.
     DurableStreams,
 }
@@ -248,6 +256,7 @@ impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Peer::Redis => "redis",
+            Peer::Valkey => "valkey",
             Peer::DurableStreams => "durable-streams",
         })
     }

@@ -29,7 +29,8 @@ impl PeerServer {
         let scratch = Scratch::new(parent)?;
         let address = services::free_address();
         let process = match peer {
-            Peer::Redis => redis::start(address, scratch.path())?,
+            Peer::Redis => redis::start(redis::REDIS, address, scratch.path())?,
+            Peer::Valkey => redis::start(redis::VALKEY, address, scratch.path())?,
             Peer::DurableStreams => {
                 let mut command = Command::new("durable-streams-server");
                 command.args(["--host", &address.ip().to_string()]);

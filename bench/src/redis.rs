@@ -1,4 +1,4 @@
-//! The load for Redis streams, with each append synced to disk before its response.
+//! The load for streams of Redis and Valkey, with each append synced to disk before its response.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,6 +10,8 @@ use crate::client::{Malformed, REPLY_BYTES_MAX, Reply};
 use crate::load::{Verdict, Workload};
 use crate::process::Process;
 
+pub(crate) const REDIS: &str = "redis-server";
+pub(crate) const VALKEY: &str = "valkey-server";
 /// The timeout of an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The statuses that stand for a success and an error.
@@ -20,8 +22,8 @@ const REFUSED: u16 = 500;
 ///
 /// # Errors
 /// If it is not installed, or does not respond.
-pub(crate) fn start(address: SocketAddr, data: &Path) -> Result<Process, String> {
-    let mut command = Command::new("redis-server");
+pub(crate) fn start(program: &str, address: SocketAddr, data: &Path) -> Result<Process, String> {
+    let mut command = Command::new(program);
     command.args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
     command.args(["--appendonly", "yes", "--appendfsync", "always", "--save", ""]);
     // A rewrite of its file would disturb a measurement.

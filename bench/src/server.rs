@@ -1,6 +1,7 @@
 //! The measured server: started here on a free port, or already running elsewhere.
 
 pub(crate) mod command;
+pub(crate) mod credentials;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -48,7 +49,7 @@ pub(crate) fn program(given: Option<&Path>) -> Result<PathBuf, String> {
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) process: Process,
-    address: SocketAddr,
+    address: Address,
     /// The time from exec to the first successful response of `/health/ready`.
     start_time: Duration,
 }
@@ -71,7 +72,20 @@ impl Server {
         dir: &Path,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
-        Server::spawn(program, dir, free_address(), environment)?.when_ready()
+        Server::start_at(program, dir, free_address().into(), environment)
+    }
+
+    /// Like [`Server::start_with`], at an address that has TLS if the variables configure it.
+    ///
+    /// # Errors
+    /// Those of `start`.
+    pub(crate) fn start_at(
+        program: &Path,
+        dir: &Path,
+        address: Address,
+        environment: &[(&str, String)],
+    ) -> Result<Server, String> {
+        Server::spawn(program, dir, address, environment)?.when_ready()
     }
 
     /// Starts a cluster with its data below `dir`, or a single node, and waits until it is ready.
@@ -109,15 +123,15 @@ impl Server {
     fn spawn(
         program: &Path,
         dir: &Path,
-        address: SocketAddr,
+        address: Address,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
         let mut command = Command::new(program);
         command
             .arg("serve")
             .env(config::DATA_DIR.name, dir.join("data"))
-            .env(config::PORT.name, address.port().to_string())
-            .env(config::BIND.name, address.ip().to_string())
+            .env(config::PORT.name, address.socket.port().to_string())
+            .env(config::BIND.name, address.socket.ip().to_string())
             .env(config::AUTH_MODE.name, "none")
             .env(config::LOG_LEVEL.name, "warn")
             .envs(environment.iter().map(|(name, value)| (name, value)));
@@ -133,7 +147,7 @@ impl Server {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.address
+        self.address.socket
     }
 
     pub(crate) fn start_time(&self) -> Duration {
@@ -146,7 +160,7 @@ impl Server {
     /// If the server does not return its metrics.
     pub(crate) fn metric(&self, metric: Metric) -> Result<f64, String> {
         let failed = |error: std::io::Error| format!("{}: {error}", self.address);
-        let mut stream = Address::from(self.address).connect().map_err(failed)?;
+        let mut stream = self.address.connect().map_err(failed)?;
         let head = format!("host: {}\r\nconnection: close", self.address);
         let request = format!("GET /metrics HTTP/1.1\r\n{head}\r\n\r\n");
         stream.write_all(request.as_bytes()).map_err(failed)?;
@@ -194,13 +208,13 @@ impl Member {
     /// # Errors
     /// If it cannot be run.
     pub(crate) fn spawn(&self, program: &Path) -> Result<Server, String> {
-        Server::spawn(program, &self.dir, self.address, &self.environment)
+        Server::spawn(program, &self.dir, self.address.into(), &self.environment)
     }
 }
 
-fn ready(address: SocketAddr) -> bool {
+fn ready(address: Address) -> bool {
     let request = format!("GET /health/ready HTTP/1.1\r\nhost: {address}\r\n\r\n");
-    exchange(address.into(), request.as_bytes()).is_ok_and(|(status, _)| status == 200)
+    exchange(address, request.as_bytes()).is_ok_and(|(status, _)| status == 200)
 }
 
 /// Sends one request on a new connection and returns status and body of the response.

@@ -86,17 +86,25 @@ impl Protocol {
         }
     }
 
+    /// The path and the query of a streamed append.
+    pub(super) fn pipe_path(&self, answer: usize) -> String {
+        let query = match &self.kind {
+            Kind::Pipe { has_producer: true } => "&producer_id=answer".to_owned(),
+            Kind::Run { runs } => format!("&producer_id=answer&run={}", runs[answer]),
+            _ => String::new(),
+        };
+        format!("/v1/sessions/{}/append?type=token{query}", self.names[answer])
+    }
+
     /// The first bytes of a writer's connection.
     pub(crate) fn begin(&self, answer: usize, out: &mut Vec<u8>) {
         let name = &self.names[answer];
-        let query = match &self.kind {
-            Kind::Pipe { has_producer: false } => String::new(),
-            Kind::Pipe { has_producer: true } => "&producer_id=answer".to_owned(),
-            Kind::Run { runs } => format!("&producer_id=answer&run={}", runs[answer]),
+        match &self.kind {
+            Kind::Pipe { .. } | Kind::Run { .. } => {}
             Kind::Nats => return put(out, format_args!("{}SUB ack.{name} 1\r\n", nats::CONNECT)),
             Kind::Library | Kind::DurableStreams | Kind::Redis => return,
-        };
-        put(out, format_args!("POST /v1/sessions/{name}/append?type=token{query} HTTP/1.1\r\n"));
+        }
+        put(out, format_args!("POST {} HTTP/1.1\r\n", self.pipe_path(answer)));
         out.extend(b"host: bench\r\ncontent-type: application/x-ndjson\r\n");
         out.extend(b"transfer-encoding: chunked\r\n\r\n");
     }
@@ -249,7 +257,7 @@ impl Protocol {
 
 /// The JSON of a token, by its number in its answer.
 #[derive(Debug, Clone, Copy)]
-struct Token(u64);
+pub(super) struct Token(pub(super) u64);
 
 impl Token {
     fn word(self) -> &'static str {

@@ -6,9 +6,10 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 use crate::hog::{Hogs, backgrounds};
+use crate::live::http2::Http2Generator;
 use crate::live::tally::Tally;
 use crate::live::timetable::Timetable;
-use crate::live::{self, Generator};
+use crate::live::{self, Generator, Load};
 use crate::load_result::cpu_of_thread;
 use crate::options::{Answers, Common};
 use crate::process::Process;
@@ -58,7 +59,10 @@ pub(crate) fn run(options: &Answers, common: &Common) -> Result<Report, String> 
                 let case = case(&background.name, *load, contender);
                 let (tally, figures) = contender
                     .start(options, common, timetable.answers())
-                    .and_then(|nodes| measure(options, contender, &nodes, timetable))
+                    .and_then(|nodes| {
+                        let results = measure(options, contender, &nodes, timetable)?;
+                        contender.stop(nodes).map(|()| results)
+                    })
                     .map_err(|error| format!("{case}: {error}"))?;
                 judge(&tally, &case, contender, &mut report);
                 remaining.extend((tally.undelivered == 0).then_some(contender));
@@ -97,13 +101,17 @@ fn measure(
 ) -> Result<(Tally, Vec<Figure>), String> {
     let server_cpu = || nodes.processes.iter().map(Process::cpu).sum::<Result<Duration, _>>();
     let mut writer = contender.start_writer(options, nodes, timetable)?;
-    let mut generator = Generator::open(&nodes.protocol, &nodes.addresses, timetable)?;
-    if let Some(writer) = &mut writer {
-        writer.begin(generator.start)?;
-    }
+    let (protocol, addresses) = (&nodes.protocol, &nodes.addresses);
+    let mut generator: Box<dyn Load> = if let Some(credentials) = &contender.credentials {
+        Box::new(Http2Generator::open(protocol, addresses[0], credentials, timetable)?)
+    } else {
+        let generator = Generator::open(protocol, addresses, timetable)?;
+        writer.iter_mut().try_for_each(|writer| writer.begin(generator.start))?;
+        Box::new(generator)
+    };
     let client_cpu = || writer.iter().map(|it| it.process.cpu()).sum::<Result<Duration, _>>();
     generator.run_until(timetable.warmup)?;
-    let (began, arrived_before) = (Instant::now(), generator.tally.arrived);
+    let (began, arrived_before) = (Instant::now(), generator.tally().arrived);
     let (server_before, own_before) = (server_cpu()?, cpu_of_thread());
     let client_before = client_cpu()?;
     let mut survivors: Vec<&Process> = nodes.processes.iter().collect();
@@ -120,7 +128,7 @@ fn measure(
         quotient((client_cpu()? - client_before).as_nanos(), began.elapsed().as_nanos());
     // This fails if the writer has ended, whose tokens are not worth waiting for.
     writer.iter().try_for_each(|it| it.process.memory().map(drop))?;
-    let is_patient = contender.is_starcite() && generator.tally.fault.is_none();
+    let is_patient = contender.is_starcite() && generator.tally().fault.is_none();
     generator.run_until(timetable.end + if is_patient { LOST_AFTER } else { DRAIN })?;
     let (server, own) = (server_cpu()? - server_before, cpu_of_thread() - own_before);
     let client = client_cpu()? - client_before;

@@ -9,7 +9,7 @@ use crate::address::Address;
 use crate::filler::Stream;
 use crate::hog::{Background, Hogs};
 use crate::load;
-use crate::options::{Api, Append, Common, Peer, Where};
+use crate::options::{Api, Append, Common, Peer};
 use crate::pace::{Pace, Plan};
 use crate::peer::PeerServer;
 use crate::redis::Entries;
@@ -26,6 +26,7 @@ use crate::workload::{Appends, Lists, create_for_users, create_sessions};
 const PROBE: Duration = Duration::from_millis(500);
 /// Users of the sessions that are there beside the measured ones.
 const USERS: usize = 1000;
+const SERVER_CPU: &str = "server cpu/append";
 
 /// Runs the scenario.
 ///
@@ -40,10 +41,8 @@ pub(crate) fn run(options: &Append, common: &Common) -> Result<Report, String> {
         true => Some(Probe::new(&common.dir)?),
         false => None,
     };
-    let peer = match options.beside {
-        Some(peer) => Some(PeerServer::start(peer, &common.dir)?),
-        None => None,
-    };
+    let peers = options.beside.iter().map(|peer| PeerServer::start(*peer, &common.dir));
+    let peers = peers.collect::<Result<Vec<_>, _>>()?;
     let variants = variants(options);
     if 0 < options.among {
         report.set("among_sessions", options.among);
@@ -51,33 +50,50 @@ pub(crate) fn run(options: &Append, common: &Common) -> Result<Report, String> {
     if let Some(query) = &options.lists {
         report.set("lists", query.clone());
     }
-    let mut servers: Vec<Under> = Vec::new();
-    let mut last_run = None;
-    rounds(common, |run, background| {
-        // Before our server is started, because that creates files for some time.
-        let theirs = peer.as_ref().map(|peer| peer_round(&shape, peer, background)).transpose()?;
-        if let Some(theirs) = &theirs {
-            let name = theirs_name(peer.as_ref());
-            report.add(&format!("{}, {name}", background.name), theirs.figures.clone());
+    let mut servers: [Option<Under>; 2] = [None, None];
+    rounds(common, |_, background| {
+        let mut theirs = Vec::new();
+        for peer in &peers {
+            let round = peer_round(&shape, peer, background)?;
+            report.add(&format!("{}, {}", background.name, peer.peer), round.figures.clone());
+            theirs.push((peer.peer.to_string(), round));
         }
-        // Sessions created for all variants need the server they were created in.
-        if last_run.replace(run) != Some(run) && (servers.is_empty() || options.among == 0) {
-            servers.drain(..).try_for_each(Under::stop)?;
-            servers = start(options, common)?;
+        let mut ours = Vec::new();
+        for variants in variants.chunk_by(|a, b| a.server == b.server) {
+            let server = variants[0].server;
+            let mut under =
+                servers[server].take().map_or_else(|| start(server, options, common), Ok)?;
+            for variant in variants {
+                ours.push(append_round(
+                    &shape,
+                    variant,
+                    &mut under,
+                    background,
+                    &mut probe,
+                    &mut report,
+                )?);
+            }
+            // A server's background work would disturb the next turn. But many sessions take too
+            // long to create again.
+            match options.among {
+                0 => under.stop()?,
+                _ => servers[server] = Some(under),
+            }
         }
-        for variant in &variants {
-            let under = &mut servers[variant.server];
-            let round = append_round(&shape, variant, under, background, &mut probe, &mut report)?;
-            let compared =
-                theirs.as_ref().map(|theirs| round.beside(theirs, &theirs_name(peer.as_ref())));
-            let figures = round.figures.into_iter().chain(compared.into_iter().flatten());
-            report.add(&format!("{}{}", background.name, variant.name), figures.collect());
+        let of_first = variants.iter().filter(|variant| variant.server == 0).count();
+        for (place, (variant, round)) in variants.iter().zip(&ours).enumerate() {
+            let mut figures = round.figures.clone();
+            figures.extend(theirs.iter().flat_map(|(name, other)| round.beside(other, name)));
+            if let Some(other) = ours.get(of_first + place) {
+                figures.extend(round.beside(other, "versus"));
+            }
+            report.add(&format!("{}{}", background.name, variant.name), figures);
         }
         Ok(())
     })?;
-    servers.drain(..).try_for_each(Under::stop)?;
-    // Its CPU time counts as this program's when it has ended.
-    drop(peer);
+    servers.into_iter().flatten().try_for_each(Under::stop)?;
+    // Their CPU time counts as this program's when they have ended.
+    drop(peers);
     Ok(report.conclude())
 }
 
@@ -94,16 +110,16 @@ pub(crate) struct Variant {
 
 /// Each API at each server, without lists and, if requested, with concurrent ones.
 fn variants(options: &Append) -> Vec<Variant> {
-    let urls = options.place.url.iter().chain(&options.versus).enumerate();
-    let servers: Vec<(usize, String)> = match &options.versus {
-        None => vec![(0, String::new())],
-        Some(_) => urls.map(|(server, url)| (server, format!(", {url}"))).collect(),
+    let servers = match (&options.place.url, &options.versus) {
+        (_, None) => vec![String::new()],
+        (None, Some(_)) => vec![String::new(), ", versus".to_owned()],
+        (Some(first), Some(second)) => vec![format!(", {first}"), format!(", {second}")],
     };
     let mut variants = Vec::new();
-    for (server, url) in servers {
+    for (server, server_name) in servers.iter().enumerate() {
         for api in options.to.iter().copied() {
             let api_name = if 1 < options.to.len() { format!(", {api}") } else { String::new() };
-            let name = format!("{url}{api_name}");
+            let name = format!("{server_name}{api_name}");
             variants.push(Variant { name: name.clone(), server, api, lists: None });
             if options.lists.is_some() {
                 let name = format!("{name}, beside lists");
@@ -119,17 +135,17 @@ pub(crate) fn first_variant(options: &Append) -> Variant {
     variants(options).swap_remove(0)
 }
 
-/// The servers to measure, with their additional sessions.
-fn start(options: &Append, common: &Common) -> Result<Vec<Under>, String> {
-    let mut servers = vec![Under::new(&options.place, common)?];
-    if options.versus.is_some() {
-        let other = Where { url: options.versus.clone(), token: options.place.token.clone() };
-        servers.push(Under::new(&other, common)?);
+/// The first server or that of `--versus`, with its additional sessions.
+fn start(server: usize, options: &Append, common: &Common) -> Result<Under, String> {
+    let (mut place, mut common) = (options.place.clone(), common.clone());
+    match options.versus.clone().filter(|_| 0 < server) {
+        Some(url) if place.url.is_some() => place.url = Some(url),
+        Some(path) => common.server = Some(path.into()),
+        None => {}
     }
-    for server in &mut servers {
-        create_for_users(&server.target(), options.among, USERS)?;
-    }
-    Ok(servers)
+    let mut under = Under::new(&place, &common)?;
+    create_for_users(&under.target(), options.among, USERS)?;
+    Ok(under)
 }
 
 /// The parameters of a round.
@@ -231,12 +247,21 @@ impl Round {
     fn beside(&self, other: &Round, name: &str) -> Vec<Figure> {
         let appends = quotient(self.done.into(), other.done.into());
         let appends = Figure::new(format!("appends / {name} appends"), Unit::Ratio, appends);
-        iter::once(appends).chain(ratios(&self.latencies, &other.latencies, name)).collect()
+        let cpu = |round: &Round| {
+            round
+                .figures
+                .iter()
+                .find(|it| it.name == SERVER_CPU && 0.0 < it.value)
+                .map(|it| it.value)
+        };
+        let cpu = cpu(self).zip(cpu(other)).map(|(ours, theirs)| {
+            Figure::new(format!("{SERVER_CPU} / {name}"), Unit::Ratio, ours / theirs)
+        });
+        iter::once(appends)
+            .chain(cpu)
+            .chain(ratios(&self.latencies, &other.latencies, name))
+            .collect()
     }
-}
-
-fn theirs_name(peer: Option<&PeerServer>) -> String {
-    peer.map_or_else(String::new, |peer| peer.peer.to_string())
 }
 
 /// Applies the same load to another program.
@@ -251,7 +276,7 @@ fn peer_round(
     let mut cpu = Vec::new();
     let mut sample = || cpu.push(peer.process.cpu());
     let ran = match peer.peer {
-        Peer::Redis => {
+        Peer::Redis | Peer::Valkey => {
             let entries = |own: Range<usize>| {
                 (own.len(), Entries::new(&target.prefix, own, &shape.payload, shape.batch))
             };
@@ -268,7 +293,7 @@ fn peer_round(
     let cpu = cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut figures: Vec<Figure> = shape.speed(outcome.done).collect();
     figures.extend(outcome.latencies.figures(""));
-    figures.push(cpu_per_request("server cpu/append", cpu[1].saturating_sub(cpu[0]), outcome.done));
+    figures.push(cpu_per_request(SERVER_CPU, cpu[1].saturating_sub(cpu[0]), outcome.done));
     figures.extend(errors(&outcome));
     Ok(Round { figures, latencies: outcome.latencies, done: outcome.done })
 }
@@ -328,7 +353,7 @@ pub(crate) fn append_round(
     if let Some(server) = server {
         let samples = server_cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
         let taken = samples[1].saturating_sub(samples[0]);
-        figures.push(cpu_per_request("server cpu/append", taken, outcome.done));
+        figures.push(cpu_per_request(SERVER_CPU, taken, outcome.done));
         figures.push(mebibytes("server memory peak", server.process.memory_peak()?));
     }
     if probe.is_some() {

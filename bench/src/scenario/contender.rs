@@ -18,6 +18,7 @@ use crate::request::Target;
 use crate::scenario::{binaries, target, until};
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::server::credentials::Credentials;
 use crate::workload::create_sessions;
 
 /// How long a new cluster may take to spread its leaders over the nodes.
@@ -26,6 +27,8 @@ const BALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Contender {
     pub(super) name: String,
+    /// Only the way `production` has them.
+    pub(super) credentials: Option<Credentials>,
     program: Program,
 }
 
@@ -57,26 +60,33 @@ impl Contender {
             }
             library.check(&options.sources)?;
         }
+        if 1 < options.nodes && options.way.contains(&Way::Production) {
+            return Err("the way production measures one node: omit --nodes".to_owned());
+        }
         let mut all = Vec::new();
         for (name, path) in binaries(common, options.versus.as_deref())? {
             all.extend(options.way.iter().map(|way| {
                 let name = match way {
                     Way::Pipe => name.clone(),
                     Way::Run => format!("{name}, run"),
+                    Way::Production => format!("{name}, production"),
                     Way::DurableStreams => format!("{name}, Durable Streams"),
                     Way::Typescript => format!("{name}, TypeScript"),
                     Way::Python => format!("{name}, Python"),
                 };
-                Contender { name, program: Program::Starcite(path.clone(), *way) }
+                let credentials = (*way == Way::Production).then(Credentials::generate);
+                Contender { name, credentials, program: Program::Starcite(path.clone(), *way) }
             }));
         }
         all.extend(options.beside.iter().map(|broker| {
             let name = match broker {
                 Broker::Redis if 1 < options.nodes => "Redis, one node",
                 Broker::Redis => "Redis",
+                Broker::Valkey if 1 < options.nodes => "Valkey, one node",
+                Broker::Valkey => "Valkey",
                 Broker::Nats => "NATS",
             };
-            Contender { name: name.to_owned(), program: Program::Other(*broker) }
+            Contender { name: name.to_owned(), credentials: None, program: Program::Other(*broker) }
         }));
         Ok(all)
     }
@@ -107,18 +117,25 @@ impl Contender {
     ) -> Result<Deployment, String> {
         let (scratch, count) = (Scratch::new(&common.dir)?, usize::from(options.nodes));
         let (nodes, protocol, leader) = match &self.program {
+            Program::Starcite(path, way) if let Some(credentials) = &self.credentials => {
+                let (server, address) = credentials.start(path, scratch.path())?;
+                let target = target(address, Some(credentials.backend_jwt()), 0);
+                (vec![(address.socket, server.process)], create(target, count, *way, answers)?, 0)
+            }
             Program::Starcite(path, way) => {
                 let servers = Server::start_nodes(path, scratch.path(), count)?;
                 let timeout = if common.smoke { Duration::ZERO } else { BALANCE_TIMEOUT };
                 let leader = await_balance(&servers, timeout)?;
-                let protocol = create(&servers, *way, answers)?;
+                let target = target(servers[0].address().into(), None, 0);
+                let protocol = create(target, count, *way, answers)?;
                 let nodes = servers.into_iter().map(|server| (server.address(), server.process));
                 (nodes.collect(), protocol, leader)
             }
-            Program::Other(Broker::Redis) => {
+            Program::Other(broker @ (Broker::Redis | Broker::Valkey)) => {
+                let program = if *broker == Broker::Redis { redis::REDIS } else { redis::VALKEY };
                 let address = services::free_address();
                 let names = (0..answers).map(|answer| format!("answer-{answer}")).collect();
-                let node = (address, redis::start(address, scratch.path())?);
+                let node = (address, redis::start(program, address, scratch.path())?);
                 (vec![node], Protocol { kind: Kind::Redis, names }, 0)
             }
             Program::Other(Broker::Nats) => {
@@ -131,13 +148,22 @@ impl Contender {
         let (addresses, processes) = nodes.into_iter().unzip();
         Ok(Deployment { addresses, processes, protocol, leader, scratch })
     }
+
+    /// Ends the nodes. A single node of Starcite gets an orderly stop, because an instrumented
+    /// binary writes its profile only then.
+    pub(super) fn stop(&self, mut nodes: Deployment) -> Result<(), String> {
+        if self.is_starcite() && nodes.processes.len() == 1 {
+            nodes.processes.remove(0).stop()?;
+        }
+        Ok(())
+    }
 }
 
 fn library(way: Way) -> Option<Library> {
     match way {
         Way::Typescript => Some(Library::Typescript),
         Way::Python => Some(Library::Python),
-        Way::Pipe | Way::Run | Way::DurableStreams => None,
+        Way::Pipe | Way::Run | Way::Production | Way::DurableStreams => None,
     }
 }
 
@@ -157,14 +183,14 @@ fn await_balance(servers: &[Server], timeout: Duration) -> Result<usize, String>
 }
 
 /// Creates a session for each answer, and its run if the way needs one.
-fn create(servers: &[Server], way: Way, answers: usize) -> Result<Protocol, String> {
+fn create(target: Target, nodes: usize, way: Way, answers: usize) -> Result<Protocol, String> {
     let api = if way == Way::DurableStreams { Api::Streams } else { Api::Sessions };
-    let target = Target { api, ..target(servers[0].address().into(), None, 0) };
+    let target = Target { api, ..target };
     create_sessions(&target, answers)?;
     let kind = match way {
         // A single node has no failover that a writer could resume after.
-        Way::Pipe => Kind::Pipe { has_producer: 1 < servers.len() },
-        Way::Run => {
+        Way::Pipe => Kind::Pipe { has_producer: 1 < nodes },
+        Way::Run | Way::Production => {
             let mut client = Client::connect(target.address)?;
             let runs = (0..answers).map(|answer| client.start_run(&target, answer));
             Kind::Run { runs: runs.collect::<Result<_, _>>()? }

@@ -67,7 +67,7 @@ pub(crate) fn answers_options() -> Answers {
         rate: number(50),
         seconds: 2.0 * SECONDS,
         warmup: WARMUP,
-        way: vec![Way::Pipe, Way::Run, Way::DurableStreams],
+        way: vec![Way::Pipe, Way::Run, Way::Production, Way::DurableStreams],
         sources: ".".into(),
         nodes: 1,
         kill_leader: false,
@@ -108,7 +108,7 @@ pub(crate) fn appends(
     append::run(&append_options(url, rate), common)
 }
 
-fn append_options(url: Option<String>, rate: Option<NonZeroU32>) -> Append {
+pub(crate) fn append_options(url: Option<String>, rate: Option<NonZeroU32>) -> Append {
     Append {
         place: place(url),
         versus: None,
@@ -125,7 +125,7 @@ fn append_options(url: Option<String>, rate: Option<NonZeroU32>) -> Append {
         batch: 1,
         threads: number(2),
         against_disk: rate.is_none(),
-        beside: None,
+        beside: Vec::new(),
     }
 }
 

@@ -2,11 +2,11 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use crate::options::{
-    Answers, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store, Upgrade, Way,
-    Writes,
+    Answers, Append, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store,
+    Upgrade, Way, Writes,
 };
 use crate::report::Report;
-use crate::scenario::{answers, archive_cost, footprint, idle_chats, smoke, upgrade};
+use crate::scenario::{answers, append, archive_cost, footprint, idle_chats, smoke, upgrade};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -105,6 +105,45 @@ fn every_token_arrives_once_and_in_order_through_the_death_of_a_leader() {
     has(&report, case, &["p99", "longest gap", "server cpu/token", "server memory peak"]);
     assert_eq!(report.median(case, "tokens"), Some(120.0));
     assert!(Some(1.0) <= report.median(case, "reconnections"), "{}", report.table());
+}
+
+#[test]
+fn two_binaries_are_compared_in_the_production_set_up() {
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let (way, versus) = (vec![Way::Production], Some(server.clone()));
+    let (options, common) =
+        (Answers { way, versus, ..smoke::answers_options() }, common(Some(server)));
+    let report = answers::run(&options, &common).unwrap();
+    let cases =
+        ["Starcite", "versus starcite"].map(|it| format!("quiet, 6 answers, {it}, production"));
+    has(&report, &cases[0], &["server cpu/token"]);
+    let both = |figure| cases.each_ref().map(|case| report.median(case, figure).unwrap());
+    assert_eq!(both("tokens"), [120.0; 2]);
+    let [ours, theirs] = both("p50");
+    assert_eq!(report.median(&cases[0], "p50 / versus starcite, production"), Some(ours / theirs));
+    let error = answers::run(&Answers { nodes: 3, ..options }, &common).unwrap_err();
+    assert!(error.contains("omit --nodes"), "{error}");
+}
+
+#[test]
+fn the_appends_of_two_binaries_are_compared() {
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let run = |versus: &Path| {
+        let versus = Some(versus.display().to_string());
+        let options = Append { versus, ..smoke::append_options(None, None) };
+        append::run(&options, &common(Some(server.clone())))
+    };
+    let report = run(&server).unwrap();
+    has(&report, "quiet", &["appends / versus appends"]);
+    has(&report, "quiet, versus", &["appends", "server cpu/append"]);
+    let error = run(Path::new("no-such-server")).unwrap_err();
+    assert!(error.contains("no-such-server does not exist"), "{error}");
 }
 
 #[test]

@@ -35,6 +35,12 @@ impl Response {
     }
 }
 
+/// Serves a document until the process ends, and returns its URL.
+pub fn publish(document: String) -> String {
+    let port = listen(move |_| Response::new("200 OK", document.as_str()));
+    format!("http://127.0.0.1:{port}/")
+}
+
 /// Serves an unused port of the loopback address until the process ends, and returns the port.
 pub(crate) fn listen(respond: impl Fn(&Request) -> Response + Clone + Send + 'static) -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");

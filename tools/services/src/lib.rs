@@ -28,6 +28,7 @@ mod temp_dir;
 
 pub use faketime::FakeClock;
 pub use gate::{lock, needs, released_binary, skipped};
+pub use http::publish;
 pub use install::{
     apt, conda_package, node_packages, node_project, python_package, python_requirements,
 };

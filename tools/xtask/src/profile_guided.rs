@@ -9,8 +9,8 @@ use crate::cargo::{cargo_with, target};
 use crate::package::call;
 
 /// The loads for the profile: appends from one client and from many, single ones and batches, to
-/// sessions and contexts, streams, and tails.
-const LOADS: [&[&str]; 8] = [
+/// sessions and contexts, streams, tails, and live answers, also with TLS, HTTP/2 and JWTs.
+const LOADS: [&[&str]; 10] = [
     &["append", "--closed", "--seconds", "4", "--warmup", "0", "--clients", "1"],
     &["append", "--closed", "--seconds", "6", "--warmup", "0", "--clients", "64"],
     &["append", "--closed", "--seconds", "3", "--warmup", "0", "--clients", "256"],
@@ -19,6 +19,8 @@ const LOADS: [&[&str]; 8] = [
     &["append", "--closed", "--seconds", "3", "--warmup", "0", "--to", "streams"],
     &["pipe", "--seconds", "3", "--open", "1"],
     &["tail", "--rate", "500", "--seconds", "4", "--tails", "20", "--replay", "50000"],
+    &["answers", "--answers", "100,600", "--seconds", "3", "--warmup", "0", "--way", "pipe,run"],
+    &["answers", "--answers", "100,300", "--seconds", "5", "--warmup", "0", "--way", "production"],
 ];
 
 /// What the compiler brings for it.
