@@ -1,6 +1,7 @@
 //! Tests of the listeners: requests of clients become commands and queries, and replies become
 //! responses.
 
+mod allocations;
 mod follow;
 mod health;
 mod lending;
