@@ -6,16 +6,19 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    # Advisories and registries change while the code does not.
-    - cron: "17 3 * * 1"
+    # Tries fresh seeds. Advisories and registries also change while the code does not.
+    - cron: "17 3 * * *"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: gate-${{ github.ref }}
+  group: gate-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+env:
+  SEED_FLAG: ${{ github.event_name == 'schedule' && format('--seed {0}', github.run_id) || '' }}
 
 jobs:
   ci:
@@ -29,7 +32,7 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile default
-      - run: cargo xtask ci
+      - run: cargo xtask ci $SEED_FLAG
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
@@ -60,12 +63,26 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: cargo xtask full --install
+      - run: cargo xtask full --install $SEED_FLAG
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: full-output
           path: target/gate
+
+  soak:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo xtask soak --minutes 60
 
   advisories:
     # The gate checks licences too, but it does not fetch the database of advisories.

@@ -134,6 +134,23 @@ const NODES_MAX: usize = 7;
 /// The latest upgrade that a seed chooses, in thousandths of the safety phase. Restores need the
 /// upgrade, and should still meet faults.
 const UPGRADE_LATEST: u64 = 600;
+/// What `features=some` chooses from, beside the size of the cache.
+const FEATURES: [&str; 14] = [
+    "archive=on",
+    "deletions=on",
+    "runs=on",
+    "zones=on",
+    "forks=on",
+    "doublings=on",
+    "contexts=on",
+    "imports=on",
+    "reuse=on",
+    "packed=on",
+    "redactions=on",
+    "drill=on",
+    "expiries=on",
+    "upkeep=on",
+];
 
 impl Options {
     pub(crate) fn of(seed: u64) -> Options {
@@ -186,7 +203,25 @@ impl Options {
         }
     }
 
-    /// Adds every feature that the seed has left out. Its faults stay, and members change too.
+    /// The options of a seed with a random subset of all features. Few features leave each other
+    /// time to reach their rare states, and many features meet each other.
+    fn with_some_features(seed: u64) -> Options {
+        let mut options = Options::without_archive(seed);
+        let mut dice = Dice::new(seed, Concern::Features);
+        let share = dice.pick(&[250, 500, 750]);
+        let cache = format!("cache={}", dice.pick(&[3_000, 6_000, 20_000]));
+        for feature in FEATURES.into_iter().chain([cache.as_str()]) {
+            if dice.permille(share) {
+                options.set(feature).expect("it is an option");
+            }
+        }
+        options.expiries &= options.archive.is_some();
+        // Most clusters write the current formats for most of their lives.
+        options.upgrade = Some(if dice.permille(750) { 0 } else { dice.below(UPGRADE_LATEST) });
+        options
+    }
+
+    /// Adds every workload that the seed has left out. Its faults stay, and members change too.
     fn add_all_features(&mut self) {
         let mut dice = Dice::new(self.seed, Concern::Features);
         if self.archive.is_none() {
@@ -389,6 +424,7 @@ impl Options {
                 self.leave_out(name)
             }
             "features" if value == "all" => self.add_all_features(),
+            "features" if value == "some" => *self = Options::with_some_features(self.seed),
             "contexts" if value == "on" => self.contexts = true,
             "imports" if value == "on" => self.imports = true,
             "reuse" if value == "on" => self.reuse = true,

@@ -25,7 +25,12 @@ struct SeedOutcome {
 
 /// Runs all seeds of a plan and prints the errors. Returns whether there were none.
 pub(crate) fn run(plan: &Plan) -> bool {
-    replays_of_failures(plan).is_empty()
+    let replays = replays_of_failures(plan);
+    if plan.first + 1 < plan.end {
+        // The reports and the counters have buried these lines.
+        replays.iter().for_each(|replay| say(replay));
+    }
+    replays.is_empty()
 }
 
 /// The same. Returns a line for each run that failed, with the command that repeats it.
@@ -41,6 +46,10 @@ pub(crate) fn replays_of_failures(plan: &Plan) -> Vec<String> {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if plan.end <= seed || sender.send(run_one(plan, seed)).is_err() {
+                        return;
+                    }
+                    let minutes = now().duration_since(started).as_secs() / 60;
+                    if plan.minutes.is_some_and(|limit| limit <= minutes) {
                         return;
                     }
                 }
@@ -166,7 +175,7 @@ impl Summary {
             self.replays.len(),
             self.runs,
             plan.first,
-            plan.end,
+            plan.first + self.runs,
             self.micros as f64 / 1e6 / wall,
             self.events,
             self.operations,

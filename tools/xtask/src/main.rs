@@ -6,7 +6,7 @@
 //! `full` needs. [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code
 //! rules, [`source`] separates code from strings and comments, [`manifest`] reads the dependencies
 //! between crates, [`tree`] reads the files, [`documents`] generates documents from tables,
-//! [`drill`] runs long drills, [`package`] builds the packages.
+//! [`drill`] runs long drills, [`soak`] tries fresh seeds, [`package`] builds the packages.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -28,6 +28,7 @@ mod released;
 mod report;
 mod runner;
 mod sabotage;
+mod soak;
 mod source;
 mod suites;
 mod tidy;
@@ -56,6 +57,8 @@ cargo xtask docs        generates documents from tables
 cargo xtask drill       long tests with real processes and faults; --kills 200 --all 50 --rounds 5
                         --cycles 20 --seconds 20 --memory 0 --rest 70 --seed 1, --old BINARY of an older version,
                         and names of drills may follow
+cargo xtask soak        the simulator with fresh seeds and random features, for --minutes N; also
+                        takes --jobs N, and --seed N for the first seed
 cargo xtask package     builds the tar archive and the Debian package; `tar` for the archive only,
                         `--plain` before it for a server without profile-guided optimization
 cargo xtask fix         applies clippy's fixes, formats the code, and generates documents";
@@ -83,6 +86,7 @@ fn run(root: &Path, words: &[&str]) -> Result<bool, String> {
         ["tidy"] => gate::run(root, gate::TIDY)?,
         ["docs"] => gate::run(root, gate::DOCS)?,
         ["drill", rest @ ..] => drill::run(root, rest)?,
+        ["soak", rest @ ..] => soak::run(root, rest)?,
         ["package", rest @ ..] => package::run(root, rest)?,
         ["fix"] => gate::run(root, gate::FIX)?,
         _ => return Err(format!("unknown command\n{USAGE}")),

@@ -6,6 +6,7 @@ mod manifest;
 mod monitoring;
 mod package;
 mod runner;
+mod soak;
 mod source;
 mod tidy;
 mod tier;

@@ -37,6 +37,10 @@ const SKIPS_ALLOWED: [(&str, &str); 4] = [
     ("faults::upkeep::a_slow_disk", "of version 1"),
 ];
 
+/// The default seed of drills and property tests. It is fixed, so that only a change of the code
+/// changes a result.
+const SEED: u64 = 1;
+
 /// The time limits of a test in the normal and the idle lane.
 const TIME_MAX: Duration = Duration::from_secs(12 * 60);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(40 * 60);
@@ -54,7 +58,7 @@ pub(crate) struct Plan {
     tier: Tier,
     /// Parts of the names of the tests to run; none for the whole tier.
     names: Vec<String>,
-    seed: Option<u64>,
+    seed: u64,
     jobs: Option<NonZeroUsize>,
     may_install: bool,
     /// The released server, if it need not be built.
@@ -68,11 +72,9 @@ pub(crate) struct Plan {
 pub(crate) fn run(root: &Path, tier: Tier, words: &[&str]) -> Result<bool, String> {
     let plan = Plan::parse(tier, words)?;
     let state = state(root)?;
-    // The same files get the same seed, so a second run is no second chance.
-    let seed = plan.seed.unwrap_or(state % 1_000_000_000);
     let mut report = Report::default();
-    plan.run(root, state, seed, &mut report);
-    report.print(&format!("cargo xtask {} --seed {seed}", tier.name()));
+    plan.run(root, state, &mut report);
+    report.print(&format!("cargo xtask {} --seed {}", tier.name(), plan.seed));
     Ok(!report.has_failed())
 }
 
@@ -115,13 +117,13 @@ impl Plan {
         let (old, words) =
             if tier == Tier::Full { drill::old_binary(words)? } else { (None, words.to_vec()) };
         let mut plan =
-            Plan { tier, names: Vec::new(), seed: None, jobs: None, may_install: false, old };
+            Plan { tier, names: Vec::new(), seed: SEED, jobs: None, may_install: false, old };
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
             let mut value = || words.next().unwrap_or_default();
             let no_number = |_| format!("`{word}` needs a number");
             match word {
-                "--seed" => plan.seed = Some(value().parse().map_err(no_number)?),
+                "--seed" => plan.seed = value().parse().map_err(no_number)?,
                 "--jobs" => plan.jobs = Some(value().parse().map_err(no_number)?),
                 "--install" if tier == Tier::Full => plan.may_install = true,
                 _ if word.starts_with('-') => {
@@ -134,7 +136,7 @@ impl Plan {
     }
 
     /// Runs the stages. Only a failure that leaves no tests to run ends them early.
-    fn run(&self, root: &Path, state: u64, seed: u64, report: &mut Report) {
+    fn run(&self, root: &Path, state: u64, report: &mut Report) {
         let Some(()) = report.stage("programs", |_| gate::programs()) else { return };
         if self.tier != Tier::Full && self.names.is_empty() {
             for stage in gate::STYLE {
@@ -148,12 +150,17 @@ impl Plan {
         let existing: BTreeSet<&str> = tests.iter().map(|test| test.name.as_str()).collect();
         record.retain(|name| existing.contains(name));
         let mut tests = self.select(tests, &record, state, report);
-        let mut runner = self.runner(root, seed);
+        let mut runner = self.runner(root);
         if self.tier == Tier::Full {
             self.build_variants(root, &mut tests, &mut runner, report);
         }
         report.stage("tests", |report| {
-            println!("{} tests with the seed {seed}; times go to {}", tests.len(), file.display());
+            println!(
+                "{} tests with the seed {}; times go to {}",
+                tests.len(),
+                self.seed,
+                file.display()
+            );
             runner.run(tests, |ended| {
                 let ended = self.tier.judge(ended);
                 record.add(&ended, &self.tier.run_name(state));
@@ -234,9 +241,9 @@ impl Plan {
         }
     }
 
-    fn runner(&self, root: &Path, seed: u64) -> Runner {
+    fn runner(&self, root: &Path) -> Runner {
         let seeds = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"];
-        let mut variables = seeds.map(|name| (name, seed.to_string())).to_vec();
+        let mut variables = seeds.map(|name| (name, self.seed.to_string())).to_vec();
         variables.push(("TEST_TIER", self.tier.name().to_owned()));
         if self.may_install {
             variables.push(("TEST_INSTALL", "1".to_owned()));

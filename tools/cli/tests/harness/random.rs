@@ -1,16 +1,10 @@
 //! Seeded random choices. The seed is printed, so that a failing run can be repeated.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use histories::dice::{Dice, Salt};
 
-/// A generator with the seed in the variable `IT_SEED`, else with a random one; prints the seed.
+/// A generator with the seed in the variable `IT_SEED`, else with the gate's; prints the seed.
 pub(crate) fn announced(what: &str) -> Dice {
-    let given = std::env::var("IT_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = given.unwrap_or_else(|| {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
-        now.as_secs() << 20 | u64::from(now.subsec_micros())
-    });
+    let seed = std::env::var("IT_SEED").map_or(1, |it| it.parse().expect("IT_SEED is a number"));
     println!("{what}: IT_SEED={seed}");
     seeded(seed)
 }

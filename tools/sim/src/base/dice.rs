@@ -54,7 +54,7 @@ pub enum Concern {
     /// Whether a second cluster uses the archive, and what that cluster does.
     Drill,
     Rival,
-    /// What `features=all` adds.
+    /// What `features=all` and `features=some` add.
     Features,
     /// The options of a scene, and its requests and faults.
     Scene,

@@ -8,7 +8,7 @@ const ENUMERATED_SEEDS: (u64, u64) = (1, 3);
 /// The help text.
 pub(crate) const USAGE: &str = "\
 cargo sim SEED [OPTION=VALUE ...] [--twice] [--trace]
-cargo sim --seeds FROM..TO [OPTION=VALUE ...] [--twice] [--threads N]
+cargo sim --seeds FROM..TO [OPTION=VALUE ...] [--twice] [--threads N] [--minutes N]
 cargo sim SEED scene=outage|resize|restarts|all [nodes=N] [shards=N] [groups=N] [sessions=N] [rate=N]
 cargo sim --enumerate [--seeds FROM..TO] [--threads N]
 cargo sabotage NAME|all --seeds FROM..TO
@@ -16,7 +16,7 @@ cargo sabotage NAME|all --seeds FROM..TO
            faults=all|none|NAME,NAME... without=NAME,NAME... scenario=NAME theme=NAME extras=none|old
            archive=none|on deletions=none|on runs=none|on zones=none|on forks=none|on
            doublings=none|on contexts=none|on imports=none|on reuse=none|on packed=none|on
-           redactions=none|on drill=none|on expiries=none|on upkeep=on cache=BYTES features=all";
+           redactions=none|on drill=none|on expiries=none|on upkeep=on cache=BYTES features=all|some";
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub(crate) struct Plan {
     pub(crate) trace: bool,
     /// Number of runs at a time.
     pub(crate) threads: usize,
+    /// The time after which no further run begins.
+    pub(crate) minutes: Option<u64>,
     /// The deliberate bug to look for, or all.
     pub(crate) sabotage: Option<String>,
     /// Whether to enumerate all faults of files instead.
@@ -67,6 +69,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Plan, String> {
         twice: false,
         trace: false,
         threads: 2,
+        minutes: None,
         sabotage: None,
         enumerate: false,
     };
@@ -82,6 +85,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Plan, String> {
             "--trace" => plan.trace = true,
             "--sabotage" => plan.sabotage = Some(value()?.to_owned()),
             "--threads" => plan.threads = number(value()?)?,
+            "--minutes" => plan.minutes = Some(number(value()?)?),
             "--seeds" => {
                 let (first, end) = value()?.split_once("..").ok_or("--seeds wants FROM..TO")?;
                 (plan.first, plan.end) = (number(first)?, number(end)?);
@@ -98,6 +102,9 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Plan, String> {
     }
     if plan.threads == 0 {
         return Err("no thread".to_owned());
+    }
+    if plan.minutes.is_some() && (plan.enumerate || plan.sabotage.is_some()) {
+        return Err("--minutes limits neither --enumerate nor --sabotage".to_owned());
     }
     plan.options(plan.first)?;
     Ok(plan)

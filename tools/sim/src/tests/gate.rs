@@ -1,7 +1,5 @@
-//! The runs for every change: a fixed set, and some seeds that depend on the commit. They are tests
-//! because a separate program would have to be compiled for them.
-
-use std::process::Command;
+//! The runs for every change, with fixed seeds. They are tests because a separate program would
+//! have to be compiled for them.
 
 use crate::options::command::parse;
 use crate::runner;
@@ -9,10 +7,6 @@ use crate::runner;
 /// Scenarios that are known to be hard.
 const PLANS: [&str; 5] =
     ["all-links-of-three", "links-of-five", "power-loop", "replace-each", "long-pause"];
-/// Numbers of seeds that depend on the commit: those that choose their features, and those with
-/// all.
-const OWN_SEEDS: u64 = 6;
-const OWN_SEEDS_WITH_ALL: u64 = 6;
 
 /// Runs the simulator with these command line arguments.
 fn passes(words: &str) {
@@ -51,13 +45,11 @@ fn faults_meet_slow_pulses() {
 }
 
 #[test]
-fn seeds_of_this_commit_pass() {
-    let mut git = Command::new("git");
-    let output = git.args(["rev-parse", "HEAD"]).output().expect("git can be run");
-    let hash = String::from_utf8_lossy(&output.stdout);
-    let digits = hash.get(..15).expect("git knows the commit");
-    let first = u64::from_str_radix(digits, 16).expect("it names it in digits") % 1_000_000_000;
-    let (middle, end) = (first + OWN_SEEDS, first + OWN_SEEDS + OWN_SEEDS_WITH_ALL);
-    passes(&format!("--seeds {first}..{middle}"));
-    passes(&format!("--seeds {middle}..{end} features=all"));
+fn seeds_that_choose_their_features_pass() {
+    passes("--seeds 695398007..695398013");
+}
+
+#[test]
+fn seeds_with_all_features_pass() {
+    passes("--seeds 695398013..695398019 features=all");
 }

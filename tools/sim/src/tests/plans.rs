@@ -35,6 +35,47 @@ fn seeds_differ_and_switch_everything_on() {
 }
 
 #[test]
+fn some_features_come_in_every_combination_of_two() {
+    let plan = parse(&words("0 features=some")).unwrap();
+    let features = |seed| {
+        let it = plan.options(seed).unwrap();
+        [
+            it.archive.is_some(),
+            0 < it.erasers,
+            0 < it.workers,
+            0 < it.zones,
+            it.forks,
+            0 < it.doublings,
+            it.contexts,
+            it.imports,
+            it.reuse,
+            it.is_packed,
+            it.redactions,
+            it.drill,
+            it.upkeep,
+            it.cache.is_some(),
+            it.upgrade == Some(0),
+            it.acts.contains(&Act::Members),
+            it.expiries,
+        ]
+    };
+    let runs: Vec<_> = (0..200).map(features).collect();
+    let (archive, expiries) = (0, runs[0].len() - 1);
+    for (a, b) in (0..=expiries).flat_map(|b| (0..b).map(move |a| (a, b))) {
+        let seen: BTreeSet<_> = runs.iter().map(|run| (run[a], run[b])).collect();
+        let possible = if (a, b) == (archive, expiries) { 3 } else { 4 };
+        assert_eq!(seen.len(), possible, "features {a} and {b}");
+    }
+}
+
+#[test]
+fn a_time_limit_ends_a_search_of_many_seeds() {
+    let line = "--seeds 0..1000000000 --minutes 0 extras=none seconds=1";
+    assert!(crate::runner::run(&parse(&words(line)).unwrap()));
+    assert!(parse(&words("--enumerate --minutes 1")).is_err());
+}
+
+#[test]
 fn the_nemesis_draws_every_fault_it_has() {
     for act in Act::ALL {
         let mut options = Options::of(1);
