@@ -61,6 +61,7 @@ export class StarciteChatTransport {
   #isStale = false
   /** The seq of the newest message that the chat shows. */
   #version = 0
+  /** The ids of the stored messages at that version. @type {Set<string>} */ #shownIds = new Set()
   /** The seq of the answer whose stream the chat has left early. */
   #leftSeq = 0
   /** The chat's request. While it lasts, the AI SDK owns the messages. */
@@ -159,6 +160,7 @@ export class StarciteChatTransport {
     const { abortSignal: signal } = options
     const last = options.messages.at(-1)
     const isContinuation = last?.role === "assistant" && options.trigger !== "regenerate-message"
+    const storedId = last && this.#wasStored(last.id) ? last.id : undefined
     const delivery = this.#outbox.track(last)
     const sender = this.#chat?.sendMessage
     /** Resolves to the seq of the answer. @type {Promise<number> | undefined} */ let started
@@ -197,7 +199,7 @@ export class StarciteChatTransport {
       let answer = isResume && !isMisdirected ? active : undefined
       if (answer) started = Promise.resolve(answer.start.seq)
       else if (!isMisdirected) {
-        const response = this.#post(options)
+        const response = this.#post(options, storedId)
         started = response.then(({ seq }) => seq)
         // The request outlives a stop, and only its outcome says whether the message is stored.
         started.then(seq => note({ seq }), error => note({ error }))
@@ -223,11 +225,18 @@ export class StarciteChatTransport {
     }
   }
 
+  /** Tells stored messages from those that only the page has added. @param {string} id */
+  #wasStored(id) {
+    return this.#shownIds.has(id) || this.#transcript.entries.some(entry => entry.message.id === id)
+  }
+
   /**
    * Sends the last message, and the tool responses in the message before it.
-   * @param {SendOptions} options @returns {Promise<{ seq: number, isStarted: boolean }>}
+   * @param {SendOptions} options
+   * @param {string} [storedId] keeps the route from restoring that message after its removal
+   * @returns {Promise<{ seq: number, isStarted: boolean }>}
    */
-  async #post({ trigger, messageId, messages, ...options }) {
+  async #post({ trigger, messageId, messages, ...options }, storedId) {
     const { api, credentials, fetch = globalThis.fetch } = this.#options
     const last = messages.at(-1)
     messages = messages.filter(message => message === last || !this.#outbox.has(message.id))
@@ -243,6 +252,7 @@ export class StarciteChatTransport {
       return [/** @type {UIMessage} */ ({ id: message.id, role: message.role, parts })]
     })
     const own = { id: this.id, trigger, messageId, messages: sent, version: this.#version }
+    if (storedId !== undefined) Object.assign(own, { storedId })
     const body = JSON.stringify({ ...(await resolve(this.#options.body)), ...options.body, ...own })
     const headers = new Headers(await resolve(this.#options.headers))
     new Headers(options.headers).forEach((value, name) => headers.set(name, value))
@@ -455,6 +465,7 @@ export class StarciteChatTransport {
     this.#isStale = false
     this.#leftSeq = 0
     this.#version = version
+    this.#shownIds = new Set(messages.map(({ id }) => id))
     this.#outbox.prune(this.#transcript)
     const last = structuredClone(messages.pop())
     let newest = last

@@ -40,7 +40,7 @@ const ROUNDS_MAX = 20
 export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }) {
   const session = starcite.session(body.id)
   const transcript = await load(session, last).catch(async error => {
-    if (error.code !== "session_not_found" || !questionOf(body)) throw error
+    if (error.code !== "session_not_found" || !questionOf(body) || wasStored(body)) throw error
     return load(await starcite.open(body.id, { metadata }), last)
   })
   /** @type {UIMessage} */ const answer = { id: generateId(), role: "assistant", parts: [] }
@@ -49,7 +49,8 @@ export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }
     await findReplaced(transcript, body, last)
     try {
       const run = await session.begin({ takeover: true, ttlSeconds })
-      return await endOnError(run, () => storeTurn({ session, run, transcript }, body, answer, last))
+      const chat = { session, run, transcript }
+      return await endOnError(run, () => storeCheckedTurn(chat, body, answer, last))
     } catch (error) {
       if (!isReplaced(error) || round === ROUNDS_MAX) throw error
     }
@@ -95,6 +96,12 @@ export async function continueAnswer(session, { messages, version }, { last, ttl
 
 /** The user's message that a request sends. @param {Body} body */
 export const questionOf = ({ messages }) => messages.slice(-1).find(({ role }) => role === "user")
+
+/** Whether the page has read the request's question from the chat. @param {Body} body */
+const wasStored = body => body.storedId !== undefined && body.storedId === questionOf(body)?.id
+
+/** @param {string} message */
+const changed = message => new StarciteError("chat_changed", message, "POST", { status: 409 })
 
 /** Whether a newer question or a timeout has ended the run. @param {unknown} error */
 export const isReplaced = error => error instanceof StarciteError && error.code === "run_ended"
@@ -154,25 +161,49 @@ async function findReplaced(transcript, body, last) {
   const role = replaced?.message.role
   if (question && role && role !== "user") throw invalid(`The id ${id} belongs to an answer`)
   if (!question && role !== "assistant") throw invalid(`The chat has no answer ${id}`)
+  if (!replaced && wasStored(body)) throw changed(`The message ${id} has left the chat`)
   if (!replaced) return undefined
   const { entries } = transcript
   if (!question && replaced === entries[0]) {
     throw invalid(`The answer ${id} cannot be regenerated, because no message precedes it`)
   }
-  const later = entries.slice(entries.indexOf(replaced) + 1)
+  const isEdit = question && !hasSameParts(replaced.message, question)
+  const removed = entries.slice(entries.indexOf(replaced) + (isEdit ? 0 : 1))
   const version = body.version ?? Infinity
-  if (later.some(({ seq, message }) => message.role === "user" && version < seq)) {
-    const cause = "The request would remove a new message that the page did not show yet"
-    throw new StarciteError("chat_changed", cause, "POST", { status: 409 })
+  if (removed.some(({ seq, message }) => message.role === "user" && version < seq)) {
+    throw changed("The request would remove a message or an edit that the page did not show yet")
   }
   return replaced
 }
 
-/** @typedef {{ session: Session, run: Run, transcript: Transcript }} LockedChat */
+/**
+ * @typedef {object} LockedChat
+ * @property {Session} session
+ * @property {Run} run
+ * @property {Transcript} transcript
+ * @property {number} [expectedSeq] the `last_seq` that the session must have for the append
+ */
+
+/**
+ * A run does not lock out a redaction, so a stored question is written again only if no event has
+ * arrived since the route checked it.
+ * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
+ */
+async function storeCheckedTurn(chat, body, answer, last) {
+  let expectedSeq = wasStored(body) ? chat.run.seq : undefined
+  for (let round = 1; ; round++) {
+    try {
+      return await storeTurn({ ...chat, expectedSeq }, body, answer, last)
+    } catch (/** @type {any} */ error) {
+      if (error?.code !== "expected_seq_conflict" || round === ROUNDS_MAX) throw error
+    }
+    expectedSeq = (await chat.session.get()).last_seq
+  }
+}
 
 /** @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last */
 async function storeTurn(chat, body, answer, last) {
-  const { run, transcript } = chat
+  const { transcript } = chat
   await transcript.catchUp()
   const replaced = await findReplaced(transcript, body, last)
   const [question, newest] = [questionOf(body), transcript.entries.at(-1)]
@@ -189,7 +220,7 @@ async function storeTurn(chat, body, answer, last) {
     position++
   }
   const kept = transcript.entries.filter(entry => entry.position < (puts[0]?.position ?? position))
-  return storeStart(run, puts, { position, message: answer }, historyOf([...kept, ...puts]))
+  return storeStart(chat, puts, { position, message: answer }, historyOf([...kept, ...puts]))
 }
 
 /** @param {LockedChat} chat @param {UIMessage | undefined} copy the page's copy of the answer */
@@ -208,7 +239,7 @@ async function storeContinuation(chat, copy) {
   }
   const { author, usage } = newest.details
   const history = [...historyOf(transcript.entries.slice(0, -1)), message]
-  return storeStart(run, [], { position: newest.position, message, author, usage }, history)
+  return storeStart(chat, [], { position: newest.position, message, author, usage }, history)
 }
 
 /**
@@ -235,11 +266,12 @@ function historyOf(entries) {
 
 /**
  * Stores the messages and the start of their answer, all or none.
- * @param {Run} run @param {Put[]} puts @param {Put} start @param {UIMessage[]} history
+ * @param {LockedChat} chat @param {Put[]} puts @param {Put} start @param {UIMessage[]} history
  * @returns {Promise<Started>}
  */
-async function storeStart(run, puts, start, history) {
+async function storeStart({ run, expectedSeq }, puts, start, history) {
   const payloads = [...puts, { ...start, partial: true }]
-  const receipts = await run.appendBatch(payloads.map(payload => ({ type: MESSAGE_TYPE, payload })))
+  const events = payloads.map(payload => ({ type: MESSAGE_TYPE, payload }))
+  const receipts = await run.appendBatch(events, { expectedSeq })
   return { run, history, start, seq: receipts[payloads.length - 1].seq }
 }

@@ -107,6 +107,67 @@ test("an edit does not remove a message that was sent at the same time", async c
   assert.deepEqual(await stored(), ["First", "Answer 1", "Second", "Answer 2"])
 })
 
+test("regenerating does not undo an edit that was sent at the same time", async context => {
+  const { open, stored } = await share(context)
+  const ann = await open("ann")
+  await ann.ask("First")
+  const edit = () => ann.sendMessage({ text: "Edited", messageId: ann.messages[0].id })
+  const bob = await open("bob", { around: send => edit().then(send) })
+  await shows(bob, "ready", "First", "Answer 1")
+  await bob.regenerate()
+  await shows(bob, "error", "Edited", "Answer 2")
+  assert.deepEqual([bob.error.code, await stored()], ["chat_changed", ["Edited", "Answer 2"]])
+})
+
+/** Bob regenerates an answer, and `interfere` runs before his route first requests the path. */
+async function regenerateDuring(context, path, interfere) {
+  const chat = await share(context)
+  const ann = await chat.open("ann")
+  await ann.ask("Secret")
+  let requests = 0
+  const bob = await chat.open("bob", {
+    async fetch(url, init) {
+      if (url.includes(path) && requests++ === 0) await interfere(chat.session, ann.messages[0].id)
+      return fetch(url, init)
+    },
+  })
+  await shows(bob, "ready", "Secret", "Answer 1")
+  await bob.regenerate()
+  return { ...chat, bob }
+}
+
+for (const path of ["/events", "/runs", "/append"]) {
+  test(`regenerating does not restore a question that is removed before ${path}`, async context => {
+    const { bob, stored } = await regenerateDuring(context, path, redactMessage)
+    await shows(bob, "error", "Answer 1")
+    assert.deepEqual([bob.error.code, await stored()], ["chat_changed", ["Answer 1"]])
+    assert.equal(detailsOf(bob)[0].status, "done")
+  })
+}
+
+test("regenerating does not restore a deleted chat", async () => {
+  const messages = [{ id: "q", role: "user", parts: [{ type: "text", text: "Secret" }] }]
+  const trigger = "regenerate-message"
+  const body = JSON.stringify({ id: "gone", trigger, messages, storedId: "q" })
+  assert.equal((await route(backend, assert.fail)("", { method: "POST", body })).status, 404)
+  await assert.rejects(backend.session("gone").get(), { code: "session_not_found" })
+})
+
+test("regenerating succeeds beside an event of the application", async context => {
+  const { bob } = await regenerateDuring(context, "/append", session => session.append("seen", {}))
+  await shows(bob, "ready", "Secret", "Answer 2")
+})
+
+test("regenerating stores a question that the application has set", async context => {
+  const { open, stored } = await share(context)
+  const ann = await open("ann")
+  for (const [n, text] of ["Added", "Edited"].entries()) {
+    ann.messages = [{ id: "own", role: "user", parts: [{ type: "text", text }] }]
+    await ann.regenerate()
+    assert.deepEqual(await stored(), [text, `Answer ${n + 1}`])
+  }
+})
+
 test("regenerating works after the removal of an answer or of its question", async context => {
   const { open, session, stored } = await share(context)
   const ann = await open("ann")
