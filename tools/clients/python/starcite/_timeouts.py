@@ -15,6 +15,7 @@ from types import CoroutineType, FrameType, MethodType
 from typing import Any, Callable
 
 import anyio
+from anyio.abc import TaskGroup
 
 #: A timer can fire one tick early, and the clock of Windows has the longest ticks.
 CLOCK_TICK_SECONDS = 0.016
@@ -54,20 +55,34 @@ def _reachable(first: object, following: Callable[[Any], Iterator[object]]) -> I
             left.extend(following(one))
 
 
-def _waiters(future: object, is_followed: Callable[[object], bool] = asyncio.isfuture) -> Iterator[object]:
+def _waiters(future: object, only_cancellers: bool = False) -> Iterator[object]:
     """The futures that this one wakes: through `await`, `wait_for`, `gather` or a task group."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
-        receiver = getattr(callback, "__self__", None)
-        held = [getattr(receiver, "_parent_task", receiver), *getattr(callback, "args", ())]
+        bound = [getattr(callback, "__self__", None), *getattr(callback, "args", ())]
+        enclosed = []
         for cell in getattr(callback, "__closure__", None) or ():
             with suppress(ValueError):  # The cell is empty.
-                held += filter(is_followed, [cell.cell_contents])
-        yield from filter(asyncio.isfuture, held)
+                enclosed.append(cell.cell_contents)
+        yield from filter(asyncio.isfuture, bound)
+        yield from filter(_is_gather if only_cancellers else asyncio.isfuture, enclosed)
+        for one in (*bound, *enclosed):
+            # Until a host waits at the end of its group, its timeouts may be inside the group and cancel no child.
+            if (host := _host(one)) and (not only_cancellers or getattr(one, "_on_completed_fut", None)):
+                yield host
 
 
 def _cancellers(future: object) -> Iterator[object]:
     """The waiters that pass their cancellation on, which `shield` and `wait` do not."""
-    return _waiters(future, _is_gather)
+    return _waiters(future, only_cancellers=True)
+
+
+def _host(group: Any) -> object:
+    """The task that has entered a task group of anyio or asyncio. `None` for any other value."""
+    if issubclass(type(group), TaskGroup):
+        return getattr(group.cancel_scope, "_host_task", None)
+    if issubclass(type(group), getattr(asyncio, "TaskGroup", ())):
+        return getattr(group, "_parent_task", None)
+    return None
 
 
 def _is_gather(future: object) -> bool:
@@ -85,6 +100,9 @@ def _held(call: object) -> Iterator[object]:
         # The step of an async generator has no attribute for its generator.
         held = [getattr(call, "cr_await", None), getattr(call, "ag_await", None), *gc.get_referents(call)]
         yield from (one for one in held if issubclass(type(one), (Coroutine, AsyncGenerator, MethodType, FrameType)))
+        # A group of anyio has its own deadline, which still applies during its exit method.
+        if type(call) is CoroutineType and call.cr_frame and call.__qualname__ == "TaskGroup.__aexit__":
+            yield call.cr_frame.f_locals.get("self")
     elif type(call) is FrameType:
         # Before Python 3.11, the stack is in the frame.
         yield from (one for one in gc.get_referents(call) if type(one) is MethodType)
@@ -94,6 +112,7 @@ def _timeouts(future: object, waiters: Callable[[object], Iterator[object]]) -> 
     """For each active timeout of the future or its waiters, a function that tells whether it has expired."""
     tasks = (one for one in _reachable(future, waiters) if isinstance(one, asyncio.Task))
     held: list[Any] = [one for task in tasks for one in _reachable(task.get_coro(), _held)]
+    held += [one.cancel_scope for one in held if issubclass(type(one), TaskGroup)]
     for one in held:
         if type(one) is getattr(asyncio, "Timeout", None):
             # `expired()` also holds for a past timeout.

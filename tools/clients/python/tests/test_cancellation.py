@@ -20,8 +20,8 @@ from gateway import Gateway
 from starcite import AsyncSession, AsyncStarcite, Starcite
 
 Work = Coroutine[Any, Any, None]
-#: A run must end as `failed` whether the timeout comes during its start or later.
-SECONDS = 0.2
+#: `hold_clock` keeps these timeouts from expiring before the run has started.
+SECONDS = 0.01
 
 
 @pytest.fixture(autouse=True)
@@ -30,11 +30,18 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("starcite._async.TIMEOUT_END_SECONDS", 60)
 
 
-async def hang(chat: AsyncSession, started: asyncio.Event | None = None) -> None:
+def hold_clock() -> asyncio.Event:
+    """Stops the loop's clock until the returned event is set."""
+    loop, started = asyncio.get_running_loop(), asyncio.Event()
+    time, held = loop.time, loop.time()
+    vars(loop)["time"] = lambda: time() if started.is_set() else held
+    return started
+
+
+async def hang(chat: AsyncSession, started: asyncio.Event) -> None:
     async with chat.run(ttl_seconds=3600) as run:
         await run.append("token", {"text": "Well"})
-        if started:
-            started.set()
+        started.set()
         await asyncio.Event().wait()
 
 
@@ -63,7 +70,30 @@ async def fail_after(work: Work) -> None:
         await work
 
 
+async def in_anyio_group(work: Work, is_host_busy: bool = False) -> None:
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(lambda: work)
+        if is_host_busy:
+            await asyncio.Event().wait()
+
+
+async def wait_for_anyio_group(work: Work) -> None:
+    await wait_for(in_anyio_group(work))
+
+
+async def deadline_around_anyio_group(work: Work) -> None:
+    await fail_after(in_anyio_group(work))
+
+
+async def deadline_of_anyio_group(work: Work) -> None:
+    async with anyio.create_task_group() as tasks:
+        tasks.cancel_scope.deadline = anyio.current_time() + SECONDS
+        tasks.start_soon(lambda: work)
+    raise TimeoutError
+
+
 LIMITS = [wait_for, nested, in_generator, fail_after]
+LIMITS += [wait_for_anyio_group, deadline_around_anyio_group, deadline_of_anyio_group]
 
 if sys.version_info >= (3, 11):
 
@@ -90,7 +120,10 @@ if sys.version_info >= (3, 11):
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(work)
 
-    LIMITS += [timeout, task_group, wrapped, deadline_around_group]
+    async def timeout_around_anyio_groups(work: Work) -> None:
+        await timeout(in_anyio_group(in_anyio_group(work), is_host_busy=True))
+
+    LIMITS += [timeout, task_group, wrapped, deadline_around_group, timeout_around_anyio_groups]
 
 
 @pytest.mark.parametrize("limit", LIMITS)
@@ -98,7 +131,7 @@ def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable
     async def test() -> None:
         chat = await AsyncStarcite(shared_server.url).create()
         with pytest.raises((TimeoutError, asyncio.TimeoutError)):
-            await limit(hang(chat))
+            await limit(hang(chat, hold_clock()))
         assert await statuses(chat) == ["failed"]
         async with chat.run():
             pass
@@ -106,16 +139,16 @@ def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable
     asyncio.run(test())
 
 
-@pytest.mark.parametrize("limit", [one for one in LIMITS if one.__name__ in ("wait_for", "fail_after", "timeout")])
+@pytest.mark.parametrize("limit", [one for one in LIMITS if one.__name__ != "timeout_around_anyio_groups"])
 def test_a_timeout_ends_a_run_that_gather_has_left(
     shared_server: Server, limit: Callable[[Work], Awaitable[None]]
 ) -> None:
     async def test() -> None:
         chat = await AsyncStarcite(shared_server.url).create()
-        tasks = []
+        tasks, started = [], hold_clock()
 
         async def both() -> None:
-            tasks.append(asyncio.ensure_future(hang(chat)))
+            tasks.append(asyncio.ensure_future(hang(chat, started)))
             await asyncio.gather(asyncio.sleep(3600), *tasks)
 
         with pytest.raises((TimeoutError, asyncio.TimeoutError)):
@@ -129,7 +162,7 @@ def test_a_timeout_ends_a_run_that_gather_has_left(
 @pytest.mark.parametrize("is_shielded", [False, True])
 def test_a_cancelled_gather_leaves_its_run_to_be_lost(shared_server: Server, is_shielded: bool) -> None:
     async def test() -> None:
-        chat, started = await AsyncStarcite(shared_server.url).create(), asyncio.Event()
+        chat, started = await AsyncStarcite(shared_server.url).create(), hold_clock()
         task = asyncio.ensure_future(hang(chat, started))
         both = asyncio.gather(asyncio.sleep(3600), task)
         if is_shielded:
@@ -139,6 +172,23 @@ def test_a_cancelled_gather_leaves_its_run_to_be_lost(shared_server: Server, is_
         await started.wait()
         both.cancel()
         await asyncio.wait([task, waiting])
+        assert await statuses(chat) == []
+
+    asyncio.run(test())
+
+
+def test_a_past_timeout_inside_a_group_leaves_its_run_to_be_lost(shared_server: Server) -> None:
+    async def test() -> None:
+        chat, started = await AsyncStarcite(shared_server.url).create(), hold_clock()
+
+        async def gather() -> None:
+            await asyncio.gather(hang(chat, started))
+
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(gather)
+            with anyio.move_on_after(SECONDS):
+                await asyncio.Event().wait()
+            tasks.cancel_scope.cancel()
         assert await statuses(chat) == []
 
     asyncio.run(test())
@@ -201,10 +251,14 @@ def test_another_cancellation_leaves_the_run_until_its_client_retries(shared_ser
 
 
 WORKER = """
-import asyncio, signal, sys
+import anyio, asyncio, signal, sys
 from starcite import AsyncStarcite
 
 async def work(chat):
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(hang, chat)
+
+async def hang(chat):
     async with chat.run(ttl_seconds=3600):
         print(flush=True)
         await asyncio.sleep(3600)
