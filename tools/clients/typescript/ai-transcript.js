@@ -110,7 +110,8 @@ export class Transcript {
       const isCut = (transcript.activeAnswer?.start.seq ?? Infinity) <= (forked_from?.seq ?? 0)
       if (isCut) await transcript.#endAnswer({ status: "stopped" })
     }
-    transcript.cursor = Math.max(transcript.cursor, page.last_seq)
+    // `last_seq` also counts events that arrived during the server's scan.
+    transcript.cursor = Math.max(transcript.cursor, page.next_cursor ?? page.last_seq)
     await transcript.loadOlder(count - transcript.entries.length, signal)
     return transcript
   }

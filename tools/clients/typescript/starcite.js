@@ -1115,12 +1115,13 @@ export class Session extends Writer {
     // A tail gives up its search for the last events after ten pages.
     const readsFirst = Boolean(last && (types || join))
     if (readsFirst) {
-      const { events, last_seq, created_at } = await this.events(options)
+      const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
         signal?.throwIfAborted()
         yield /** @type {Event<Payload>} */ (event)
       }
-      Object.assign(query, { cursor: last_seq, last: undefined, created_at })
+      // `last_seq` also counts events that arrived during the server's scan.
+      Object.assign(query, { cursor: next_cursor ?? last_seq, last: undefined, created_at })
     }
     /** @param {string} [named] */
     const onOpen = async named => {

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from ._async import PAGE_EVENTS_MAX
-from ._core import StarciteError, session_path
+from ._core import StarciteError, scanned_seq, session_path
 from ._parts import REFERENCE, Assembly, fits, split
-from ._stores import batches, ignoring, scanned_seq
+from ._stores import batches, ignoring
 from ._sync import Session
 from .types import BatchEvent, Event
 

@@ -14,7 +14,7 @@ from uuid import UUID
 
 import httpx
 
-from .types import Event
+from .types import Event, EventPage
 
 VERSION = "0.3.0"
 #: Seconds until a request counts as lost. The server answers within 10.
@@ -312,3 +312,8 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
             raise invalid(name, f"must be a string, not {value!r:.100}")
         query[name] = str(value)
     return query
+
+
+def scanned_seq(page: EventPage) -> int:
+    """The last seq that a page covers. Its `last_seq` also counts events that arrived during the server's scan."""
+    return page["last_seq"] if page["next_cursor"] is None else page["next_cursor"]

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from ._core import StarciteError
 from ._outbox import BATCH_BYTES_MAX, BATCH_EVENTS_MAX, EVENT_BYTES_EXTRA
-from .types import BatchEvent, EventPage
+from .types import BatchEvent
 
 #: The sessions whose handle a store keeps. Each handle is a producer, which the server must remember.
 HANDLES_MAX = 1_000
@@ -21,11 +21,6 @@ GONE = ("session_not_found", "resume_invalidated")
 def session_id(prefix: str, *names: str) -> str:
     """A different id for each list of names. The client for JavaScript escapes the same characters."""
     return ":".join(quote(name, safe="!'()*") for name in (prefix, *names))
-
-
-def scanned_seq(page: EventPage) -> int:
-    """The last seq that a page covers. Its `last_seq` also counts events that arrived during the server's scan."""
-    return page["last_seq"] if page["next_cursor"] is None else page["next_cursor"]
 
 
 def parse_time(text: str) -> datetime:

@@ -778,7 +778,7 @@ class Session:
             for event in page["events"]:
                 yield event
             del query["last"]
-            query.update(cursor=str(page["last_seq"]), created_at=page["created_at"])
+            query.update(cursor=str(core.scanned_seq(page)), created_at=page["created_at"])
         events = self._client._stream(session_path(self.id, "tail"), query, session=self, is_endless=reads_first)
         try:
             for event in events:

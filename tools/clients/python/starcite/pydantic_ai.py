@@ -25,8 +25,9 @@ from pydantic_ai.conversation_store import (
 from pydantic_ai.messages import ModelMessagesTypeAdapter
 
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
+from ._core import scanned_seq
 from ._parts import REFERENCE, Assembly, fits, split
-from ._stores import GONE, HANDLES_MAX, batches, ignoring, scanned_seq, session_id
+from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
 from ._ttl import Ttl
 from .types import BatchEvent, Event
 

@@ -154,3 +154,20 @@ def test_a_handle_outlives_its_session(chat: Session, starcite: Starcite) -> Non
     starcite.create(chat.id)
     write(chat, "message", [{"text": "new"}] * 2)
     assert texts(chat.events(cursor=1)["events"]) == texts(islice(chat.follow(1), 1)) == ["new"]
+
+
+def test_follow_gets_an_event_that_arrives_during_the_scan(gateway: Gateway) -> None:
+    def end_early(_: str, query: dict[str, str]) -> None:
+        """Such a page ends before its `last_seq`, as one of version 0.3.0 can."""
+        if "last" in query:
+            query.update(before="2", limit=query.pop("last"))
+
+    gateway.before = end_early
+    with Starcite(gateway.url) as starcite:
+        chat = starcite.create()
+        write(chat, "message", [{"text": "a"}, {"text": "b"}])
+        events = chat.follow(last=1, types="message")
+        first = next(events)
+        chat.append("message", {"text": "c"})
+        assert texts([first, next(events)]) == ["a", "b"]
+        events.close()

@@ -305,3 +305,23 @@ test("the answers that version 0.3.0 stored get their status from their run", as
     assert.deepEqual(Object.values(details).map(({ status }) => status), statuses)
   }
 })
+
+test("readers get a message that arrives during the scan for the last ones", async () => {
+  const session = await starcite.create()
+  for (const id of "ab") await addMessage(session, question(id))
+  const { seq } = (await session.events({ last: 1, types: ["ai.message"] })).events[0]
+  // Such a page ends before its `last_seq`, as one of version 0.3.0 can.
+  const early = (url, init) => fetch(url.replace("last=", `before=${seq}&limit=`), init)
+  const reader = new Starcite(server.url, { fetch: early }).session(session.id)
+  const transcript = await Transcript.load(reader, 1)
+  await transcript.catchUp()
+  assert.deepEqual(textsOf(transcript.messages), ["a", "b"])
+
+  const events = reader.follow({ last: 1, types: ["ai.message"] })
+  const next = async () => (await events.next()).value.payload.message.id
+  const first = await next()
+  await addMessage(session, question("c"))
+  const second = await next()
+  await events.return()
+  assert.deepEqual([first, second], ["a", "b"])
+})
