@@ -141,13 +141,14 @@ def convert(path: str, owner: Json) -> bool:
     """Prints the chats of a file. Returns whether it could read all of them."""
     try:
         conversations = json.loads(Path(path).read_bytes())
-        if not isinstance(conversations, list):
-            raise ValueError("it is not a list of conversations")
     except (json.JSONDecodeError, UnicodeError) as error:
         print(f"{path} is skipped: it is not JSON ({error})", file=sys.stderr)
         return False
     except (OSError, *UNREADABLE) as error:
         print(f"{path} is skipped: {cause(error)}", file=sys.stderr)
+        return False
+    if not isinstance(conversations, list):
+        print(f"{path} is skipped: it is not a list of conversations", file=sys.stderr)
         return False
     is_complete = True
     for number, conversation in enumerate(conversations, 1):
