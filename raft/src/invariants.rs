@@ -27,6 +27,14 @@ impl Node {
         }
     }
 
+    /// The same after a step that each entry takes. Only tests and the simulator check there. A
+    /// server checks each Ready, before anything is written, sent or applied.
+    pub(crate) fn check_step(&self) {
+        if cfg!(any(test, debug_assertions)) {
+            self.check();
+        }
+    }
+
     fn check_marks(&self) {
         let log = &self.log;
         if let Some(first) = log.first_term() {

@@ -24,6 +24,8 @@ pub(crate) struct Log {
     floor: (Term, Index),
     /// Entries `(floor, last]`, without a gap, in ascending terms.
     entries: VecDeque<Entry>,
+    /// The position of the last entry, or the floor if there is none.
+    last: (Term, Index),
     /// Whether a truncation keeps the membership changes of the entries it removes.
     #[cfg(feature = "sabotage")]
     keeps_members: bool,
@@ -53,6 +55,7 @@ impl Log {
         let mut log = Log {
             floor,
             entries: entries.into(),
+            last,
             #[cfg(feature = "sabotage")]
             keeps_members: false,
             members,
@@ -99,8 +102,12 @@ impl Log {
         self.members.at(index)
     }
 
-    /// The position of the last entry, or the floor if there is none.
     pub(crate) fn last(&self) -> (Term, Index) {
+        debug_assert_eq!(self.last, self.find_last());
+        self.last
+    }
+
+    fn find_last(&self) -> (Term, Index) {
         self.entries.back().map_or(self.floor, Entry::position)
     }
 
@@ -195,6 +202,7 @@ impl Log {
         if self.loaded == last.1 && !entry.is_stored() {
             self.loaded = entry.index;
         }
+        self.last = entry.position();
         self.entries.push_back(entry);
     }
 
@@ -222,6 +230,7 @@ impl Log {
         assert!(self.committed < from, "committed entries are never truncated");
         let kept = self.slot_after(from).checked_sub(1).expect("truncated above the floor");
         self.entries.truncate(kept);
+        self.last = self.find_last();
         #[cfg(feature = "sabotage")]
         let from_members = if self.keeps_members { Index(u64::MAX) } else { from };
         #[cfg(not(feature = "sabotage"))]
@@ -249,10 +258,9 @@ impl Log {
     }
 
     /// Returns the entries that were not submitted for writing, and marks them as submitted.
-    pub(crate) fn submit(&mut self) -> Vec<Entry> {
-        let entries = self.range(self.submitted, self.last().1);
-        self.submitted = self.last().1;
-        entries
+    pub(crate) fn submit(&mut self) -> impl Iterator<Item = Entry> {
+        let after = std::mem::replace(&mut self.submitted, self.last.1);
+        self.range(after, self.submitted)
     }
 
     /// The last entry, if it is not known to be durable.
@@ -280,11 +288,10 @@ impl Log {
 
     /// Returns the committed entries that were not returned before, for applying. Entries whose
     /// commands are on disk only wait until they are loaded.
-    pub(crate) fn take_committed(&mut self) -> Vec<Entry> {
+    pub(crate) fn take_committed(&mut self) -> impl Iterator<Item = Entry> {
         let end = self.committed.min(self.submitted).min(self.loaded);
-        let entries = self.range(self.handed, end);
-        self.handed = end;
-        entries
+        let after = std::mem::replace(&mut self.handed, end);
+        self.range(after, end)
     }
 
     /// The state machine has applied entries up to `index`.
@@ -306,6 +313,7 @@ impl Log {
             self.durable = place.1;
         }
         self.floor = place;
+        self.last = self.find_last();
         self.submitted = self.submitted.max(place.1);
         self.durable = self.durable.max(place.1);
         self.committed = place.1;
@@ -324,9 +332,9 @@ impl Log {
         assert!(index <= self.applied, "only applied entries may be released");
         let floor = index.min(self.durable);
         if self.floor.1 < floor {
-            let gone = self.slot_after(floor);
-            self.floor = self.entries[gone - 1].position();
-            self.entries.drain(..gone);
+            while self.floor.1 < floor {
+                self.floor = self.entries.pop_front().expect("applied entries exist").position();
+            }
             self.members.compact(floor);
             // Most logs are idle most of the time, so memory taken in a burst is released. A little
             // stays, so that a log which is emptied after every write does not allocate each time.
@@ -355,13 +363,13 @@ impl Log {
     /// Entries that were submitted for writing and are not applied.
     pub(crate) fn unapplied(&self) -> Vec<Entry> {
         let after = self.applied.min(self.submitted);
-        self.range(after, self.submitted)
+        self.range(after, self.submitted).collect()
     }
 
     /// Entries `(after, last]`.
-    fn range(&self, after: Index, last: Index) -> Vec<Entry> {
+    fn range(&self, after: Index, last: Index) -> impl Iterator<Item = Entry> {
         assert!(after <= last, "the range is not reversed");
-        self.entries.range(self.slot_after(after)..self.slot_after(last)).cloned().collect()
+        (self.slot_after(after)..self.slot_after(last)).map(|slot| self.entries[slot].clone())
     }
 
     /// The slot of the first entry above `index`, at most the number of entries.

@@ -233,7 +233,7 @@ impl Node {
         }
         self.wake();
         let position = self.append_own(crate::message::Content::Command(payload));
-        self.check();
+        self.check_step();
         Ok(position)
     }
 
@@ -264,7 +264,7 @@ impl Node {
             Body::MembershipQuery { node } => self.on_membership_query(&message, node),
             _ => self.step_in_term(message),
         }
-        self.check();
+        self.check_step();
     }
 
     /// The state machine has applied entries up to here.
@@ -274,7 +274,7 @@ impl Node {
     /// below that of an earlier call.
     pub fn applied(&mut self, index: Index) {
         self.log.set_applied(index);
-        self.check();
+        self.check_step();
     }
 
     /// The next entries for [`Node::load`]: those whose commands are on disk only, up to the last
@@ -299,7 +299,7 @@ impl Node {
     /// If they have not all been applied.
     pub fn compact(&mut self, index: Index) {
         self.log.compact(index);
-        self.check();
+        self.check_step();
     }
 
     /// Restarts the log after a snapshot of another node that the driver has made durable. Returns
@@ -408,6 +408,7 @@ impl Node {
     }
 
     /// The status of the node. Cheap to call.
+    #[inline]
     pub fn status(&self) -> Status {
         Status {
             role: match self.state {

@@ -129,35 +129,45 @@ impl Node {
     /// Returns everything to do since the last call. Several Readys may be in progress before the
     /// first [`Node::persisted`].
     pub fn ready(&mut self) -> Ready {
-        self.begin_rounds();
-        let snapshots = self.take_snapshot_requests();
-        self.send_appends();
-        let hard_state = self.hard.submit();
-        let snapshot = self.submit_restored();
-        let entries = self.log.submit();
-        let writes = hard_state.is_some() || snapshot.is_some() || !entries.is_empty();
-        let receipt = writes.then(|| Receipt {
+        let mut ready = Ready::default();
+        self.ready_into(&mut ready);
+        ready
+    }
+
+    /// The same for a driver that reuses one Ready and its memory. The driver must have emptied it.
+    pub fn ready_into(&mut self, ready: &mut Ready) {
+        debug_assert_eq!(*ready, Ready::default());
+        if self.has_unsent() {
+            self.begin_rounds();
+            ready.snapshots = self.take_snapshot_requests();
+            self.send_appends();
+        }
+        ready.hard_state = self.hard.submit();
+        ready.snapshot = self.submit_restored();
+        if self.log.submitted() < self.log.last().1 {
+            ready.entries.extend(self.log.submit());
+        }
+        let writes =
+            ready.hard_state.is_some() || ready.snapshot.is_some() || !ready.entries.is_empty();
+        ready.receipt = writes.then(|| Receipt {
             term: self.hard.accepted.term,
             last: self.log.last_if_not_durable(),
             vote: self.hard.accepted.vote,
             restored: self.restoring.as_ref().map(|restoring| restoring.snapshot.last.1),
         });
-        let messages_after_persist = self.release_deferred(writes);
-        let messages = std::mem::take(&mut self.messages);
-        let committed = self.log.take_committed();
-        let reads = std::mem::take(&mut self.reads);
-        self.check();
-        Ready {
-            hard_state,
-            snapshot,
-            entries,
-            receipt,
-            messages,
-            messages_after_persist,
-            committed,
-            reads,
-            snapshots,
+        if !self.deferred.is_empty() {
+            ready.messages_after_persist = self.release_deferred(writes);
         }
+        if !self.messages.is_empty() {
+            ready.messages = std::mem::take(&mut self.messages);
+        }
+        if self.log.handed() < self.log.committed() {
+            ready.committed.extend(self.log.take_committed());
+        }
+        if !self.reads.is_empty() {
+            ready.reads = std::mem::take(&mut self.reads);
+        }
+        self.check();
     }
 
     /// The write that belongs to this receipt is durable, and so are all writes before it.
@@ -190,7 +200,7 @@ impl Node {
             self.count_own_entries();
             self.end_rejoin_if_settled();
         }
-        self.check();
+        self.check_step();
     }
 
     fn submit_restored(&mut self) -> Option<Snapshot> {

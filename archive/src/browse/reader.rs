@@ -376,5 +376,5 @@ fn attachment(history: &History) -> Result<Attachment, Trouble> {
 }
 
 fn event(line: &Line) -> Event {
-    Event { seq: line.seq, json: line.json.clone() }
+    Event::new(line.seq, line.json.clone())
 }

@@ -149,7 +149,7 @@ impl Page {
                 return false;
             }
             self.bytes += json.len();
-            self.events.push(Event { seq, json });
+            self.events.push(Event::new(seq, json));
         }
         true
     }

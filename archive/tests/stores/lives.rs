@@ -35,7 +35,7 @@ fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
     let archive = leader.write(&later, 1, &written).0;
     assert_eq!(restored.perform_read(&read(&earlier, 1, 3)), OTHER_LIFE);
     let life = NumberedLife::of(&earlier, 0);
-    let events = vec![Event { seq: Seq(1), json: written[0].clone() }];
+    let events = vec![Event::new(Seq(1), written[0].clone())];
     let compared = restored.perform(Job::Compare { archive, life, stored: None, events });
     assert_eq!(compared, JobOutcome::Conflict { seq: Seq(1) }, "they could not be read again");
     assert_eq!(restored.status().conflicts, std::slice::from_ref(&earlier.id));

@@ -70,7 +70,7 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     let after = other.write(&row, 1, &written).0;
     assert_ne!(after, before);
     let given = (1..).map(Seq).zip(written.iter().cloned());
-    let given: Vec<Event> = given.map(|(seq, json)| Event { seq, json }).collect();
+    let given: Vec<Event> = given.map(|(seq, json)| Event::new(seq, json)).collect();
     let compare = |archive| Job::Compare {
         archive,
         life: NumberedLife::of(&row, 0),

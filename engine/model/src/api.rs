@@ -1,9 +1,10 @@
 //! Parts of clients' requests, and the replies of shards. The requests themselves are in
 //! [`crate::ask`].
 
+mod event;
+
 use std::cmp::{Ordering, Reverse};
 
-use bytes::Bytes;
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -23,6 +24,9 @@ use crate::packed::Block;
 use crate::redaction::{Ranges, Receipt};
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
+
+pub use event::Event;
+pub(crate) use event::Outline;
 
 /// Identifies an append that was sent before.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -482,14 +486,6 @@ impl SessionRow {
         let texts = self.id.as_str().len() + title + self.metadata.len();
         FIXED + texts + run + stream + self.redacted.bytes()
     }
-}
-
-/// An event as clients see it. All its readers share the bytes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
-    pub seq: Seq,
-    /// The JSON object of the event.
-    pub json: Bytes,
 }
 
 /// Opens a tail: a session's events after a cursor, and all later ones.

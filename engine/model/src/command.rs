@@ -5,14 +5,16 @@ mod encoding;
 mod packed;
 mod removal;
 mod table;
+pub mod view;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::SessionId;
 use crate::json::may_be_object;
 use crate::limits::BATCH_EVENTS_MAX;
+use crate::packed::Fragment;
 
-pub use encoding::{Decoder, Encoder, decode, owned, unpack};
+pub use encoding::{Decoded, Decoder, Encoder, decode, decode_owned, owned, unpack};
 pub use removal::{ArchivedPatchRemoving, PatchRemoving};
 pub use table::{ArchivedCommand, Command};
 
@@ -75,7 +77,7 @@ pub struct Append {
     /// The fields of the event's JSON object that the HTTP layer writes, from `"type"` to
     /// `"idempotency_key"`, without braces. The shard adds `seq` before them and `inserted_at`
     /// after them. Never empty, and valid JSON between braces.
-    pub fragment: Box<str>,
+    pub fragment: Fragment,
     /// How a retry is recognized.
     pub dedupe: Dedupe,
     /// The `last_seq` that the client requires, if any.
@@ -233,7 +235,7 @@ impl AppendBatch {
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct BatchEvent {
     /// The fields of the event's JSON object, as in [`Append::fragment`].
-    pub fragment: Box<str>,
+    pub fragment: Fragment,
     /// How a retry is recognized.
     pub dedupe: Dedupe,
     /// Digest of the event's content in canonical form. Zeros if no event of the batch has a

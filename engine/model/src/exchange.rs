@@ -5,11 +5,11 @@ use crate::api::{Follow, Reply, TailMessage};
 use crate::ask::Ask;
 
 /// Identifies one request until its reply. Unique among the requests in flight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
 /// Identifies one tail until it is closed. Never reused in one process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TailId(pub u64);
 
 /// From a connection to a shard.

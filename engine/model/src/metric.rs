@@ -134,7 +134,7 @@ metrics! {
     Request "starcite_request_total" Counter, Count, ["operation", "phase", "outcome", "error_reason"],
         "Appends submitted to a shard, by outcome.";
     RequestDuration "starcite_request_duration_ms" Histogram(EDGE_MS), Milliseconds, ["operation", "phase", "outcome"],
-        "Time from submitting an append to a shard until the shard responds.";
+        "Time from parsing an append until its shard responds.";
     Read "starcite_read_total" Counter, Count, ["operation", "outcome"],
         "Batches of events a tail received: tail_catchup from the log, tail_live as they were appended.";
     TailCursorLookup "starcite_tail_cursor_lookup_total" Counter, Count, ["source", "result", "tenant_id"],

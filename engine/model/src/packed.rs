@@ -19,6 +19,7 @@
 mod block;
 mod envelope;
 mod form;
+mod fragment;
 mod pack;
 mod packer;
 mod packing;
@@ -27,8 +28,9 @@ mod stamps;
 pub(crate) mod varint;
 
 pub use block::Block;
-pub(crate) use envelope::{Shortened, shorten};
+pub use envelope::{Envelope, Shortened};
 pub use form::Form;
+pub use fragment::{Fragment, FragmentRef};
 pub use pack::{Compressor, Decompressor, Pack};
 pub(crate) use packer::Packer;
 pub use packing::Packing;

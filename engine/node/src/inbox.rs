@@ -8,9 +8,10 @@
 //! * operators' targets and eviction orders, by the latest of each.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 
+use foldhash::fast::FixedState;
 use model::api::{Reply, TailMessage};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
@@ -95,7 +96,7 @@ struct State {
     credit: BTreeMap<TailId, u64>,
     credit_order: VecDeque<TailId>,
     /// Bytes of each admitted request that has no reply yet.
-    admitted: BTreeMap<Ticket, usize>,
+    admitted: HashMap<Ticket, usize, FixedState>,
     admitted_bytes: usize,
     driver: Option<Waker>,
     /// The task that wakes the driver for credit.

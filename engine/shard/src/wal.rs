@@ -80,7 +80,8 @@ pub struct Wal {
 #[derive(Debug)]
 struct Building {
     builder: Builder,
-    highest: BTreeMap<GroupId, u64>,
+    /// The highest index of each run of records of one group.
+    highest: Vec<(GroupId, u64)>,
     hard_states: BTreeMap<GroupId, HardState>,
 }
 
@@ -154,8 +155,10 @@ impl Wal {
             | RecordKind::EntryAgain { index, .. }
             | RecordKind::MembershipAgain { index, .. } => {
                 assert!(0 < index, "a group's log counts from 1");
-                let highest = building.highest.entry(group).or_insert(index);
-                *highest = index.max(*highest);
+                match building.highest.last_mut() {
+                    Some((last, highest)) if *last == group => *highest = index.max(*highest),
+                    Some(_) | None => building.highest.push((group, index)),
+                }
             }
         }
         batch
@@ -180,7 +183,7 @@ impl Wal {
         let buffer = buffer.unwrap_or_else(|| AlignedBuffer::with_capacity(self.batch_bytes));
         Building {
             builder: Builder::new(buffer),
-            highest: BTreeMap::new(),
+            highest: Vec::new(),
             hard_states: BTreeMap::new(),
         }
     }

@@ -1,7 +1,5 @@
 //! Sends appends to their shards, and counts them.
 
-use std::time::Instant;
-
 use http::{Problem, body};
 use model::api::{self, Appended};
 use model::ask::Ask;
@@ -44,8 +42,8 @@ pub async fn ask(
     if RECORD_BYTES_MAX < command.bytes() {
         return Err(body::too_large(BODY_BYTES_MAX));
     }
-    let asked = Instant::now();
-    let answer = client.ask(Ask { created_at, ..command.into() }).await;
+    let asked = rt::poll_began();
+    let answer = client.start(Ask { created_at, ..command.into() }).await;
     client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
     answer
 }

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use claims::Claims;
+use futures_util::future::Either;
 use model::api::{Reply, TailOpen};
 use model::ask::{Ask, Query, What};
 use model::claims::Reach;
@@ -208,10 +209,23 @@ impl Caller {
 
     /// Sends a request to the shard that leads its session, if the caller may reach the session.
     pub async fn call(&self, gateway: &Gateway, ask: impl Into<Ask>) -> Reply {
-        let ask = ask.into();
-        let Some(fence) = &self.fence else { return gateway.call(ask).await };
+        self.start(gateway, ask.into()).await
+    }
+
+    /// The same as [`Gateway::start`] does it.
+    #[inline]
+    pub(crate) fn start(&self, gateway: &Gateway, ask: Ask) -> impl Future<Output = Reply> + Unpin {
+        match &self.fence {
+            None => Either::Left(gateway.start(ask)),
+            Some(fence) => Either::Right(Box::pin(self.call_within(gateway, fence, ask))),
+        }
+    }
+
+    async fn call_within(&self, gateway: &Gateway, fence: &Fence, ask: Ask) -> Reply {
         match ask.what {
-            What::See(Query::List(list)) => fence::list(gateway, fence, &self.only, list).await,
+            What::See(Query::List(list)) => {
+                Box::pin(fence::list(gateway, fence, &self.only, list)).await
+            }
             What::See(Query::Context(_))
             | What::Do(Command::Context(_) | Command::NumberedContext(_)) => {
                 contexts_need_key().into()
@@ -227,7 +241,7 @@ impl Caller {
             }
             // The id of an existing session is refused with `session_exists`, also if another
             // client created the session.
-            What::Do(Command::CreateSession(_)) => gateway.call(ask).await,
+            What::Do(Command::CreateSession(_)) => gateway.start(ask).await,
             What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
         }
     }
@@ -241,7 +255,7 @@ impl Caller {
         if let Err(code) = self.refusals.check(&self.token, session.as_str().as_bytes()) {
             return Refusal::from(code).into();
         }
-        let reply = gateway.call(ask.within(fence.clone())).await;
+        let reply = gateway.start(ask.within(fence.clone())).await;
         if matches!(&reply, Reply::Refused(refusal) if refusal.code.status() == 403) {
             self.refusals.note(&self.token, session.as_str().as_bytes());
         }

@@ -1,6 +1,6 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -30,20 +30,33 @@ impl Client<'_> {
     /// Asks a shard, and waits for its answer no longer than [`ANSWER_SECONDS`]: by then the
     /// outcome is unknown.
     pub async fn ask(&self, ask: impl Into<Ask>) -> Result<Reply, Problem> {
-        let ask = ask.into();
+        self.start(ask.into()).await
+    }
+
+    /// The same as [`Gateway::start`] does it.
+    #[inline]
+    pub fn start(&self, ask: Ask) -> impl Future<Output = Result<Reply, Problem>> {
         let (shared, link) = (self.shared, &self.connection.link);
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
         let is_read = ask.is_read();
-        let _write = (!is_read).then(|| shared.list_turns.write());
-        let call = pin!(self.caller.call(&shared.gateway, ask));
-        let answer = link.until(deadline, call).await;
+        let write = (!is_read).then(|| shared.list_turns.write());
+        let mut call = self.caller.start(&shared.gateway, ask);
+        async move {
+            let answer = link.until(deadline, Pin::new(&mut call)).await;
+            drop(write);
+            self.outcome(answer, is_read)
+        }
+    }
+
+    #[inline]
+    fn outcome(&self, answer: Option<Reply>, is_read: bool) -> Result<Reply, Problem> {
         let timed_out = match &answer {
             None => true,
             Some(Reply::Refused(refusal)) => refusal.code == Code::RaftTimeout,
             Some(_) => false,
         };
         if timed_out && !is_read {
-            shared.gateway.stopper().status().note_write_timeout();
+            self.shared.gateway.stopper().status().note_write_timeout();
         }
         match answer {
             None => Err(Code::RaftTimeout.into()),

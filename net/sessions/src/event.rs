@@ -10,6 +10,7 @@ use model::command::{Append, AppendBatch, BatchEvent, Dedupe, Principal, Produce
 use model::error::Code;
 use model::ids::SessionId;
 use model::limits::{BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX};
+use model::packed::{Envelope, Fragment};
 use model::run::{CLIENT_MARK, RUN_ENDED, RUN_TYPES, RunId};
 use serde_json::Value;
 
@@ -52,6 +53,7 @@ struct Fields<'a> {
     bare_form: &'a str,
     /// Whether readers would take it for the server's event about a run, unless it is marked.
     needs_client_mark: bool,
+    run: Option<RunId>,
     refs: &'a str,
     idempotency_key: Option<Text<'a>>,
     expected_seq: Option<u64>,
@@ -141,7 +143,7 @@ impl<'a> StreamWriter<'a> {
         &mut self,
         members: &JsonFields<'_>,
         seq: u64,
-    ) -> Result<(Box<str>, [u8; 16], usize), Problem> {
+    ) -> Result<(Fragment, [u8; 16], usize), Problem> {
         let own = [
             ("producer_id", members.producer_id),
             ("producer_seq", members.producer_seq),
@@ -149,7 +151,7 @@ impl<'a> StreamWriter<'a> {
             ("run", members.run),
             ("close", members.close),
         ];
-        if let Some((name, _)) = own.into_iter().find(|(_, member)| given(*member).is_some()) {
+        if let Some((name, _)) = own.iter().find(|(_, member)| given(*member).is_some()) {
             let cause = format_args!("`{name}`: no event of a stream has one of its own");
             return Err(Problem::because(Code::InvalidEvent, cause));
         }
@@ -371,6 +373,7 @@ impl<'a> Fields<'a> {
                 None => Cow::Owned(metadata(members.metadata, identity, run)?),
             },
             bare_form: bare.map_or("", |(_, form)| form),
+            run,
             refs: refs(members.refs)?,
             idempotency_key: text("idempotency_key", members.idempotency_key)?,
             expected_seq: expected_seq(members)?,
@@ -383,7 +386,35 @@ impl<'a> Fields<'a> {
     }
 
     /// The stored fields in the order in which clients read them, without braces.
-    fn fragment(&self, identity: &Identity) -> Box<str> {
+    fn fragment(&self, identity: &Identity) -> Fragment {
+        self.short_fragment(identity).unwrap_or_else(|| self.text(identity).into())
+    }
+
+    /// The fragment straight from the fields. `None` if the metadata does not end as usual.
+    fn short_fragment(&self, identity: &Identity) -> Option<Fragment> {
+        let (mut seq, mut run) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let run = self.run.map_or("", |id| run.format(id.0));
+        let metadata = match &self.metadata {
+            _ if self.needs_client_mark => return None,
+            Cow::Borrowed(_) => "",
+            Cow::Owned(stamped) => identity.before_stamp(stamped, run)?,
+        };
+        let source = self.source.as_ref().map(|source| [",\"source\":", source.json].concat());
+        Fragment::of_envelope(&Envelope {
+            kind: self.kind.json,
+            payload: self.payload,
+            actor: self.actor.as_ref().map(|it| it.json).filter(|it| **it != *identity.actor_json),
+            producer: self.producer.as_ref().map(|it| (it.id.json, seq.format(it.seq))),
+            source: source.as_deref().unwrap_or_default(),
+            principal: identity.principal_json(),
+            metadata,
+            run,
+            refs: self.refs,
+            key: self.idempotency_key.as_ref().map_or("null", |key| key.json),
+        })
+    }
+
+    fn text(&self, identity: &Identity) -> String {
         let mut seq = itoa::Buffer::new();
         let [named, producer_id, numbered, producer_seq] = match &self.producer {
             Some(ProducerText { id, seq: number }) => {
@@ -397,7 +428,6 @@ impl<'a> Fields<'a> {
             true => [&self.metadata[..self.metadata.len() - 1], CLIENT_MARK],
             false => [&*self.metadata, ""],
         };
-        // Concatenated in one step, so that exactly the memory needed is allocated.
         let pieces = [
             "\"type\":",
             self.kind.json,
@@ -421,7 +451,7 @@ impl<'a> Fields<'a> {
             ",\"idempotency_key\":",
             self.idempotency_key.as_ref().map_or("null", |key| key.json),
         ];
-        pieces.concat().into()
+        pieces.concat()
     }
 
     /// The digest by which a retry is recognized. If none can be, it is never compared, so nothing
@@ -483,11 +513,16 @@ fn wrong(name: &str, value: Option<&str>, must_be: &str) -> Problem {
 }
 
 /// An optional string that must not be empty.
+#[inline(always)]
 fn text<'a>(name: &str, member: Option<&'a str>) -> Result<Option<Text<'a>>, Problem> {
-    let Some(json) = given(member) else { return Ok(None) };
+    given(member).map(|json| given_text(name, json)).transpose()
+}
+
+fn given_text<'a>(name: &str, json: &'a str) -> Result<Text<'a>, Problem> {
+    let member = Some(json);
     let rule = "a string without half of a surrogate pair";
     match string(json).map_err(|code| Problem::field(code, name, member, rule))? {
-        Some(decoded) if !decoded.is_empty() => Ok(Some(Text { json, decoded })),
+        Some(decoded) if !decoded.is_empty() => Ok(Text { json, decoded }),
         Some(_) | None => Err(wrong(name, member, TEXT)),
     }
 }

@@ -3,8 +3,6 @@
 
 mod deadlines;
 
-use std::future::Future;
-use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::vec::IntoIter;
 
@@ -49,7 +47,7 @@ pub trait Source {
 impl Source for Tail {
     #[inline]
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<TailMessage>> {
-        pin!(self.next()).poll(cx)
+        Tail::poll_next(self, cx)
     }
 
     #[inline]

@@ -75,6 +75,23 @@ impl Identity {
         Identity::new(Principal::service())
     }
 
+    /// Tenant, type and id as JSON strings.
+    pub(crate) fn principal_json(&self) -> [&str; 3] {
+        let [(_, tenant), _, (_, kind), (_, id)] = &self.stamp;
+        [tenant, kind, id]
+    }
+
+    /// The client's members of stamped metadata, with their last comma. `run` has the run's digits,
+    /// if any. `None` if the client has added members to the stamp.
+    pub(crate) fn before_stamp<'a>(&self, stamped: &'a str, run: &str) -> Option<&'a str> {
+        let mut members = &stamped[1..stamped.len() - 1];
+        if !run.is_empty() {
+            let member = [run, "\":", RUN, ",\""];
+            members = member.into_iter().try_fold(members, str::strip_suffix)?;
+        }
+        members.strip_suffix(&self.bare_metadata[1..self.bare_metadata.len() - 1])
+    }
+
     /// A client's metadata with the stamp added, and the run to which its event belongs. The
     /// client's own text is kept as it is, unless it has fields with these names: then the stamp's
     /// fields overwrite those in it, and the run replaces what is there.

@@ -68,11 +68,21 @@ impl Input {
     /// # Errors
     /// `InvalidJson`.
     pub fn members(&self) -> Result<JsonFields<'_>, Problem> {
-        let body = JsonFields::parse(&self.body)?;
-        match &self.query {
-            None => Ok(body),
-            Some(query) => Ok(body.over(JsonFields::parse(query)?)),
+        let mut members = JsonFields::default();
+        self.fill(&mut members)?;
+        Ok(members)
+    }
+
+    /// The same in place.
+    ///
+    /// # Errors
+    /// `InvalidJson`.
+    pub fn fill<'a>(&'a self, members: &mut JsonFields<'a>) -> Result<(), Problem> {
+        members.parse_over(&self.body)?;
+        if let Some(query) = &self.query {
+            *members = members.over(JsonFields::parse(query)?);
         }
+        Ok(())
     }
 
     /// Adds to a refusal without a position what is wrong with the body, and where: some strings

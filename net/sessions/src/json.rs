@@ -92,16 +92,14 @@ impl<'a> JsonFields<'a> {
     /// # Errors
     /// `InvalidJson`, with the cause and its position.
     pub fn parse(body: &'a [u8]) -> Result<JsonFields<'a>, Problem> {
-        let body = unmarked(body);
-        if body.is_empty() {
-            return Ok(JsonFields::default());
-        }
-        let fields = std::str::from_utf8(body).ok().and_then(|text| {
-            let mut fields = JsonFields::default();
-            scan(text, JSON_DEPTH_MAX, |scanner| fields.fill(scanner))?;
-            Some(fields)
-        });
-        fields.ok_or_else(|| error::explain(body))
+        let mut fields = JsonFields::default();
+        fields.parse_over(body)?;
+        Ok(fields)
+    }
+
+    /// The same in place, which spares copies of all fields. The body's fields replace those here.
+    pub(crate) fn parse_over(&mut self, body: &'a [u8]) -> Result<(), Problem> {
+        parse_with(body, |scanner| self.fill(scanner)).map(drop)
     }
 
     /// The fields of an object that this program has written or checked. `None` for any other text.
@@ -115,14 +113,23 @@ impl<'a> JsonFields<'a> {
     /// Takes the fields of the object that comes next.
     fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
         scanner.object(|name, value| {
-            // No known name has an unpaired surrogate.
-            if let Ok(Some(name)) = string(name)
-                && let Some(slot) = self.slot(&name)
-            {
-                *slot = Some(value);
+            match self.slot(&name[1..name.len() - 1]) {
+                Some(slot) => *slot = Some(value),
+                None if has_escape(name) => self.set_escaped(name, value),
+                None => {}
             }
             Some(())
         })
+    }
+
+    #[cold]
+    fn set_escaped(&mut self, name: &str, value: &'a str) {
+        // No known name has an unpaired surrogate.
+        if let Ok(Some(name)) = string(name)
+            && let Some(slot) = self.slot(&name)
+        {
+            *slot = Some(value);
+        }
     }
 
     /// The fields of each object in a list that has passed [`JsonFields::parse`]. `None` for any
@@ -139,6 +146,48 @@ impl<'a> JsonFields<'a> {
             })
         })?;
         Some(objects)
+    }
+}
+
+/// Checks a body with `read`, unless it is empty. Returns it as text.
+#[inline]
+fn parse_with<'a>(
+    body: &'a [u8],
+    read: impl FnOnce(&mut Scanner<'a>) -> Option<()>,
+) -> Result<&'a str, Problem> {
+    let json = unmarked(body);
+    let is_valid = |text: &&'a str| {
+        json.is_empty() || scan(&text[body.len() - json.len()..], JSON_DEPTH_MAX, read).is_some()
+    };
+    std::str::from_utf8(body).ok().filter(is_valid).ok_or_else(|| error::explain(json))
+}
+
+/// [`JsonFields::parse`] for an object that is stored whole. Returns its text and its `type`.
+///
+/// # Errors
+/// The same.
+pub fn parse_payload(body: &[u8]) -> Result<(&str, Option<&str>), Problem> {
+    let is_type = |name: &str| match name.len() {
+        // An escaped letter takes five more bytes.
+        ..11 => name == "\"type\"",
+        _ => string(name).is_ok_and(|name| name.as_deref() == Some("type")),
+    };
+    let mut kind = None;
+    let text = parse_with(body, |scanner| {
+        scanner.object(|name, value| {
+            kind = is_type(name).then_some(value).or(kind);
+            Some(())
+        })
+    })?;
+    Ok((text.trim_ascii(), kind))
+}
+
+#[inline]
+fn has_escape(text: &str) -> bool {
+    // Most texts are names, for which the call would take longer than the search.
+    match text.len() {
+        ..16 => text.bytes().any(|byte| byte == b'\\'),
+        _ => memchr(b'\\', text.as_bytes()).is_some(),
     }
 }
 
@@ -187,7 +236,7 @@ pub fn string(text: &str) -> Result<Option<Cow<'_, str>>, Code> {
     let Some(inner) = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
         return Ok(None);
     };
-    if memchr(b'\\', inner.as_bytes()).is_none() {
+    if !has_escape(inner) {
         return Ok(Some(Cow::Borrowed(inner)));
     }
     let decoded = serde_json::from_str::<String>(text).map_err(|_| Code::InvalidJson)?;

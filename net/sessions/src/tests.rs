@@ -2,6 +2,7 @@
 
 mod append;
 mod events_page;
+mod fragment;
 mod json_error;
 mod json_scan;
 mod list_turns;

@@ -12,7 +12,7 @@ use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::Problem;
 use join::{Join, offset};
 use model::api::Event;
@@ -137,21 +137,36 @@ impl View {
 
     /// Whether an event is shown, by itself or joined.
     pub fn shows(&self, event: &Event) -> bool {
-        self.wants(&JsonFields::read(&event.json).unwrap_or_default())
+        let parsed = || self.wants(&JsonFields::read(&event.json).unwrap_or_default());
+        self.wants_known(event).unwrap_or_else(parsed)
+    }
+
+    /// The same without parsing; `None` if the event's outline does not tell.
+    fn wants_known(&self, event: &Event) -> Option<bool> {
+        let kind = event.known_type().filter(|kind| !kind.contains(&b'\\'))?;
+        let is_of_runs = match self.runs {
+            None => true,
+            Some(_) if kind.starts_with(b"run.") => return None,
+            Some(runs) => [Runs::All, Runs::One(event.known_run()?)].contains(&runs),
+        };
+        Some(is_of_runs && self.wants_type(kind))
+    }
+
+    fn wants_type(&self, kind: &[u8]) -> bool {
+        self.types.is_empty()
+            || self.types.iter().any(|filter| match filter {
+                TypeFilter::Is(name) => name.as_bytes() == kind,
+                TypeFilter::BeginsWith(begin) => kind.starts_with(begin.as_bytes()),
+            })
     }
 
     fn wants(&self, fields: &JsonFields<'_>) -> bool {
         let kind = fields.kind.and_then(lossy_text).unwrap_or_default();
-        let has_type = self.types.is_empty()
-            || self.types.iter().any(|filter| match filter {
-                TypeFilter::Is(name) => **name == *kind,
-                TypeFilter::BeginsWith(begin) => kind.starts_with(&**begin),
-            });
         let is_output = |runs: Runs| {
             let event = RunEvent::of(fields).filter(|event| event.role == Role::Output);
             event.is_some_and(|event| runs == Runs::All || runs == Runs::One(event.run))
         };
-        has_type && self.runs.is_none_or(is_output)
+        self.wants_type(kind.as_bytes()) && self.runs.is_none_or(is_output)
     }
 
     /// An event as it is written for the reader.
@@ -159,26 +174,38 @@ impl View {
         if !self.is_payload {
             return event;
         }
+        if let Some(payload) = event.known_payload() {
+            let mut json = event.json;
+            json.truncate(payload.end);
+            json.advance(payload.start);
+            return Event::new(event.seq, json);
+        }
         let json = match payload_of(&event.json) {
             Some(payload) => event.json.slice_ref(payload.as_bytes()),
             None => Bytes::from_static(b"null"),
         };
-        Event { json, ..event }
+        Event::new(event.seq, json)
     }
 
     /// What a tail shows of events that follow each other, and how many bytes of them it does not.
     /// Those that are replayed are joined.
-    pub fn shown(&self, events: Vec<Event>, is_replay: bool) -> (Vec<Event>, u64) {
+    pub fn shown(&self, mut events: Vec<Event>, is_replay: bool) -> (Vec<Event>, u64) {
         if self.is_plain() {
             return (events, 0);
         }
         let bytes =
             |events: &[Event]| events.iter().map(|event| event.json.len() as u64).sum::<u64>();
         let all = bytes(&events);
-        let join = self.join.as_ref().filter(|_| is_replay);
-        let mut selection = Selection { join, ..Selection::new(self) };
-        events.into_iter().for_each(|event| selection.push(event, End::Back));
-        let shown = selection.into_events();
+        let shown = if is_replay && self.join.is_some() {
+            let mut selection = Selection::new(self);
+            events.into_iter().for_each(|event| selection.push(event, End::Back));
+            selection.into_events()
+        } else {
+            if !self.types.is_empty() || self.runs.is_some() {
+                events.retain(|event| self.shows(event));
+            }
+            events.into_iter().map(|event| self.written(event)).collect()
+        };
         let hidden = all - bytes(&shown);
         (shown, hidden)
     }
@@ -211,8 +238,6 @@ impl End {
 #[derive(Debug)]
 pub(crate) struct Selection<'a> {
     view: &'a View,
-    /// `None` if events are not joined.
-    join: Option<&'a Join>,
     shown: VecDeque<Shown>,
 }
 
@@ -245,7 +270,7 @@ struct Joint {
 
 impl<'a> Selection<'a> {
     pub(crate) fn new(view: &'a View) -> Selection<'a> {
-        Selection { view, join: view.join.as_ref(), shown: VecDeque::new() }
+        Selection { view, shown: VecDeque::new() }
     }
 
     /// How many events are shown.
@@ -274,11 +299,13 @@ impl<'a> Selection<'a> {
     fn add(&mut self, mut new: Shown, end: End) {
         if end == End::Back {
             return match self.shown.back_mut() {
-                Some(before) if before.joins(&new, self.join) => before.append(new),
+                Some(before) if before.joins(&new, self.view.join.as_ref()) => before.append(new),
                 Some(_) | None => self.shown.push_back(new),
             };
         }
-        if let Some(behind) = self.shown.pop_front_if(|behind| new.joins(behind, self.join)) {
+        if let Some(behind) =
+            self.shown.pop_front_if(|behind| new.joins(behind, self.view.join.as_ref()))
+        {
             new.append(behind);
         }
         self.shown.push_front(new);
@@ -301,7 +328,7 @@ impl<'a> Selection<'a> {
             if !self.view.wants(&fields) {
                 return None;
             }
-            self.join.and_then(|join| Joint::of(join, text, &fields))
+            self.view.join.as_ref().and_then(|join| Joint::of(join, text, &fields))
         };
         Some(Shown { last: event, first, joint, texts: VecDeque::new(), bytes })
     }
@@ -375,14 +402,14 @@ impl Shown {
     }
 
     fn into_event(self) -> Event {
-        let Event { seq, json } = self.last;
+        let Event { seq, json, .. } = self.last;
         let Some(Joint { text, .. }) = self.joint.filter(|_| !self.texts.is_empty()) else {
-            return Event { seq, json };
+            return Event::new(seq, json);
         };
         let mut joined = format!("{{\"first_seq\":{},", self.first).into_bytes();
         joined.extend_from_slice(&json[1..text.start]);
         self.texts.iter().for_each(|text| joined.extend_from_slice(text));
         joined.extend_from_slice(&json[text.start..]);
-        Event { seq, json: joined.into() }
+        Event::new(seq, joined.into())
     }
 }

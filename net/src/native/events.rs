@@ -8,6 +8,7 @@ use model::command::Command;
 use model::ids::SessionId;
 use model::run::{AppendWith, Appends, RunId};
 use sessions::append::{ask, count, count_all};
+use sessions::json::JsonFields;
 use sessions::meters::Operation;
 use sessions::{Client, Input, event, input, life, render, session, unexpected};
 
@@ -32,7 +33,8 @@ fn read(
     session: SessionId,
     input: &Input,
 ) -> Result<(Command, Payloads), Problem> {
-    let members = input.members()?;
+    let mut members = JsonFields::default();
+    input.fill(&mut members)?;
     let with = With {
         closes: event::closes(&members)?,
         run: event::run(&members)?,

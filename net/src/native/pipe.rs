@@ -23,7 +23,7 @@ use node::Tail;
 use runtime::rt;
 use serde_json::Value;
 use sessions::event::{StreamProducer, StreamWriter};
-use sessions::json::{JsonFields, string};
+use sessions::json::{self, JsonFields, string};
 use sessions::view::RunEvent;
 use sessions::{Client, input, life, render, session, unexpected};
 
@@ -416,20 +416,19 @@ impl Upload<'_> {
     /// The next event as the session takes it, and the size of its payload.
     fn line(&mut self, piece: &Piece) -> Result<(Line, usize), Problem> {
         let Options { kind, source, producer, .. } = self.options;
-        let text = piece.data.as_slice();
-        let own = JsonFields::parse(text)?;
-        let whole = std::str::from_utf8(text).map_err(|_| Code::InvalidJson)?.trim_ascii();
-        let named = piece.name.as_ref().filter(|name| !name.is_empty());
-        let named = named.map(|name| Value::from(name.as_str()).to_string());
-        let is_payload = kind.is_some() || self.format == Format::Events;
-        let mut members = if is_payload {
+        let mut named = None;
+        let mut members = if kind.is_some() || self.format == Format::Events {
+            let (payload, own) = json::parse_payload(&piece.data)?;
             let is_text =
                 |kind: &&str| string(kind).is_ok_and(|it| it.is_some_and(|it| !it.is_empty()));
-            let own = own.kind.filter(is_text);
-            let kind = kind.as_deref().or(own).or(named.as_deref()).unwrap_or("\"message\"");
-            JsonFields { kind: Some(kind), payload: Some(whole), ..JsonFields::default() }
+            let kind = kind.as_deref().or_else(|| own.filter(is_text));
+            if kind.is_none() {
+                named = piece.name.as_deref().filter(|it| !it.is_empty()).map(model::json::quoted);
+            }
+            let kind = kind.or(named.as_deref()).or(Some("\"message\""));
+            JsonFields { kind, payload: Some(payload), ..JsonFields::default() }
         } else {
-            own
+            JsonFields::parse(&piece.data)?
         };
         members.source = members.source.or(source.as_deref());
         let (fragment, fingerprint, payload_bytes) = self.writer.line(&members, self.count + 1)?;

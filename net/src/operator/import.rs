@@ -245,7 +245,7 @@ async fn compare_events(gateway: &Gateway, part: &Import, last: Seq) -> Result<(
         if events.is_empty() {
             return Err(Code::EventGapDetected.into());
         }
-        for (place, Event { seq, json }) in events.iter().enumerate() {
+        for (place, Event { seq, json, .. }) in events.iter().enumerate() {
             let Some((_, given)) = wanted.next() else { break };
             let own = std::str::from_utf8(json).unwrap_or_default();
             if !is_same_event(own, given) {

@@ -16,7 +16,7 @@ const NO_ACTOR: &str = "\"actor\":\"none\",";
 /// Adds an event to a list in a frame. Returns the number of bytes of the event that are not in the
 /// frame.
 pub(super) fn push(event: Event, is_first: bool, frame: &mut Frame) -> u64 {
-    let Event { seq, json } = event;
+    let Event { seq, json, .. } = event;
     let comma = if is_first { "" } else { "," };
     let members = JsonFields::read(&json).unwrap_or_default();
     let producer = match members.producer_id {

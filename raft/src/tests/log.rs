@@ -134,7 +134,7 @@ fn act_on(log: &mut Log, model: &mut Model, act: &Act) {
             log.merge(entries);
         }
         Act::Submit => {
-            assert_eq!(log.submit(), model.entries(model.submitted, model.last()));
+            assert_eq!(Vec::from_iter(log.submit()), model.entries(model.submitted, model.last()));
             model.submitted = model.last();
             let last_if_not_durable = (model.durable < model.last()).then(|| log.last());
             assert_eq!(log.last_if_not_durable(), last_if_not_durable);
@@ -154,7 +154,7 @@ fn act_on(log: &mut Log, model: &mut Model, act: &Act) {
         }
         Act::HandOut => {
             let end = model.committed.min(model.submitted);
-            assert_eq!(log.take_committed(), model.entries(model.handed, end));
+            assert_eq!(Vec::from_iter(log.take_committed()), model.entries(model.handed, end));
             model.handed = end;
         }
         Act::Apply { at } => {

@@ -367,7 +367,7 @@ async fn read(ends: &impl PackedEnds, session: &UnarchivedRow, after: Seq) -> Op
         let page = EventsPage { session: row.id.clone(), cursor, limit: left.min(PAGE_LIMIT_MAX) };
         let events = ends.read(&row.life(), session.kind, page).await?;
         events.first().filter(|event| event.seq == cursor.next())?;
-        for Event { seq, json } in events {
+        for Event { seq, json, .. } in events {
             (cursor, bytes) = (seq, bytes + json.len());
             lines.push(Line::of_event(seq, json));
         }

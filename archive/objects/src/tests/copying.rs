@@ -51,7 +51,7 @@ struct Taking {
 impl Ends for Taking {
     async fn read(&self, _: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
         let seqs = page.cursor.0 + 1..=page.cursor.0 + u64::from(page.limit);
-        Some(seqs.map(|seq| Event { seq: Seq(seq), json: "{}".into() }).collect())
+        Some(seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect())
     }
 
     async fn write_session(

@@ -142,7 +142,7 @@ impl PackedEnds for Node {
     async fn read(&self, life: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
         let sessions = self.sessions.borrow();
         let later = sessions.get(&life.session)?.events.iter().filter(|it| page.cursor < it.seq);
-        let event = |line: &Line| Event { seq: line.seq, json: line.json.clone() };
+        let event = |line: &Line| Event::new(line.seq, line.json.clone());
         Some(later.take(page.limit as usize).map(event).collect())
     }
 

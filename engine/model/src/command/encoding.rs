@@ -3,10 +3,12 @@
 
 use rkyv::Deserialize;
 use rkyv::api::high::HighDeserializer;
-use rkyv::rancor::{BoxedError, Error};
+use rkyv::rancor::{BoxedError, Error, Failure};
+use rkyv::ser::allocator::SubAllocator;
 use rkyv::util::AlignedVec;
 
-use super::packed::{self, ArchivedPackedCommand};
+use super::packed::{self, ArchivedPackedCommand, Texts};
+use super::view::AppendView;
 use super::{ArchivedCommand, Command};
 
 const FORMAT_NEWEST: u16 = 4;
@@ -50,56 +52,106 @@ impl Encoder {
     /// or too many or too large ones for one pack.
     pub fn packed(&mut self, command: &Command) -> Option<&[u8]> {
         let packed = packed::pack(command, &mut self.body)?;
-        let mut bytes = std::mem::take(&mut self.bytes);
-        bytes.clear();
-        bytes.extend_from_slice(&FORMAT_PACKED.to_le_bytes());
-        self.bytes = rkyv::api::high::to_bytes_in::<_, Error>(&packed, bytes)
-            .expect("a command holds nothing that cannot be archived in memory");
+        self.bytes.clear();
+        self.bytes.extend_from_slice(&FORMAT_PACKED.to_le_bytes());
+        rkyv::api::low::to_bytes_in_with_alloc::<_, _, Failure>(
+            &packed,
+            &mut self.bytes,
+            SubAllocator::empty(),
+        )
+        .expect("a command holds nothing that cannot be archived in memory");
         Some(&self.bytes)
+    }
+}
+
+/// The command of an entry, borrowed from the entry's bytes.
+#[allow(missing_debug_implementations, reason = "rkyv derives types without it")]
+pub enum Decoded<'a> {
+    Append(AppendView<'a>),
+    /// A command that [`AppendView`] does not cover.
+    Other(&'a ArchivedCommand),
+}
+
+impl Decoded<'_> {
+    /// See [`ArchivedCommand::session`].
+    pub fn session(&self) -> &str {
+        match self {
+            Decoded::Append(append) => append.session,
+            Decoded::Other(command) => command.session(),
+        }
+    }
+
+    /// See [`Command::format`].
+    pub fn format(&self) -> u16 {
+        match self {
+            Decoded::Append(append) => append.format(),
+            Decoded::Other(command) => command.format(),
+        }
+    }
+
+    /// Whether the group numbers the lives of ids from this command on; see [`crate::ending`].
+    pub fn numbers_lives(&self) -> bool {
+        3 <= self.format()
+            && !matches!(self, Decoded::Other(ArchivedCommand::CreateSession(new)) if new.is_plain())
     }
 }
 
 /// Decodes the commands of entries, packed or not, and keeps its memory from one to the next.
 #[derive(Debug, Default)]
-pub struct Decoder(AlignedVec);
+pub struct Decoder(Texts);
 
 impl Decoder {
-    /// The command, and its length once it is unpacked.
+    /// The command of an entry that this process has encoded or [checked](Decoder::check).
+    ///
+    /// # Errors
+    /// The entry is malformed.
+    pub fn decode<'a>(&'a mut self, bytes: &'a [u8]) -> Result<Decoded<'a>, String> {
+        if let Some(archive) = bytes.strip_prefix(&FORMAT_PACKED.to_le_bytes()) {
+            return self.view(archive).map(Decoded::Append).ok_or_else(malformed);
+        }
+        let command = decode(bytes)?;
+        Ok(AppendView::of(command).map_or(Decoded::Other(command), Decoded::Append))
+    }
+
+    /// Validates an entry from a disk or a peer.
     ///
     /// # Errors
     /// Those of [`decode`] and [`unpack`].
-    pub fn decode<'a>(
-        &'a mut self,
-        bytes: &'a [u8],
-    ) -> Result<(&'a ArchivedCommand, usize), String> {
-        let bytes = match unpack(bytes)? {
-            Some(command) => {
-                command.encode(&mut self.0);
-                &self.0
-            }
-            None => bytes,
+    pub fn check(bytes: &[u8]) -> Result<(), String> {
+        let Some(archive) = bytes.strip_prefix(&FORMAT_PACKED.to_le_bytes()) else {
+            return decode(bytes).map(drop);
         };
-        Ok((decode(bytes)?, bytes.len()))
+        Decoder::default().view(archive).filter(AppendView::is_text).map(drop).ok_or_else(malformed)
     }
 
-    /// Checks that [`Decoder::decode`] takes an entry.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn check(bytes: &[u8]) -> Result<(), String> {
-        unpack(bytes)?.map_or_else(|| decode(bytes).map(drop), |_| Ok(()))
+    #[inline]
+    fn view<'a>(&'a mut self, archive: &'a [u8]) -> Option<AppendView<'a>> {
+        let packed = rkyv::api::low::access::<ArchivedPackedCommand<'_>, Failure>(archive).ok()?;
+        packed::view(packed, &mut self.0)
     }
 }
 
-/// The command of a packed entry; `None` for an entry of another format.
+fn malformed() -> String {
+    "a packed command is malformed".to_owned()
+}
+
+/// A validated copy of a packed command; `None` for another format.
 ///
 /// # Errors
-/// The entry is malformed.
+/// The command is malformed.
 pub fn unpack(bytes: &[u8]) -> Result<Option<Command>, String> {
     let Some(archive) = bytes.strip_prefix(&FORMAT_PACKED.to_le_bytes()) else { return Ok(None) };
-    let packed = rkyv::access::<ArchivedPackedCommand<'_>, Error>(archive).ok();
-    let command = packed.and_then(packed::unpack);
-    command.map(Some).ok_or_else(|| "a packed command is malformed".to_owned())
+    let mut decoder = Decoder::default();
+    let view = decoder.view(archive).filter(AppendView::is_text);
+    view.and_then(|view| view.to_command()).map(Some).ok_or_else(malformed)
+}
+
+/// A validated copy of a command of any format.
+///
+/// # Errors
+/// Those of [`decode`] and [`unpack`].
+pub fn decode_owned(bytes: &[u8]) -> Result<Command, String> {
+    unpack(bytes)?.map_or_else(|| decode(bytes).map(owned), Ok)
 }
 
 /// Decodes a command that is not packed, in place. The bytes have passed their checksum already, so

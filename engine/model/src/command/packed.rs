@@ -1,5 +1,5 @@
 //! Format 5: a command that appends events, with the events packed. Packing changes only the bytes
-//! of an entry. Replicas apply the command that it unpacks to, with that command's own format.
+//! of an entry. Replicas apply it in place, as the same command in its own format.
 //!
 //! ```text
 //!  body:    kind | the kind's fields | fragments
@@ -13,12 +13,15 @@
 use bytes::Bytes;
 use rkyv::{Archive, Serialize};
 
-use super::{Append, AppendBatch, BatchEvent, Command, Dedupe, Producer};
-use crate::ids::{Micros, SessionId};
+use super::view::{
+    AppendView, BatchHead, DedupeRef, EventView, Events, Kind, LinesHead, StreamHead, With,
+};
+use super::{Append, AppendBatch, Command, Dedupe, Producer};
+use crate::ids::Micros;
 use crate::limits::{PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX, PACKED_EVENT_BYTES_MAX};
 use crate::packed::varint::{Input, put_bytes, put_number};
-use crate::packed::{Decompressor, Pack, Packer, Shortened, shorten};
-use crate::run::{AppendWith, Appends, Line, Lines, RunId};
+use crate::packed::{Decompressor, FragmentRef, Pack, Packer, Shortened};
+use crate::run::{AppendWith, Appends, Lines, RunId};
 use crate::stream::{StreamAppend, Turn};
 
 /// Fewer fragments are shortened one by one: finding their form would take longer.
@@ -58,26 +61,24 @@ pub(super) fn pack<'a>(command: &'a Command, body: &'a mut Vec<u8>) -> Option<Pa
     Some(PackedCommand { session: command.session().as_str(), at, body })
 }
 
-/// `None` if the body is malformed.
-pub(super) fn unpack(packed: &ArchivedPackedCommand<'_>) -> Option<Command> {
-    let (session, at) = (SessionId::new(&*packed.session)?, packed.at.to_native());
+/// `None` if the body is malformed. The fragments are not checked to be text.
+#[inline]
+pub(super) fn view<'a>(
+    packed: &'a ArchivedPackedCommand<'_>,
+    texts: &'a mut Texts,
+) -> Option<AppendView<'a>> {
+    let session = Some(&*packed.session).filter(|session| !session.is_empty())?;
     let mut input = Reader(Input(&packed.body));
     let kind = input.0.number()?;
-    match kind {
-        APPEND => return input.one(session, at).map(Command::Append),
-        APPEND_BATCH => return Some(Command::AppendBatch(Box::new(input.batch(session, at)?))),
-        _ => {}
-    }
-    let run = input.optional(|input| input.0.number().map(RunId))?;
-    let (closes, epoch) = (input.flag()?, input.0.number()?);
-    let events = match kind {
-        WITH_ONE => Appends::One(input.one(session, at)?),
-        WITH_BATCH => Appends::Batch(input.batch(session, at)?),
-        WITH_LINES => Appends::Lines(input.lines(session, at)?),
-        WITH_STREAM => Appends::Stream(input.stream(session, at)?),
+    let with = if WITH_ONE <= kind { Some(input.with()?) } else { None };
+    let (kind, events) = match kind {
+        APPEND | WITH_ONE => input.one(texts)?,
+        APPEND_BATCH | WITH_BATCH => input.batch(texts)?,
+        WITH_LINES => input.lines(texts)?,
+        WITH_STREAM => input.stream(texts)?,
         _ => return None,
     };
-    Some(Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch })))
+    Some(AppendView { session, at: packed.at.to_native(), with, kind, events })
 }
 
 /// The methods for whole commands return the command's time.
@@ -92,7 +93,7 @@ impl Writer<'_> {
     fn one(&mut self, append: &Append) -> Option<u64> {
         self.optional(append.expected_seq, Writer::number);
         self.digest(append.fingerprint).dedupe(&append.dedupe, &Dedupe::Nothing);
-        self.fragments([&*append.fragment].into_iter()).map(|()| append.at)
+        self.fragments(std::iter::once((&append.fragment).into())).map(|()| append.at)
     }
 
     fn batch(&mut self, batch: &AppendBatch) -> Option<u64> {
@@ -105,7 +106,7 @@ impl Writer<'_> {
             self.digest(event.fingerprint).dedupe(&event.dedupe, previous);
             previous = &event.dedupe;
         }
-        self.fragments(batch.events.iter().map(|event| &*event.fragment)).map(|()| batch.at)
+        self.fragments(batch.events.iter().map(|event| (&event.fragment).into())).map(|()| batch.at)
     }
 
     fn lines(&mut self, lines: &Lines) -> Option<u64> {
@@ -114,7 +115,7 @@ impl Writer<'_> {
         for line in &lines.lines {
             self.digest(line.fingerprint);
         }
-        self.fragments(lines.lines.iter().map(|line| &*line.fragment)).map(|()| lines.at)
+        self.fragments(lines.lines.iter().map(|line| (&line.fragment).into())).map(|()| lines.at)
     }
 
     /// Each message is packed as its event's fragment, which ends with the common members.
@@ -128,21 +129,21 @@ impl Writer<'_> {
         self.optional(append.stream_seq.as_deref(), Writer::text);
         self.digest(append.number).number(common.len() as u64);
         let fragments: Vec<String> = messages.iter().map(|it| [it, ",", common].concat()).collect();
-        self.fragments(fragments.iter().map(String::as_str)).map(|()| append.at)
+        self.fragments(fragments.iter().map(|it| it.as_str().into())).map(|()| append.at)
     }
 
     fn fragments<'f>(
         &mut self,
-        fragments: impl ExactSizeIterator<Item = &'f str> + Clone,
+        fragments: impl ExactSizeIterator<Item = FragmentRef<'f>> + Clone,
     ) -> Option<()> {
-        fits(fragments.clone().map(str::len)).then_some(())?;
+        fits(fragments.clone().map(FragmentRef::text_bytes)).then_some(())?;
         if fragments.len() < PACKED_FRAGMENTS_MIN {
             self.number(fragments.len() as u64);
-            fragments.for_each(|fragment| shorten(fragment.as_bytes(), self.0));
+            fragments.for_each(|fragment| fragment.write_short(self.0));
         } else {
             self.number(0);
             let mut packer = Packer::default();
-            fragments.for_each(|fragment| packer.push(fragment.as_bytes(), Micros(0)));
+            fragments.for_each(|fragment| packer.push(fragment, Micros(0)));
             self.0.extend_from_slice(packer.pack().as_bytes());
         }
         Some(())
@@ -199,96 +200,127 @@ fn fits(lengths: impl ExactSizeIterator<Item = usize> + Clone) -> bool {
         && lengths.sum::<usize>() <= PACK_TEXT_BYTES_MAX
 }
 
+/// Fragments that an entry does not hold in one piece.
+#[derive(Debug, Default)]
+pub(super) struct Texts {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Texts {
+    fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+    }
+
+    fn push(&mut self, text: &[u8]) {
+        self.bytes.extend_from_slice(text);
+        self.ends.push(self.bytes.len());
+    }
+
+    fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| &self.bytes[std::mem::replace(&mut start, *end)..*end])
+    }
+}
+
 struct Reader<'a>(Input<'a>);
 
-impl Reader<'_> {
-    fn one(&mut self, session: SessionId, at: u64) -> Option<Append> {
-        let expected_seq = self.optional(|input| input.0.number())?;
-        let (fingerprint, dedupe) = (self.digest()?, self.dedupe(None)?);
-        let mut fragment = Box::default();
-        self.fill([&mut fragment].into_iter())?;
-        Some(Append { session, fragment, dedupe, expected_seq, fingerprint, at })
+impl<'a> Reader<'a> {
+    fn with(&mut self) -> Option<With> {
+        let run = self.optional(|input| input.0.number().map(RunId))?;
+        Some(With { run, closes: self.flag()?, epoch: self.0.number()? })
     }
 
-    fn batch(&mut self, session: SessionId, at: u64) -> Option<AppendBatch> {
+    fn one(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
         let expected_seq = self.optional(|input| input.0.number())?;
-        let (fingerprint, count) = (self.digest()?, self.count()?);
-        let (mut events, mut named) = (Vec::<BatchEvent>::with_capacity(count), 0);
-        for _ in 0..count {
-            let fingerprint = self.digest()?;
-            let dedupe = self.dedupe(events.last().map(|event| &event.dedupe))?;
-            // Each fragment has its producer's id too, so the same bound holds.
-            named = Some(named + dedupe.bytes()).filter(|named| *named <= PACK_TEXT_BYTES_MAX)?;
-            events.push(BatchEvent { fragment: Box::default(), dedupe, fingerprint });
+        let (fingerprint, dedupe) = (self.digest()?, self.dedupe(DedupeRef::Nothing)?);
+        let mut events = Events::One([EventView { dedupe, fingerprint, ..EventView::EMPTY }]);
+        self.fill(&mut events, texts)?;
+        Some((Kind::One { expected_seq }, events))
+    }
+
+    fn batch(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
+        let expected_seq = self.optional(|input| input.0.number())?;
+        let (fingerprint, mut events) = (self.digest()?, Events::empty(self.count()?));
+        let (mut previous, mut named) = (DedupeRef::Nothing, 0);
+        for event in events.iter_mut() {
+            (event.fingerprint, event.dedupe) = (self.digest()?, self.dedupe(previous)?);
+            previous = event.dedupe;
+            if let DedupeRef::Producer(name, _) | DedupeRef::Key(name) = event.dedupe {
+                // Each fragment has its producer's id too, so the same bound holds.
+                named = Some(named + name.len()).filter(|named| *named <= PACK_TEXT_BYTES_MAX)?;
+            }
         }
-        self.fill(events.iter_mut().map(|event| &mut event.fragment))?;
-        Some(AppendBatch { session, events, expected_seq, fingerprint, at })
+        self.fill(&mut events, texts)?;
+        Some((Kind::Batch(BatchHead { expected_seq, fingerprint }), events))
     }
 
-    fn lines(&mut self, session: SessionId, at: u64) -> Option<Lines> {
+    fn lines(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
         let producer = self.optional(Reader::text)?;
-        let (first, number, count) = (self.0.number()?, self.digest()?, self.count()?);
-        let line = |_| Some(Line { fragment: Box::default(), fingerprint: self.digest()? });
-        let mut lines = (0..count).map(line).collect::<Option<Vec<Line>>>()?;
-        self.fill(lines.iter_mut().map(|line| &mut line.fragment))?;
-        Some(Lines { session, producer, first, lines, number, at })
+        let (first, number) = (self.0.number()?, self.digest()?);
+        let mut events = Events::empty(self.count()?);
+        for event in events.iter_mut() {
+            event.fingerprint = self.digest()?;
+        }
+        self.fill(&mut events, texts)?;
+        Some((Kind::Lines(LinesHead { producer, first, number }), events))
     }
 
-    fn stream(&mut self, session: SessionId, at: u64) -> Option<StreamAppend> {
+    fn stream(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
         let content_type = self.optional(Reader::text)?;
         let producer = self.optional(|input| {
-            Some(Turn { id: input.text()?, epoch: input.0.number()?, number: input.0.number()? })
+            let id = input.text()?.into();
+            Some(Turn { id, epoch: input.0.number()?, number: input.0.number()? })
         })?;
         let stream_seq = self.optional(Reader::text)?;
         let (number, common_bytes) = (self.digest()?, self.0.length()?);
-        let (mut messages, mut common) = (Vec::new(), None);
-        self.fragments(|fragment| {
-            let end = fragment.len().checked_sub(common_bytes)?;
-            let (message, rest) = fragment.split_at_checked(end)?;
-            messages.push(message.strip_suffix(',')?.into());
-            (**common.get_or_insert_with(|| Box::<str>::from(rest)) == *rest).then_some(())
-        })?;
-        let common = common?;
-        Some(StreamAppend {
-            session,
-            content_type,
-            messages,
-            common,
-            producer,
-            stream_seq,
-            number,
-            at,
+        texts.clear();
+        match self.count()? {
+            0 => self.expand(texts)?,
+            count => (0..count).try_for_each(|_| {
+                Shortened::take(&mut self.0).map(|short| texts.push(&short.to_fragment()))
+            })?,
+        }
+        let first = texts.iter().next()?;
+        let common = std::str::from_utf8(&first[first.len().checked_sub(common_bytes)?..]).ok()?;
+        let message = |text: &'a [u8]| text.strip_suffix(common.as_bytes())?.strip_suffix(b",");
+        let events = texts.iter().map(|text| message(text).map(EventView::of_message));
+        let head = StreamHead { content_type, producer, stream_seq, number, common };
+        Some((Kind::Stream(Box::new(head)), Events::Many(events.collect::<Option<_>>()?)))
+    }
+
+    /// Sets the fragment of each event, if the command has just as many.
+    fn fill(&mut self, events: &mut [EventView<'a>], texts: &'a mut Texts) -> Option<()> {
+        if let count @ 1.. = self.count()? {
+            for event in events.iter_mut() {
+                event.fragment = FragmentRef::Short(Shortened::take(&mut self.0)?);
+            }
+            return (count == events.len()).then_some(());
+        }
+        texts.clear();
+        self.expand(texts)?;
+        for (event, text) in events.iter_mut().zip(texts.iter()) {
+            event.fragment = FragmentRef::Expanded(text);
+        }
+        (texts.iter().len() == events.len()).then_some(())
+    }
+
+    /// Adds the fragments of the pack that follows.
+    fn expand(&self, texts: &mut Texts) -> Option<()> {
+        let pack = Pack::read(Bytes::copy_from_slice(self.0.0)).ok()?;
+        pack.open(&mut Decompressor::default(), |_| true).ok()?.fragments(|fragment| {
+            texts.push(fragment);
+            Some(())
         })
     }
 
-    /// Sets each of these fragments, if the command has just as many.
-    fn fill<'f>(&mut self, mut places: impl Iterator<Item = &'f mut Box<str>>) -> Option<()> {
-        self.fragments(|fragment| places.next().map(|place| *place = fragment.into()))?;
-        places.next().is_none().then_some(())
-    }
-
-    fn fragments(&mut self, mut each: impl FnMut(&str) -> Option<()>) -> Option<()> {
-        let mut visit = |fragment: &[u8]| each(std::str::from_utf8(fragment).ok()?);
-        if let count @ 1.. = self.count()? {
-            let mut fragment = Vec::new();
-            return (0..count).try_for_each(|_| {
-                fragment.clear();
-                Shortened::take(&mut self.0)?.write(&mut fragment);
-                visit(&fragment)
-            });
-        }
-        let pack = Pack::read(Bytes::copy_from_slice(self.0.0)).ok()?;
-        pack.open(&mut Decompressor::default(), |_| true).ok()?.fragments(visit)
-    }
-
-    fn dedupe(&mut self, previous: Option<&Dedupe>) -> Option<Dedupe> {
+    fn dedupe(&mut self, previous: DedupeRef<'a>) -> Option<DedupeRef<'a>> {
         Some(match (self.0.number()?, previous) {
-            (0, _) => Dedupe::Nothing,
-            (1, _) => Dedupe::Key(self.text()?),
-            (2, _) => Dedupe::Producer(Producer { id: self.text()?, seq: self.0.number()? }),
-            (3, Some(Dedupe::Producer(Producer { id, seq }))) => {
-                Dedupe::Producer(Producer { id: id.clone(), seq: seq.checked_add(1)? })
-            }
+            (0, _) => DedupeRef::Nothing,
+            (1, _) => DedupeRef::Key(self.text()?),
+            (2, _) => DedupeRef::Producer(self.text()?, self.0.number()?),
+            (3, DedupeRef::Producer(id, seq)) => DedupeRef::Producer(id, seq.checked_add(1)?),
             _ => return None,
         })
     }
@@ -305,8 +337,8 @@ impl Reader<'_> {
         if self.flag()? { take(self).map(Some) } else { Some(None) }
     }
 
-    fn text(&mut self) -> Option<Box<str>> {
-        std::str::from_utf8(self.0.bytes()?).ok().map(Box::from)
+    fn text(&mut self) -> Option<&'a str> {
+        std::str::from_utf8(self.0.bytes()?).ok()
     }
 
     fn flag(&mut self) -> Option<bool> {

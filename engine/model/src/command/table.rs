@@ -346,11 +346,6 @@ impl Command {
 }
 
 impl ArchivedCommand {
-    /// Whether the group numbers the lives of ids from this command on; see [`crate::ending`].
-    pub fn numbers_lives(&self) -> bool {
-        3 <= self.format() && !matches!(self, Self::CreateSession(new) if new.is_plain())
-    }
-
     /// See [`Command::context_change`].
     pub fn context_change(&self) -> Option<&ArchivedChange> {
         match self {

@@ -213,7 +213,7 @@ impl Rendered {
     fn end_buffer(&mut self) {
         let (json, mut start) = (Bytes::from(std::mem::take(&mut self.buffer)), 0);
         for end in self.ends.drain(..) {
-            self.events.push(Event { seq: self.next, json: json.slice(start..end) });
+            self.events.push(Event::new(self.next, json.slice(start..end)));
             (start, self.next) = (end, self.next.next());
         }
     }

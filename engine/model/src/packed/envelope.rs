@@ -8,9 +8,13 @@
 //! A fragment that has another layout is kept whole. The parser cuts at fixed phrases and checks
 //! every byte that it drops, so a phrase inside a user's text costs space, but never changes bytes.
 
-use memchr::{memchr_iter, memrchr_iter};
+use std::ops::Range;
 
-use super::varint::{Input, put_bytes, put_number};
+use memchr::{memchr_iter, memmem, memrchr_iter};
+
+use super::varint::{Input, number_bytes, put_bytes, put_number};
+use crate::api::Outline;
+use crate::run::RunId;
 
 /// The parts, by their bits. The most frequent ones fit into one byte of `present`.
 const TYPE: usize = 0;
@@ -31,6 +35,9 @@ const SOURCE: usize = 11;
 /// The client's members of the metadata, with their last comma.
 const METADATA: usize = 12;
 const REFS: usize = 13;
+
+/// The parts that a fragment has more than once.
+const REPEATED: u16 = 1 << TENANT | 1 << KIND | 1 << ID;
 
 type Parts<'a> = [&'a [u8]; 14];
 
@@ -58,18 +65,203 @@ const BEFORE_RUN: &[u8] = br#","starcite_run":"#;
 const BEFORE_REFS: &[u8] = br#"},"refs":"#;
 const BEFORE_KEY: &[u8] = br#","idempotency_key":"#;
 
+/// The fields of an event as the server writes them. Strings are JSON, with their quotes.
+#[derive(Debug, Clone, Copy)]
+pub struct Envelope<'a> {
+    pub kind: &'a str,
+    pub payload: &'a str,
+    /// `None` if the actor is the principal.
+    pub actor: Option<&'a str>,
+    /// The producer's id, and the digits of its seq.
+    pub producer: Option<(&'a str, &'a str)>,
+    /// The member `source` with its comma and name, or nothing.
+    pub source: &'a str,
+    /// Tenant, type and id.
+    pub principal: [&'a str; 3],
+    /// The client's members of the metadata, with their last comma.
+    pub metadata: &'a str,
+    /// The digits of the run, or nothing.
+    pub run: &'a str,
+    pub refs: &'a str,
+    /// The idempotency key, or `null`.
+    pub key: &'a str,
+}
+
+/// A fragment as its parts.
+#[derive(Debug)]
+pub(super) struct Split<'a> {
+    present: u16,
+    parts: Parts<'a>,
+}
+
+/// The numbers of the parts that are present, ascending.
+#[inline]
+fn numbers(mut present: u16) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let part = (present != 0).then(|| present.trailing_zeros() as usize)?;
+        present &= present - 1;
+        Some(part)
+    })
+}
+
 /// Appends the short form of a fragment.
-pub(crate) fn shorten(fragment: &[u8], out: &mut Vec<u8>) {
-    let Some(parts) = cut(fragment) else {
-        put_number(out, 1 << WHOLE);
-        return put_bytes(out, fragment);
-    };
-    let is_present = |part: &usize| parts[*part] != USUAL[*part];
-    let present = (0..parts.len()).filter(is_present).fold(0, |bits, part| bits | 1 << part);
-    put_number(out, present);
-    for part in (0..parts.len()).filter(|part| present & 1 << part != 0) {
-        put_bytes(out, parts[part]);
+pub(super) fn shorten(fragment: &[u8], out: &mut Vec<u8>) {
+    Split::of_text(fragment).write_short(out);
+}
+
+impl<'a> Split<'a> {
+    #[inline]
+    fn new(parts: Parts<'a>) -> Split<'a> {
+        let mut present = 0;
+        for part in 0..parts.len() {
+            present |= u16::from(parts[part] != USUAL[part]) << part;
+        }
+        Split { present, parts }
     }
+
+    pub(super) fn of_text(fragment: &'a [u8]) -> Split<'a> {
+        cut(fragment).map(Split::new).unwrap_or_else(|| {
+            let mut parts = USUAL;
+            parts[WHOLE] = fragment;
+            Split { present: 1 << WHOLE, parts }
+        })
+    }
+
+    /// The same parts as [`Split::of_text`] finds in the envelope's fragment. `None` if a client's
+    /// object has a phrase at which that would cut.
+    #[inline]
+    pub(super) fn of_envelope(envelope: &Envelope<'a>) -> Option<Split<'a>> {
+        let has = |text: &str, phrase: &[u8]| {
+            phrase.len() <= text.len() && memmem::find(text.as_bytes(), phrase).is_some()
+        };
+        if has(envelope.metadata, BEFORE_METADATA) || has(envelope.refs, BEFORE_REFS) {
+            return None;
+        }
+        let unquoted = |string: &'a str| &string.as_bytes()[1..string.len() - 1];
+        let mut parts = USUAL;
+        (parts[TYPE], parts[PAYLOAD]) = (unquoted(envelope.kind), envelope.payload.as_bytes());
+        if let Some((id, seq)) = envelope.producer {
+            (parts[PRODUCER_ID], parts[PRODUCER_SEQ]) = (id.as_bytes(), seq.as_bytes());
+        }
+        if let Some(actor) = envelope.actor {
+            parts[ACTOR] = &actor.as_bytes()[1..];
+        }
+        let [tenant, kind, id] = envelope.principal;
+        (parts[TENANT], parts[KIND], parts[ID]) = (unquoted(tenant), unquoted(kind), unquoted(id));
+        (parts[SOURCE], parts[METADATA]) =
+            (envelope.source.as_bytes(), envelope.metadata.as_bytes());
+        (parts[RUN], parts[REFS]) = (envelope.run.as_bytes(), envelope.refs.as_bytes());
+        parts[KEY] = envelope.key.as_bytes();
+        Some(Split::new(parts))
+    }
+
+    #[inline]
+    fn take(input: &mut Input<'a>) -> Option<Split<'a>> {
+        let present = u16::try_from(input.number()?).ok().filter(|it| it >> USUAL.len() == 0)?;
+        let mut parts = USUAL;
+        for part in numbers(present) {
+            parts[part] = input.bytes()?;
+        }
+        Some(Split { present, parts })
+    }
+
+    #[inline]
+    pub(super) fn short_bytes(&self) -> usize {
+        let lengths = numbers(self.present).map(|part| self.parts[part].len());
+        number_bytes(self.present.into()) + lengths.map(|it| number_bytes(it) + it).sum::<usize>()
+    }
+
+    #[inline]
+    pub(super) fn write_short(&self, out: &mut Vec<u8>) {
+        put_number(out, self.present.into());
+        numbers(self.present).for_each(|part| put_bytes(out, self.parts[part]));
+    }
+
+    #[inline]
+    pub(super) fn text_bytes(&self) -> usize {
+        let mut bytes = Length(0);
+        self.write_text(&mut bytes);
+        bytes.0
+    }
+
+    #[inline]
+    pub(super) fn write_text(&self, out: &mut impl Sink) {
+        // A loop over the texts would hide the phrases' lengths from the compiler.
+        macro_rules! put {
+            ($($text:expr),*) => {{ $(out.put($text);)* }};
+        }
+        let parts = &self.parts;
+        if self.present & 1 << WHOLE != 0 {
+            return put!(parts[WHOLE]);
+        }
+        let (tenant, kind, id) = (parts[TENANT], parts[KIND], parts[ID]);
+        put!(BEFORE_TYPE, parts[TYPE], BEFORE_PAYLOAD, parts[PAYLOAD], BEFORE_ACTOR);
+        match parts[ACTOR] {
+            [] => put!(kind, b":", id, b"\""),
+            actor => put!(actor),
+        }
+        if let seq @ [_, ..] = parts[PRODUCER_SEQ] {
+            put!(BEFORE_PRODUCER_ID, parts[PRODUCER_ID], BEFORE_PRODUCER_SEQ, seq);
+        }
+        put!(BEFORE_TENANT, tenant, b"\"", parts[SOURCE], BEFORE_METADATA, parts[METADATA]);
+        put!(BEFORE_STAMP, tenant, BEFORE_STAMPED_ACTOR, kind, b":", id);
+        put!(BEFORE_KIND, kind, BEFORE_ID, id, AFTER_STAMP);
+        if let run @ [_, ..] = parts[RUN] {
+            put!(BEFORE_RUN, run);
+        }
+        put!(BEFORE_REFS, parts[REFS], BEFORE_KEY, parts[KEY]);
+    }
+
+    /// The outline of an event with the members of an [`Envelope`], whose fragment begins at
+    /// `start`. `None` unless the parts surely are those members: a client's object may imitate
+    /// the envelope, and a cut inside it leaves a brace or a quote in one of these parts.
+    #[inline]
+    pub(super) fn outline(&self, start: usize) -> Option<Outline> {
+        let parts = &self.parts;
+        let is_exact = self.present & 1 << WHOLE == 0
+            && (self.present & 1 << TENANT == 0 || !parts[TENANT].contains(&b'"'))
+            && !parts[METADATA].contains(&b'}')
+            && matches!(parts[REFS], [b'{', inner @ .., b'}'] if !inner.contains(&b'}'));
+        is_exact.then_some(())?;
+        let kind = start + BEFORE_TYPE.len();
+        let payload = kind + parts[TYPE].len() + BEFORE_PAYLOAD.len();
+        let run = super::form::counter(parts[RUN]).map(RunId);
+        Outline::new(kind..kind + parts[TYPE].len(), payload..payload + parts[PAYLOAD].len(), run)
+    }
+}
+
+/// Where a fragment's text goes.
+pub(super) trait Sink {
+    fn put(&mut self, text: &[u8]);
+}
+
+impl Sink for Vec<u8> {
+    #[inline(always)]
+    fn put(&mut self, text: &[u8]) {
+        if !text.is_empty() {
+            self.extend_from_slice(text);
+        }
+    }
+}
+
+struct Length(usize);
+
+impl Sink for Length {
+    #[inline(always)]
+    fn put(&mut self, text: &[u8]) {
+        self.0 = self.0.wrapping_add(text.len());
+    }
+}
+
+/// Which parts a fragment has, and where each one lies in it. The flag tells whether the fragment
+/// repeats the part elsewhere.
+pub(super) fn places(fragment: &[u8]) -> (u16, impl Iterator<Item = (Range<usize>, bool)>) {
+    let Split { present, parts } = Split::of_text(fragment);
+    let place = move |part: usize| {
+        let start = parts[part].as_ptr().addr() - fragment.as_ptr().addr();
+        (start..start + parts[part].len(), REPEATED & 1 << part != 0)
+    };
+    (present, numbers(present).map(place))
 }
 
 /// Cuts from the end, so that the payload is never searched.
@@ -135,20 +327,30 @@ impl<'a> Rest<'a> {
 
 /// The short form of a fragment, in the bytes that hold it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shortened<'a> {
-    present: u64,
-    parts: Input<'a>,
+pub struct Shortened<'a> {
+    pub(crate) bytes: &'a [u8],
+    pub(super) text_bytes: usize,
 }
 
 impl<'a> Shortened<'a> {
-    /// Bytes that a fragment has beside its short form, if the principal's names are short.
-    const SAVED_BYTES: usize = 320;
-
+    #[inline]
     pub(crate) fn take(input: &mut Input<'a>) -> Option<Shortened<'a>> {
-        let present = input.number().filter(|present| present >> USUAL.len() == 0)?;
-        let parts = input.0;
-        (0..present.count_ones()).try_for_each(|_| input.bytes().map(drop))?;
-        Some(Shortened { present, parts: Input(&parts[..parts.len() - input.0.len()]) })
+        let start = input.0;
+        let text_bytes = Split::take(input)?.text_bytes();
+        Some(Shortened { bytes: &start[..start.len() - input.0.len()], text_bytes })
+    }
+
+    #[inline]
+    pub(super) fn split(self) -> Split<'a> {
+        Split::take(&mut Input(self.bytes)).expect("each part was there when it was taken")
+    }
+
+    /// Whether the fragment is UTF-8. All text between its parts is ASCII.
+    pub(super) fn is_text(self) -> bool {
+        let Split { present, parts } = self.split();
+        // The fragment need not have every part that the short form has.
+        numbers(present).all(|part| std::str::from_utf8(parts[part]).is_ok())
+            || String::from_utf8(self.to_fragment()).is_ok()
     }
 
     pub(crate) fn to_fragment(self) -> Vec<u8> {
@@ -158,35 +360,8 @@ impl<'a> Shortened<'a> {
     }
 
     /// Appends the fragment.
-    pub(crate) fn write(mut self, out: &mut Vec<u8>) {
-        out.reserve(self.parts.0.len() + Shortened::SAVED_BYTES);
-        let mut parts = USUAL;
-        for part in (0..USUAL.len()).filter(|part| self.present & 1 << part != 0) {
-            parts[part] = self.parts.bytes().expect("each part was there when it was taken");
-        }
-        if self.present & 1 << WHOLE != 0 {
-            return out.extend_from_slice(parts[WHOLE]);
-        }
-        let (tenant, kind, id) = (parts[TENANT], parts[KIND], parts[ID]);
-        put(out, [BEFORE_TYPE, parts[TYPE], BEFORE_PAYLOAD, parts[PAYLOAD], BEFORE_ACTOR]);
-        match parts[ACTOR] {
-            [] => put(out, [kind, b":", id, b"\""]),
-            actor => put(out, [actor]),
-        }
-        if let seq @ [_, ..] = parts[PRODUCER_SEQ] {
-            put(out, [BEFORE_PRODUCER_ID, parts[PRODUCER_ID], BEFORE_PRODUCER_SEQ, seq]);
-        }
-        put(out, [BEFORE_TENANT, tenant, b"\"", parts[SOURCE], BEFORE_METADATA, parts[METADATA]]);
-        put(out, [BEFORE_STAMP, tenant, BEFORE_STAMPED_ACTOR, kind, b":", id]);
-        put(out, [BEFORE_KIND, kind, BEFORE_ID, id, AFTER_STAMP]);
-        if let run @ [_, ..] = parts[RUN] {
-            put(out, [BEFORE_RUN, run]);
-        }
-        put(out, [BEFORE_REFS, parts[REFS], BEFORE_KEY, parts[KEY]]);
+    pub(crate) fn write(self, out: &mut Vec<u8>) {
+        out.reserve(self.text_bytes);
+        self.split().write_text(out);
     }
-}
-
-#[inline]
-fn put<const N: usize>(out: &mut Vec<u8>, texts: [&[u8]; N]) {
-    texts.into_iter().for_each(|text| out.extend_from_slice(text));
 }

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::envelope::BEFORE_TYPE;
+use super::envelope::{BEFORE_TYPE, Shortened, places};
+use super::varint::Input;
 use crate::json::string_end;
 
 /// The holes of one form; the bits of [`Changes`].
@@ -73,15 +74,26 @@ impl Form {
     /// Whether a fragment has this form. If it has, `values` holds the texts of its holes.
     #[inline]
     pub(super) fn fits<'a>(&self, fragment: &'a [u8], values: &mut Values<'a>) -> bool {
-        let (mut copied, mut rest) = (0, fragment);
-        for (hole, value) in self.holes.iter().zip(values) {
+        self.fits_within((0..self.sample.len(), 0..self.holes.len()), fragment, values)
+    }
+
+    /// The same for a range of the sample, and the holes in it.
+    #[inline]
+    fn fits_within<'a>(
+        &self,
+        (range, holes): (Range<usize>, Range<usize>),
+        text: &'a [u8],
+        values: &mut Values<'a>,
+    ) -> bool {
+        let (mut copied, mut rest) = (range.start, text);
+        for (hole, value) in self.holes[holes.clone()].iter().zip(&mut values[holes]) {
             let fixed = &self.sample[copied..hole.start];
             let Some(after) = rest.strip_prefix(fixed) else { return false };
             let found = if self.is_text(hole) { text_at(after, 0) } else { number_at(after, 0) };
             (*value, rest) = after.split_at(found.end);
             copied = hole.end;
         }
-        *rest == self.sample[copied..]
+        *rest == self.sample[copied..range.end]
     }
 
     pub(super) fn is_text(&self, hole: &Range<usize>) -> bool {
@@ -90,6 +102,57 @@ impl Form {
 
     pub(super) fn held_bytes(&self) -> usize {
         self.sample.len() + size_of_val(&*self.holes)
+    }
+}
+
+/// Where a form's sample has the parts of its short form. With it, a short form is compared with
+/// the sample part by part, and is not expanded.
+#[derive(Debug)]
+pub(super) struct SampleParts {
+    present: u16,
+    /// Each part's range in the sample, and its range of holes.
+    parts: Box<[[Range<u16>; 2]]>,
+}
+
+impl SampleParts {
+    /// `None` if a hole lies outside the parts, or in a part that the sample repeats.
+    pub(super) fn of(form: &Form) -> Option<SampleParts> {
+        let narrow = |it: Range<usize>| Some(it.start.try_into().ok()?..it.end.try_into().ok()?);
+        let (present, places) = places(&form.sample);
+        let mut covered = 0;
+        let part = |(range, is_repeated): (Range<usize>, bool)| {
+            let first = form.holes.partition_point(|hole| hole.start < range.start);
+            let count = form.holes[first..].partition_point(|hole| hole.end <= range.end);
+            covered += if is_repeated { 0 } else { count };
+            Some([narrow(range)?, narrow(first..first + count)?])
+        };
+        let parts = places.map(part).collect::<Option<_>>()?;
+        (covered == form.holes.len()).then_some(SampleParts { present, parts })
+    }
+
+    /// [`Form::fits`] for a short form. `None` if only the whole text can tell.
+    #[inline]
+    pub(super) fn fit<'a>(
+        &self,
+        form: &Form,
+        short: Shortened<'a>,
+        values: &mut Values<'a>,
+    ) -> Option<bool> {
+        let wide = |range: &Range<u16>| usize::from(range.start)..usize::from(range.end);
+        let mut input = Input(short.bytes);
+        input.number().filter(|present| *present == u64::from(self.present))?;
+        for [range, holes] in &self.parts {
+            // The text omits the names of some empty parts.
+            let part = input.bytes().filter(|part| !part.is_empty())?;
+            if !form.fits_within((wide(range), wide(holes)), part, values) {
+                return Some(false);
+            }
+        }
+        Some(true)
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        size_of_val(&*self.parts)
     }
 }
 

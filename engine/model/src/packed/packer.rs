@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use super::envelope::{Shortened, shorten};
-use super::form::{Changes, Form, HOLES_MAX, Values, counter};
+use super::form::{Changes, Form, HOLES_MAX, SampleParts, Values, counter};
+use super::fragment::FragmentRef;
 use super::pack::{Pack, put_section};
 use super::varint::{Input, put_bytes, put_number, put_step};
 use crate::ids::Micros;
@@ -55,6 +56,7 @@ struct Run {
 #[derive(Debug)]
 struct Lane {
     form: Form,
+    parts: Option<SampleParts>,
     /// The newest value of each hole.
     latest: Box<[Latest]>,
     times: Vec<u8>,
@@ -92,22 +94,34 @@ impl Packer {
     pub(super) fn held_bytes(&self) -> usize {
         let of_lane = |lane: &Lane| {
             let rows = lane.times.capacity() + lane.values.capacity();
-            lane.form.held_bytes() + size_of_val(&*lane.latest) + rows + 5 * ALLOCATION_BYTES
+            let form =
+                lane.form.held_bytes() + lane.parts.as_ref().map_or(0, SampleParts::held_bytes);
+            form + size_of_val(&*lane.latest) + rows + 6 * ALLOCATION_BYTES
         };
         let lanes = self.lanes.capacity() * size_of::<Lane>();
         self.steps.capacity() + lanes + self.lanes.iter().map(of_lane).sum::<usize>()
     }
 
     /// Adds an event that the server wrote around a fragment.
-    pub(crate) fn push(&mut self, fragment: &[u8], Micros(at): Micros) {
+    pub(crate) fn push(&mut self, fragment: FragmentRef<'_>, Micros(at): Micros) {
         if self.base.is_none() {
             (self.base, self.time) = (Some(at), at);
         }
         self.events += 1;
-        self.text_bytes += fragment.len();
+        self.text_bytes += fragment.text_bytes();
         let mut values: Values<'_> = [&[]; HOLES_MAX];
-        let found = self.find_lane(fragment, &mut values);
-        match found.or_else(|| self.start_lane(fragment, &mut values)) {
+        if let FragmentRef::Short(short) = fragment
+            && let Some(lane) = self.find_lane_of_short(short, &mut values)
+        {
+            return self.push_row(lane, &values, at);
+        }
+        // A pack's first event has nothing to be compared with.
+        if self.events == 1 {
+            return self.push_loose(fragment, at);
+        }
+        let text = fragment.text();
+        let found = self.find_lane(&text, &mut values);
+        match found.or_else(|| self.start_lane(&text, &mut values)) {
             Some(lane) => self.push_row(lane, &values, at),
             None => self.push_loose(fragment, at),
         }
@@ -131,6 +145,21 @@ impl Packer {
 
     fn find_lane<'a>(&self, fragment: &'a [u8], values: &mut Values<'a>) -> Option<usize> {
         self.tried_lanes().find(|lane| self.lanes[*lane].form.fits(fragment, values))
+    }
+
+    /// The same without the fragment's text; `None` also if only the text can tell.
+    fn find_lane_of_short<'a>(
+        &self,
+        short: Shortened<'a>,
+        values: &mut Values<'a>,
+    ) -> Option<usize> {
+        for lane in self.tried_lanes() {
+            let Lane { form, parts, .. } = &self.lanes[lane];
+            if parts.as_ref()?.fit(form, short, values)? {
+                return Some(lane);
+            }
+        }
+        None
     }
 
     /// Starts a lane, if a recent event has the same structure.
@@ -159,22 +188,23 @@ impl Packer {
         let latest = form.holes.iter().map(latest).collect();
         let (times, values, time) = (Vec::new(), Vec::new(), self.base?);
         self.lanes.reserve_exact(1);
-        self.lanes.push(Lane { form, latest, times, values, time, rows: 0 });
+        let parts = SampleParts::of(&form);
+        self.lanes.push(Lane { form, parts, latest, times, values, time, rows: 0 });
         Some(self.lanes.len() - 1)
     }
 
-    fn push_loose(&mut self, fragment: &[u8], at: u64) {
+    fn push_loose(&mut self, fragment: FragmentRef<'_>, at: u64) {
         /// What the short form of a usual envelope saves at least.
         const SAVED_BYTES: usize = 160;
         self.end_run();
-        make_room(&mut self.steps, fragment.len().saturating_sub(SAVED_BYTES));
+        make_room(&mut self.steps, fragment.text_bytes().saturating_sub(SAVED_BYTES));
         put_number(&mut self.steps, FRAGMENT);
         put_step(&mut self.steps, std::mem::replace(&mut self.time, at), at);
-        if fragment.len() <= SAMPLE_BYTES_MAX {
+        if fragment.text_bytes() <= SAMPLE_BYTES_MAX {
             self.loose.rotate_right(1);
             self.loose[0] = u32::try_from(self.steps.len()).expect("a pack is bounded");
         }
-        shorten(fragment, &mut self.steps);
+        fragment.write_short(&mut self.steps);
     }
 
     fn push_row(&mut self, number: usize, values: &Values<'_>, at: u64) {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use super::block::{Block, fitting};
+use super::fragment::FragmentRef;
 use super::packer::Packer;
 use super::stamps::Stamps;
 use crate::api::Event;
@@ -74,11 +75,11 @@ impl Packing {
     }
 
     /// Adds the event that the server writes around a fragment.
-    pub fn push(&mut self, fragment: &[u8], at: Micros, stamps: &mut Stamps) {
-        if PACKED_EVENT_BYTES_MAX < fragment.len() {
+    pub fn push(&mut self, fragment: FragmentRef<'_>, at: Micros, stamps: &mut Stamps) {
+        if PACKED_EVENT_BYTES_MAX < fragment.text_bytes() {
             return self.push_large(stamps.event((self.next, at), fragment));
         }
-        self.make_room(fragment.len());
+        self.make_room(fragment.text_bytes());
         self.open.push(fragment, at);
         self.next = self.next.next();
     }
@@ -86,10 +87,10 @@ impl Packing {
     /// Adds an event of any layout.
     pub fn push_json(&mut self, json: &[u8], stamps: &mut Stamps) {
         if PACKED_EVENT_BYTES_MAX < json.len() {
-            return self.push_large(Event { seq: self.next, json: json.to_vec().into() });
+            return self.push_large(Event::new(self.next, json.to_vec().into()));
         }
         if let Some((fragment, at)) = stamps.read(self.next, json) {
-            return self.push(fragment, at, stamps);
+            return self.push(FragmentRef::Other(fragment), at, stamps);
         }
         self.make_room(json.len());
         self.open.push_text(json);
@@ -111,12 +112,12 @@ impl Packing {
 
     /// Keeps the newest event as JSON too, so that all its readers share the bytes. Call it with
     /// the arguments of the latest [`Packing::push`].
-    pub fn keep_rendered(&mut self, fragment: &[u8], at: Micros, stamps: &mut Stamps) {
+    pub fn keep_rendered(&mut self, fragment: FragmentRef<'_>, at: Micros, stamps: &mut Stamps) {
         let seq = Seq(self.next.0 - 1);
         if self.rendered.last().is_some_and(|last| last.seq.next() != seq) {
             self.rendered.clear();
         }
-        if fragment.len() <= PACKED_EVENT_BYTES_MAX {
+        if fragment.text_bytes() <= PACKED_EVENT_BYTES_MAX {
             self.rendered.push(stamps.event((seq, at), fragment));
         }
     }

@@ -142,15 +142,13 @@ impl OpenPack {
 
     /// Checks that all events can be read, and have the length that the pack declares.
     pub(super) fn check(&self) -> Result<(), Damage> {
-        let (mut bytes, mut fragment) = (0, Vec::new());
+        let mut bytes = 0;
         let mut pieces = self.pieces(Seq(1), Seq(1)..=Seq(self.events));
         while let Some(piece) = pieces.next().transpose()? {
             match piece {
                 Piece::Loose(Loose { body: Body::Text(text), .. }) => bytes += text.len(),
                 Piece::Loose(Loose { body: Body::Fragment(shortened, _), .. }) => {
-                    fragment.clear();
-                    shortened.write(&mut fragment);
-                    bytes += fragment.len();
+                    bytes += shortened.text_bytes;
                 }
                 Piece::Rows(mut rows) => {
                     while rows.advance()? {

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::envelope::Split;
+use super::fragment::FragmentRef;
 use crate::api::Event;
 use crate::ids::{MICROS_MAX, Micros, Seq};
 
@@ -30,10 +32,22 @@ impl Stamps {
         + END.len();
 
     /// An event in memory of its own.
-    pub fn event(&mut self, (seq, at): (Seq, Micros), fragment: &[u8]) -> Event {
-        let mut json = Vec::with_capacity(fragment.len() + Stamps::BYTES_MAX);
-        self.write(&mut json, (seq, at), |json| json.extend_from_slice(fragment));
-        Event { seq, json: Bytes::from(json) }
+    pub fn event(&mut self, (seq, at): (Seq, Micros), fragment: FragmentRef<'_>) -> Event {
+        let mut json = Vec::with_capacity(fragment.text_bytes() + Stamps::BYTES_MAX);
+        let mut outline = None;
+        self.write(&mut json, (seq, at), |json| match fragment {
+            FragmentRef::Short(short) => {
+                let split = short.split();
+                outline = split.outline(json.len());
+                split.write_text(json);
+            }
+            FragmentRef::Expanded(text) => {
+                outline = Split::of_text(text).outline(json.len());
+                json.extend_from_slice(text);
+            }
+            FragmentRef::Other(text) => json.extend_from_slice(text),
+        });
+        Event::outlined(seq, Bytes::from(json), outline)
     }
 
     /// Appends an event whose fragment `put` writes.

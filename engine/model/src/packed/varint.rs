@@ -10,6 +10,12 @@ pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number.to_le_bytes()[0]);
 }
 
+/// Bytes that a number takes.
+#[inline]
+pub(super) fn number_bytes(number: usize) -> usize {
+    (number | 1).ilog2() as usize / 7 + 1
+}
+
 /// Appends a length and that many bytes.
 #[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

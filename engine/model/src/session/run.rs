@@ -15,6 +15,7 @@ use crate::limits::{
     BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX, RUN_LOST_BYTES_SMALL, RUN_TTL_SECONDS_MAX,
     STREAM_MESSAGES_MAX,
 };
+use crate::packed::Fragment;
 use crate::stream::{StreamAppend, Turn};
 
 /// The type of the event with which a run begins.
@@ -223,7 +224,7 @@ pub struct Lines {
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// The fields of the event's JSON object, as in [`Append::fragment`].
-    pub fragment: Box<str>,
+    pub fragment: Fragment,
     /// Digest of this line and all before it.
     pub fingerprint: [u8; 16],
 }

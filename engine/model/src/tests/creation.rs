@@ -3,7 +3,7 @@
 use expect_test::expect;
 
 use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
-use crate::command::{Command, Create, Principal, decode, owned};
+use crate::command::{Command, Create, Decoded, Principal, decode, owned};
 use crate::creation::{CreateSession, Start};
 use crate::expiry::{CreateExpiring, Expiry};
 use crate::fork::{Fork, ForkOrigin};
@@ -124,7 +124,7 @@ fn each_older_command_converts_both_ways_and_has_the_same_properties() {
     let properties = |command: &Command| {
         let bytes = command.to_bytes();
         let archived = decode(&bytes).unwrap();
-        let applied = (archived.makes_session(), archived.numbers_lives());
+        let applied = (archived.makes_session(), Decoded::Other(archived).numbers_lives());
         let proposed = (command.makes_session(), command.bytes(), command.growth());
         (
             command.to_string(),

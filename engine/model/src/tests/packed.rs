@@ -1,16 +1,24 @@
 //! Events and commands come back from their packs byte for byte, and other bytes do no harm.
 
+mod released_command;
+mod released_envelope;
+
 use expect_test::expect;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use crate::api::Event;
-use crate::command::{Append, AppendBatch, BatchEvent, Command, Dedupe, Encoder, Producer, unpack};
+use crate::command::{
+    Append, AppendBatch, BatchEvent, Command, Decoder, Dedupe, Encoder, Producer, decode_owned,
+    unpack,
+};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::limits::{PACK_BYTES_MAX, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX, PACKED_EVENT_BYTES_MAX};
 use crate::packed::varint::put_number;
-use crate::packed::{Block, Compressor, Decompressor, Pack, Packing, Stamps};
+use crate::packed::{
+    Block, Compressor, Decompressor, Fragment, FragmentRef, Pack, Packing, Stamps,
+};
 use crate::run::{AppendWith, Appends, Line, Lines, RunId};
 use crate::stream::{StreamAppend, Turn};
 
@@ -79,15 +87,20 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     (fragments(200), stamps).prop_map(|(fragments, stamps)| {
         let event =
             |((seq, fragment), (at, layout, bytes)): ((u64, String), &(u64, u8, Vec<u8>))| {
-                let written =
-                    |seq| Stamps::default().event((Seq(seq), Micros(*at)), fragment.as_bytes());
+                let written = |seq| {
+                    Stamps::default().event((Seq(seq), Micros(*at)), fragment.as_str().into())
+                };
                 let json = match layout {
                     0 => bytes.clone().into(),
                     1 => written(seq + 1).json,
-                    2 => Stamps::default().event((Seq(seq), Micros(*at)), bytes).json,
+                    2 => {
+                        Stamps::default()
+                            .event((Seq(seq), Micros(*at)), FragmentRef::Other(bytes))
+                            .json
+                    }
                     _ => written(seq).json,
                 };
-                Event { seq: Seq(seq), json }
+                Event::new(Seq(seq), json)
             };
         (5..).zip(fragments).zip(stamps.iter().cycle()).map(event).collect()
     })
@@ -95,7 +108,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 
 fn stamped(fragments: impl IntoIterator<Item = String>) -> Vec<Event> {
     let event = |(seq, it): (u64, String)| {
-        Stamps::default().event((Seq(seq), Micros(NOON + seq)), it.as_bytes())
+        Stamps::default().event((Seq(seq), Micros(NOON + seq)), it.as_str().into())
     };
     (1..).zip(fragments).map(event).collect()
 }
@@ -131,7 +144,7 @@ fn commands(fragments: &[String], number: u64) -> Vec<Command> {
     };
     let optional = Some(number).filter(|number| number % 2 == 1);
     let text = optional.map(|number| Box::<str>::from(number.to_string()));
-    let all = || (0..).zip(fragments.iter().map(|it| Box::<str>::from(it.as_str())));
+    let all = || (0..).zip(fragments.iter().map(|it| it.as_str().into()));
     let one = Append {
         session: session.clone(),
         fragment: fragments[0].as_str().into(),
@@ -165,7 +178,7 @@ fn commands(fragments: &[String], number: u64) -> Vec<Command> {
     let stream = StreamAppend {
         session,
         content_type: text.clone(),
-        messages: all().map(|(_, message)| message).collect(),
+        messages: fragments.iter().map(|it| it.as_str().into()).collect(),
         common: fragments[0].as_str().into(),
         producer: optional.map(|epoch| Turn { id: "t".into(), epoch, number: number / 2 }),
         stream_seq: text,
@@ -211,6 +224,47 @@ proptest! {
             let unpacked = unpack(Encoder::default().packed(&command).unwrap());
             prop_assert_eq!(unpacked, Ok(Some(command)));
         }
+    }
+
+    #[test]
+    fn commands_have_the_bytes_of_the_released_codec(
+        fragments in prop_oneof![fragments(8), fragments(60)],
+        number in any::<u64>(),
+        changes in vec(vec((any::<Index>(), prop_oneof![0..6_u8, any::<u8>()]), 1..3), 8),
+    ) {
+        for command in commands(&fragments, number) {
+            let bytes = Encoder::default().packed(&command).unwrap().to_vec();
+            prop_assert_eq!(&released_command::encode(&command).unwrap(), &bytes);
+            for bytes in changes.iter().map(|changes| mutated(bytes.clone(), changes)) {
+                // The same text has several short forms.
+                let shown = |command: Option<Command>| format!("{command:?}");
+                let released = released_command::decode(&bytes);
+                if bytes.starts_with(&[5, 0]) {
+                    prop_assert_eq!(Decoder::check(&bytes).is_ok(), released.is_some());
+                }
+                prop_assert_eq!(shown(unpack(&bytes).ok().flatten()), shown(released));
+            }
+            prop_assert_eq!(decode_owned(&command.to_bytes()), Ok(command));
+        }
+        let text = fragments[0].as_str();
+        let new = rkyv::to_bytes::<rkyv::rancor::Error>(&Fragment::from(text)).unwrap();
+        let old = rkyv::to_bytes::<rkyv::rancor::Error>(&Box::<str>::from(text)).unwrap();
+        prop_assert_eq!(&new[..], &old[..]);
+    }
+
+    #[test]
+    fn short_forms_make_the_same_pack_as_their_texts(
+        fragments in fragments(120),
+        users in vec(prop_oneof![9 => Just("u"), 1 => Just("v")], 1..20),
+    ) {
+        let (mut of_texts, mut of_shorts) = (Packing::new(Seq(1)), Packing::new(Seq(1)));
+        for (text, user) in fragments.iter().zip(users.iter().cycle()) {
+            let text = text.replace("u\"", &format!("{user}\""));
+            let short = Fragment::from(text.as_str());
+            of_texts.push(text.as_str().into(), Micros(NOON), &mut Stamps::default());
+            of_shorts.push((&short).into(), Micros(NOON), &mut Stamps::default());
+        }
+        prop_assert_eq!(of_shorts.block_of(Seq(1)), of_texts.block_of(Seq(1)));
     }
 
     #[test]
@@ -296,7 +350,7 @@ fn bytes_of_a_token(tokens: usize, payload: fn(&str, &str) -> String) -> (usize,
         let padding = random[3..].iter().map(|byte| char::from(b'a' + byte % 26 - byte / 128 * 32));
         let padding: String = padding.take(usize::from(random[2] % 16)).collect();
         let fragment = fragment("chunk", &payload(word, &padding), ("worker", seq), "someone");
-        packing.push(fragment.as_bytes(), Micros(at), &mut Stamps::default());
+        packing.push(fragment.as_str().into(), Micros(at), &mut Stamps::default());
     }
     let block = packing.block_of(Seq(1));
     assert_eq!(block.last(), Seq(tokens as u64));

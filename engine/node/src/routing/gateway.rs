@@ -1,7 +1,9 @@
 //! Connections send their requests here. The gateway routes each one to the shard that hosts its
 //! session, on any core of any node, and returns the reply or a tail.
 
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use model::api::{Follow, Reply, TailMessage};
@@ -69,25 +71,33 @@ impl Gateway {
     /// the answer. An overloaded shard or core refuses at once with `EventStoreBackpressure`.
     /// Dropping the future does not cancel the request.
     pub async fn call(&self, ask: impl Into<Ask>) -> Reply {
-        let ask = ask.into();
-        if self.0.stopper.status().is_divided() && !ask.is_read() {
-            return Refusal::from(Code::ClusterDivided).into();
-        }
+        self.start(ask.into()).await
+    }
+
+    /// The same, but the request may be sent before the future is polled. The future is then small,
+    /// and does not hold the request.
+    #[inline]
+    pub fn start(&self, ask: Ask) -> impl Future<Output = Reply> + Unpin {
         // A list waits for every group, also on a single node: its groups elect after a start.
-        if self.0.cluster.is_alone() && ask.session().is_some() {
-            return match self.call_here(ask).await {
-                // The shard has ended, and there is no other.
-                Reply::NotLeader { .. } => Refusal::from(Code::RaftUnavailable).into(),
-                reply => reply,
-            };
+        match ask.session() {
+            Some(session) if self.0.cluster.is_alone() && !self.0.stopper.status().is_divided() => {
+                Started::Here(self.0.start(self.0.placement.shard_of(session.as_str()), ask))
+            }
+            Some(_) | None => Started::Anywhere(self.boxed_call(ask)),
         }
-        // Boxed because calls between nodes need a large future, which a single node would
-        // otherwise move in memory with each append.
-        Box::pin(self.call_anywhere(ask)).await
+    }
+
+    /// Not inlined, because the future of a call between nodes would enlarge each caller's stack.
+    #[inline(never)]
+    fn boxed_call(&self, ask: Ask) -> Pin<Box<dyn Future<Output = Reply> + '_>> {
+        Box::pin(self.call_anywhere(ask))
     }
 
     /// [`Gateway::call`] in a cluster of several nodes, or for a request to all shards.
     async fn call_anywhere(&self, ask: Ask) -> Reply {
+        if self.0.stopper.status().is_divided() && !ask.is_read() {
+            return Refusal::from(Code::ClusterDivided).into();
+        }
         if ask.session().is_none() {
             return match ask.what {
                 What::See(Query::List(list)) => self.list(list).await,
@@ -481,6 +491,29 @@ impl Gateway {
     }
 }
 
+/// A request on its way.
+enum Started<'a> {
+    /// To a shard of a node that is alone.
+    Here(hub::Call),
+    Anywhere(Pin<Box<dyn Future<Output = Reply> + 'a>>),
+}
+
+impl Future for Started<'_> {
+    type Output = Reply;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
+        match self.get_mut() {
+            Started::Here(call) => Pin::new(call).poll(cx).map(|reply| match reply {
+                // The shard has ended, and there is no other.
+                Reply::NotLeader { .. } => Refusal::from(Code::RaftUnavailable).into(),
+                reply => reply,
+            }),
+            Started::Anywhere(call) => call.as_mut().poll(cx),
+        }
+    }
+}
+
 /// A call that another node was asked to answer. Dropping it discards the answer.
 struct Away<'a> {
     clients: &'a ClientQueues,
@@ -541,20 +574,24 @@ impl Tail {
     /// The next message; `None` after the last one. Events have no gap that was not announced: if
     /// another node leaves some out, the tail is closed as lost.
     pub async fn next(&mut self) -> Option<TailMessage> {
+        std::future::poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// See [`Tail::next`].
+    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<TailMessage>> {
         loop {
-            let next = std::future::poll_fn(|cx| {
-                rt::give_way();
-                self.queue.poll_next(cx)
-            });
-            let message = next.await;
+            rt::give_way();
+            let message = ready!(self.queue.poll_next(cx));
             if let Some(TailMessage::Gap(gap)) = &message {
                 self.cursor = gap.next;
             }
-            let Some(TailMessage::Events { events, .. }) = &message else { return message };
+            let Some(TailMessage::Events { events, .. }) = &message else {
+                return Poll::Ready(message);
+            };
             let mut follows = events.iter().zip(self.cursor.0 + 1..);
             if follows.all(|(event, seq)| event.seq.0 == seq) {
                 self.cursor = events.last().map_or(self.cursor, |event| event.seq);
-                return message;
+                return Poll::Ready(message);
             }
             tracing::error!(home = ?self.home, "events are missing in a tail from another node: it is closed");
             self.queue.cut();

@@ -2,13 +2,14 @@
 //! for which reply, and the queues to other cores and nodes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
+use foldhash::fast::FixedState;
 use model::api::Reply;
 use model::ask::Ask;
 use model::cluster::{DataNode, MemberId, NameTag, replicas};
@@ -49,7 +50,7 @@ pub(crate) struct Hub {
     outboxes: Vec<Rc<Outbox>>,
     pending: Pending,
     /// Tails of this core's connections.
-    tails: RefCell<BTreeMap<TailId, Rc<TailQueue>>>,
+    tails: RefCell<HashMap<TailId, Rc<TailQueue>, FixedState>>,
     /// Tails of this core's connections that another node serves.
     remote_tails: RefCell<BTreeMap<TailId, MemberId>>,
     /// Tails that this core serves for other nodes, by the id that the other node gave them.

@@ -24,7 +24,7 @@ enum Slot {
     Waiting(Option<Waker>),
     /// The caller is gone, and the reply is still to come.
     Abandoned,
-    Answered(Box<Reply>),
+    Answered(Reply),
 }
 
 impl Pending {
@@ -44,7 +44,7 @@ impl Pending {
         let Slots { slots, free } = &mut *self.0.borrow_mut();
         match std::mem::replace(&mut slots[slot as usize], Slot::Free) {
             Slot::Waiting(waker) => {
-                slots[slot as usize] = Slot::Answered(Box::new(reply));
+                slots[slot as usize] = Slot::Answered(reply);
                 if let Some(waker) = waker {
                     waker.wake();
                 }
@@ -57,16 +57,18 @@ impl Pending {
     /// Returns the reply once it is there, and frees the slot.
     pub(crate) fn poll_reply(&self, slot: u32, cx: &Context<'_>) -> Poll<Reply> {
         let Slots { slots, free } = &mut *self.0.borrow_mut();
+        if let Slot::Waiting(waker) = &mut slots[slot as usize] {
+            keep_waker(waker, cx);
+            return Poll::Pending;
+        }
         match std::mem::replace(&mut slots[slot as usize], Slot::Free) {
             Slot::Answered(reply) => {
                 free.push(slot);
-                Poll::Ready(*reply)
+                Poll::Ready(reply)
             }
-            Slot::Waiting(_) => {
-                slots[slot as usize] = Slot::Waiting(Some(cx.waker().clone()));
-                Poll::Pending
+            Slot::Waiting(_) | Slot::Free | Slot::Abandoned => {
+                panic!("only a slot with a caller is polled")
             }
-            Slot::Free | Slot::Abandoned => panic!("only a slot with a caller is polled"),
         }
     }
 
@@ -78,6 +80,12 @@ impl Pending {
             Slot::Answered(_) => free.push(slot),
             Slot::Free | Slot::Abandoned => panic!("only a slot with a caller is abandoned"),
         }
+    }
+}
+
+fn keep_waker(kept: &mut Option<Waker>, cx: &Context<'_>) {
+    if kept.as_ref().is_none_or(|kept| !kept.will_wake(cx.waker())) {
+        *kept = Some(cx.waker().clone());
     }
 }
 
@@ -140,7 +148,7 @@ impl TailQueue {
         if state.ended {
             return Poll::Ready(None);
         }
-        state.waker = Some(cx.waker().clone());
+        keep_waker(&mut state.waker, cx);
         Poll::Pending
     }
 

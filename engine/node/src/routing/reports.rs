@@ -45,7 +45,7 @@ impl Gateway {
         if page.session.as_str() != REPORT_SESSION {
             return None;
         }
-        let event = Event { seq: Seq(1), json: self.own_report() };
+        let event = Event::new(Seq(1), self.own_report());
         Some(Reply::Events { events: vec![event], last_seq: Seq(1) })
     }
 

@@ -326,7 +326,7 @@ fn no_client_sees_a_hole_that_another_node_left() {
         let connection = gateway.clients().open(OTHER);
         let (mut tail, name) = followed(&gateway, &connection).await;
         let events = |seqs: &[u64]| {
-            let event = |seq: &u64| Event { seq: Seq(*seq), json: Bytes::from_static(b"{}") };
+            let event = |seq: &u64| Event::new(Seq(*seq), Bytes::from_static(b"{}"));
             TailMessage::Events { events: seqs.iter().map(event).collect(), replay: false }
         };
         for seqs in [&[1, 2][..], &[4], &[5], &[3]] {

@@ -256,7 +256,7 @@ fn a_reply_reaches_only_who_asked() {
 
 #[test]
 fn a_tail_ends_with_its_last_word() {
-    let event = Event { seq: Seq(1), json: Bytes::from_static(b"{}") };
+    let event = Event::new(Seq(1), Bytes::from_static(b"{}"));
     let events = TailMessage::Events { events: vec![event], replay: false };
     let closed = TailMessage::Closed(TailEnd::TooSlow);
     let queue = TailQueue::default();

@@ -22,7 +22,7 @@ const B: MemberId = MemberId(2 << 32 | 1);
 
 /// A page with one event of `bytes` bytes.
 fn page(bytes: usize) -> Reply {
-    let event = Event { seq: Seq(1), json: Bytes::from(vec![b'x'; bytes]) };
+    let event = Event::new(Seq(1), Bytes::from(vec![b'x'; bytes]));
     Reply::Events { events: vec![event], last_seq: Seq(1) }
 }
 

@@ -58,12 +58,14 @@ impl AlignedBuffer {
     }
 
     /// Appends bytes. Moves to a larger vector if there is no room.
+    #[inline]
     pub fn extend_from_slice(&mut self, more: &[u8]) {
         self.reserve(more.len());
         self.bytes.extend_from_slice(more);
     }
 
     /// Appends zeros until the length is a multiple of `unit`.
+    #[inline]
     pub fn pad_to(&mut self, unit: usize) {
         let target = self.len().next_multiple_of(unit);
         self.reserve(target - self.len());
@@ -71,13 +73,19 @@ impl AlignedBuffer {
     }
 
     /// Makes room for `more` bytes after those it holds.
+    #[inline]
     pub fn reserve(&mut self, more: usize) {
         let needed = self.len() + more;
         if self.capacity() < needed {
-            let mut larger = AlignedBuffer::with_capacity(needed.next_power_of_two());
-            larger.extend_from_slice(self.as_slice());
-            *self = larger;
+            self.grow(needed);
         }
+    }
+
+    #[cold]
+    fn grow(&mut self, needed: usize) {
+        let mut larger = AlignedBuffer::with_capacity(needed.next_power_of_two());
+        larger.extend_from_slice(self.as_slice());
+        *self = larger;
         assert!(needed <= self.capacity());
     }
 

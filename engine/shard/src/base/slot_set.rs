@@ -1,4 +1,4 @@
-//! A set of slots of groups. A shard updates several such sets after each turn of a group, so they
+//! A set of slots of groups or sessions. A shard updates several such sets for each append, so they
 //! are bitmaps.
 
 const WORD_BITS: usize = u64::BITS as usize;
@@ -12,6 +12,7 @@ pub(crate) struct SlotSet {
 
 impl SlotSet {
     /// Adds a slot if it belongs to the set, and removes it otherwise.
+    #[inline]
     pub(crate) fn put(&mut self, slot: usize, belongs: bool) {
         let (place, bit) = (slot / WORD_BITS, 1 << (slot % WORD_BITS));
         if self.words.len() <= place {
@@ -21,6 +22,10 @@ impl SlotSet {
             self.words[place] ^= bit;
             self.len = if belongs { self.len + 1 } else { self.len - 1 };
         }
+    }
+
+    pub(crate) fn contains(&self, slot: usize) -> bool {
+        self.words.get(slot / WORD_BITS).is_some_and(|word| word & 1 << (slot % WORD_BITS) != 0)
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -84,7 +84,7 @@ pub fn read_block(
         let json = take.bytes().ok_or("block is cut short")?;
         let end = shared.len() - take.0.len();
         let json = shared.slice(end - json.len()..end);
-        events.push(Event { seq: Seq(extent.first.0 + u64::from(place)), json });
+        events.push(Event::new(Seq(extent.first.0 + u64::from(place)), json));
     }
     Ok(Block::Plain(events))
 }

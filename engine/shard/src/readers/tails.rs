@@ -8,9 +8,12 @@ use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
-use model::limits::{TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD};
+use model::limits::{
+    QUEUE_SLOTS_KEPT, TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD,
+};
 use model::packed::Block;
 
+use crate::base::slot_set::SlotSet;
 use crate::effect::TailId;
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Damage;
@@ -41,9 +44,10 @@ struct Tail {
 #[derive(Debug, Default)]
 pub(crate) struct Tails {
     tails: BTreeMap<TailId, Tail>,
-    /// Sessions with new events in this turn.
-    changed: BTreeSet<Slot>,
-    /// Tails that may have something to send.
+    /// Sessions with new events in this turn, as a set and in their order.
+    changed: SlotSet,
+    changed_order: Vec<Slot>,
+    /// Other tails that may have something to send.
     awake: BTreeSet<TailId>,
     stalled: BTreeSet<TailId>,
     /// Tails that wait until their session's `last_seq` is known.
@@ -161,7 +165,7 @@ impl Tails {
 
     /// Forgets a session whose slot is freed. It may have had events in this very turn.
     pub(crate) fn forget(&mut self, slot: Slot) {
-        self.changed.remove(&slot);
+        self.changed.put(slot.index(), false);
         self.forget_reports(slot);
     }
 
@@ -183,26 +187,40 @@ impl Tails {
 
     /// Marks a session that has new events.
     pub(crate) fn wake(&mut self, slot: Slot) {
-        self.changed.insert(slot);
+        if !self.changed.contains(slot.index()) {
+            self.changed.put(slot.index(), true);
+            self.changed_order.push(slot);
+        }
     }
 
     /// Sends what every tail has room for.
     pub(crate) fn pump(&mut self, monotonic: u64, machine: &mut Machine, reads: &mut Reads) {
         let watches_activity = self.watches_activity();
         self.report_again(monotonic, machine);
-        let changed = std::mem::take(&mut self.changed);
-        for slot in changed.iter().copied() {
-            self.awake.extend(&machine.sessions.get(slot).tails);
+        let (mut changed, mut ended) = (std::mem::take(&mut self.changed_order), Vec::new());
+        for slot in changed.drain(..) {
+            if !self.changed.contains(slot.index()) {
+                continue;
+            }
+            self.changed.put(slot.index(), false);
             if watches_activity {
                 self.report_activity(slot, monotonic, machine);
             }
+            for &id in &machine.sessions.get(slot).tails {
+                if let Some(end) = self.pump_one(id, monotonic, machine, reads) {
+                    ended.push((id, end));
+                }
+            }
+            machine.sessions.get_mut(slot).forget_rendered();
         }
-        for id in std::mem::take(&mut self.awake) {
+        changed.shrink_to(QUEUE_SLOTS_KEPT);
+        self.changed_order = changed;
+        ended.into_iter().for_each(|(id, end)| self.end(id, end, machine));
+        while let Some(id) = self.awake.pop_first() {
             if let Some(end) = self.pump_one(id, monotonic, machine, reads) {
                 self.end(id, end, machine);
             }
         }
-        changed.into_iter().for_each(|slot| machine.sessions.get_mut(slot).forget_rendered());
     }
 
     /// Returns why the tail ends, if it does: events after the cursor are missing, or there will be

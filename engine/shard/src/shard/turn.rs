@@ -12,6 +12,8 @@ pub(crate) struct Turn {
     pub(super) replies: Vec<(Ticket, Reply)>,
     pub(super) sends: Vec<(NodeId, PeerMessage)>,
     pub(super) ops: Vec<DiskOp>,
+    /// The buffers in which each group's Raft node hands over its work.
+    pub(super) ready: raft::Ready,
     /// Whether background work can continue without another input.
     pub(super) more_work: bool,
 }

@@ -52,9 +52,9 @@ impl Opening {
                 let (term, index) = (entry.term, entry.index);
                 match &entry.content {
                     Content::Command(payload) => {
-                        let (command, _) = decoder.decode(payload)?;
+                        let command = decoder.decode(payload)?;
                         numbers_lives |= command.numbers_lives();
-                        machine.apply(Place { group, term, index, numbers_lives }, command);
+                        machine.apply(Place { group, term, index, numbers_lives }, &command);
                     }
                     Content::NoOp | Content::Membership(_) => {}
                     // Without this error, its events would be missing without notice.

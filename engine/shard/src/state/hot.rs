@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use model::api::Event;
 use model::ids::{Micros, Seq};
 use model::limits::TAIL_FETCH_EVENTS;
-use model::packed::{Block, Packing, Stamps};
+use model::packed::{Block, FragmentRef, Packing, Stamps};
 
 use crate::state::session::Session;
 
@@ -57,14 +57,14 @@ impl Session {
     /// Counts one more event, which the caller adds.
     fn grow(&mut self) -> &mut Hot {
         self.last_seq = self.last_seq.next();
-        let events = Packing::new(self.last_seq);
-        let new =
-            || Box::new(Hot { events, stamps: Stamps::default(), counted: HotBytes::default() });
-        self.hot.get_or_insert_with(new)
+        self.hot.get_or_insert_with(|| {
+            let events = Packing::new(self.last_seq);
+            Box::new(Hot { events, stamps: Stamps::default(), counted: HotBytes::default() })
+        })
     }
 
     /// Adds the event that the server writes around a fragment.
-    pub(crate) fn push_fragment(&mut self, fragment: &[u8], at: Micros) {
+    pub(crate) fn push_fragment(&mut self, fragment: FragmentRef<'_>, at: Micros) {
         let is_followed = !self.tails.is_empty();
         let Hot { events, stamps, .. } = self.grow();
         events.push(fragment, at, stamps);

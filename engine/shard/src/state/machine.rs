@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use model::api::Appended;
 use model::command::{
-    ArchivedAppend, ArchivedCommand, ArchivedDedupe, ArchivedPatch, ArchivedPatchRemoving,
-    ArchivedTitleChange, Create, owned,
+    ArchivedCommand, ArchivedPatch, ArchivedPatchRemoving, ArchivedTitleChange, Create, Decoded,
+    owned,
 };
 use model::context::{ContextReply, Kind, NumberedChange};
 use model::creation::CreateSession;
@@ -36,7 +36,7 @@ use crate::state::hot::HotBytes;
 use crate::state::index::list_keys::Keys;
 use crate::state::redaction::pending::PendingTexts;
 use crate::state::residency::Residency;
-use crate::state::session::{Attempt, AttemptDedupe, Decision, ProducerScope, Session};
+use crate::state::session::Session;
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
@@ -154,13 +154,16 @@ impl Machine {
     }
 
     /// Applies the command of an entry.
-    pub(crate) fn apply(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
+    pub(crate) fn apply(&mut self, at: Place, command: &Decoded<'_>) -> Applied {
         self.life = if at.numbers_lives { at.index.0 } else { 0 };
         self.entry = at.index;
         if let Some(outcome) = self.skip_foreign(at.group, command) {
             return outcome;
         }
-        let outcome = self.carry_out(at, command);
+        let outcome = match command {
+            Decoded::Append(append) => self.append(append),
+            Decoded::Other(command) => self.carry_out(at, command),
+        };
         match &outcome {
             Applied::Session(slot)
             | Applied::Appended(slot, _)
@@ -178,21 +181,23 @@ impl Machine {
     }
 
     /// The outcome of a command whose session belongs to another group.
-    fn skip_foreign(&self, group: GroupId, command: &ArchivedCommand) -> Option<Applied> {
+    fn skip_foreign(&self, group: GroupId, command: &Decoded<'_>) -> Option<Applied> {
         use ArchivedCommand as C;
         let divisions = &self.divisions;
         // Marks name several sessions, and skip foreign ones one by one.
         if divisions.most() == 0
             || matches!(
                 command,
-                C::MarkArchived(_)
-                    | C::MarkLives(_)
-                    | C::MarkPacked(_)
-                    | C::AddArchive(_)
-                    | C::MarkEmptied(_)
-                    | C::MarkErased(_)
-                    | C::MarkRedacted(_)
-                    | C::Divide(_)
+                Decoded::Other(
+                    C::MarkArchived(_)
+                        | C::MarkLives(_)
+                        | C::MarkPacked(_)
+                        | C::AddArchive(_)
+                        | C::MarkEmptied(_)
+                        | C::MarkErased(_)
+                        | C::MarkRedacted(_)
+                        | C::Divide(_)
+                )
             )
         {
             return None;
@@ -218,7 +223,7 @@ impl Machine {
             C::CreateExpiring(old) => self.create(group, owned::<CreateExpiring>(&**old).into()),
             C::Fork(old) => self.create(group, owned::<Fork>(&**old).into()),
             C::ImportWith(old) => self.create(group, owned::<ImportWith>(&**old).into()),
-            C::Append(append) => self.append(append, ProducerScope::default()),
+            C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) => unreachable!("it has a view"),
             C::Patch(patch) => self.patch(patch, &[]),
             C::Context(change) => self.apply_change(group, &owned(&**change)),
             C::NumberedContext(numbered) => {
@@ -242,12 +247,10 @@ impl Machine {
                 }
                 Applied::Session(slot)
             }
-            C::AppendBatch(batch) => self.append_batch(batch, ProducerScope::default()),
             C::MarkArchived(marks) => self.mark_archived(group, marks),
             C::Import(part) => self.import(group, &owned(&**part), 0),
             C::MoveTenant(to) => self.move_tenant(to),
             C::Close(close) => self.close(close),
-            C::AppendWith(append) => self.append_with(append),
             C::Delete(delete) => self.delete(group, at.index, delete),
             C::MarkErased(erased) => self.mark_erased(group, erased),
             C::MarkLives(marks) => self.mark_lives(group, marks),
@@ -391,38 +394,6 @@ impl Machine {
         slot
     }
 
-    pub(crate) fn append(&mut self, append: &ArchivedAppend, scope: ProducerScope) -> Applied {
-        let id = append.session.as_str();
-        let Some(slot) = self.find(id, None) else {
-            return Code::SessionNotFound.into();
-        };
-        let expected_seq = append.expected_seq.as_ref().map(|seq| seq.to_native());
-        let attempt = attempt((expected_seq, scope), &append.dedupe, append.fingerprint);
-        let session = self.sessions.get(slot);
-        if session.is_importing() {
-            return Code::SessionImporting.into();
-        }
-        match session.decide(&attempt) {
-            Err(refusal) => Applied::Refused(Box::new(refusal)),
-            Ok(Decision::Deduped(seq)) => {
-                let appended = session.appended(seq, true);
-                self.note_retry(slot, seq, seq);
-                Applied::Appended(slot, appended)
-            }
-            Ok(Decision::Append(seq)) => {
-                let at = later(session.last_at, append.at.to_native());
-                let session = self.change(id, slot);
-                session.push(&attempt, at, &append.fragment);
-                let (appended, group) = (session.appended(seq, false), session.group);
-                self.note_events(id, slot);
-                if matches!(append.dedupe, ArchivedDedupe::Nothing) {
-                    self.note_appended(group, append.fingerprint, seq);
-                }
-                Applied::Appended(slot, appended)
-            }
-        }
-    }
-
     fn patch_removing(&mut self, change: &ArchivedPatchRemoving) -> Applied {
         let removed: Vec<Box<str>> = owned(&change.keys);
         match change.expiry.as_ref() {
@@ -464,23 +435,6 @@ impl Machine {
         self.note_row(id, slot);
         Applied::Session(slot)
     }
-}
-
-/// The command's append, as the session checks it.
-pub(crate) fn attempt(
-    (expected_seq, scope): (Option<u64>, ProducerScope),
-    dedupe: &ArchivedDedupe,
-    fingerprint: [u8; 16],
-) -> Attempt<'_> {
-    let dedupe = match dedupe {
-        ArchivedDedupe::Producer(producer) => {
-            AttemptDedupe::Producer(&producer.id, producer.seq.to_native())
-        }
-        ArchivedDedupe::Key(key) => AttemptDedupe::Key(key),
-        ArchivedDedupe::Nothing => AttemptDedupe::Nothing,
-    };
-    let ProducerScope { run, epoch } = scope;
-    Attempt { expected_seq, dedupe, epoch, fingerprint, run }
 }
 
 /// The later of two times. A new leader's clock may be behind that of the previous leader, but the

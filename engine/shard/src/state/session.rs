@@ -8,6 +8,7 @@
 
 use model::api::{Appended, Gap, GapReason, SessionRow};
 use model::command::Principal;
+use model::command::view::{DedupeRef, EventView, With};
 use model::context::Kind;
 use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
@@ -16,6 +17,7 @@ use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{
     IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
 };
+use model::packed::FragmentRef;
 use model::redaction::ANY_CONTENT;
 use model::run::RunId;
 
@@ -141,7 +143,7 @@ pub struct Attempt<'a> {
     /// The `last_seq` that the client requires.
     pub expected_seq: Option<u64>,
     /// How a retry is recognized.
-    pub dedupe: AttemptDedupe<'a>,
+    pub dedupe: DedupeRef<'a>,
     /// The epoch of the producer; 0 if it has none.
     pub epoch: u64,
     /// Digest of the content.
@@ -150,24 +152,11 @@ pub struct Attempt<'a> {
     pub run: Option<RunId>,
 }
 
-/// Where the numbers of a producer count.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ProducerScope {
-    /// In a run, or outside of all.
-    pub(crate) run: Option<RunId>,
-    /// In an epoch of the producer; 0 if it has none.
-    pub(crate) epoch: u64,
-}
-
-/// [`model::command::Dedupe`] by reference.
-#[derive(Debug, Clone, Copy)]
-pub enum AttemptDedupe<'a> {
-    /// Producer and its counter.
-    Producer(&'a str, u64),
-    /// An idempotency key.
-    Key(&'a str),
-    /// Nothing: a retry is not recognized.
-    Nothing,
+impl<'a> Attempt<'a> {
+    pub(crate) fn of(event: &EventView<'a>, expected_seq: Option<u64>, with: With) -> Attempt<'a> {
+        let (dedupe, fingerprint) = (event.dedupe, event.fingerprint);
+        Attempt { expected_seq, dedupe, epoch: with.epoch, fingerprint, run: with.run }
+    }
 }
 
 impl Session {
@@ -358,7 +347,7 @@ impl Session {
             return Err(Refusal::expected_seq(expected, self.last_seq.0));
         }
         match attempt.dedupe {
-            AttemptDedupe::Producer(id, seq) => {
+            DedupeRef::Producer(id, seq) => {
                 let known = self.producers_of(attempt.run).and_then(|producers| producers.get(id));
                 // The runs of a session fence off their workers by themselves.
                 let epoch = if attempt.run.is_none() { self.epoch_of(id) } else { attempt.epoch };
@@ -368,14 +357,14 @@ impl Session {
                 let known = known.filter(|_| attempt.epoch == epoch);
                 self.decide_producer((id, known), seq, attempt.fingerprint)
             }
-            AttemptDedupe::Key(key) => match self.keys.get(key) {
+            DedupeRef::Key(key) => match self.keys.get(key) {
                 Some(known) if known.admits(attempt.fingerprint) => {
                     Ok(Decision::Deduped(known.seq))
                 }
                 Some(_) => Err(Code::IdempotencyConflict.into()),
                 None => Ok(Decision::Append(self.last_seq.next())),
             },
-            AttemptDedupe::Nothing => Ok(Decision::Append(self.last_seq.next())),
+            DedupeRef::Nothing => Ok(Decision::Append(self.last_seq.next())),
         }
     }
 
@@ -445,14 +434,14 @@ impl Session {
     }
 
     /// Appends the event that [`Self::decide`] accepted.
-    pub fn push(&mut self, attempt: &Attempt<'_>, at: Micros, fragment: &str) {
+    pub fn push(&mut self, attempt: &Attempt<'_>, at: Micros, fragment: FragmentRef<'_>) {
         let seq = self.last_seq.next();
         assert!(self.last_at <= at, "time does not run backward within a session");
         self.last_at = at;
-        self.push_fragment(fragment.as_bytes(), at);
+        self.push_fragment(fragment, at);
         let memory = |counter| DedupeEntry { counter, seq, fingerprint: attempt.fingerprint };
         match attempt.dedupe {
-            AttemptDedupe::Producer(id, counter) => match attempt.run {
+            DedupeRef::Producer(id, counter) => match attempt.run {
                 None => {
                     self.producers.set(id, memory(counter));
                     self.note_epoch(id, attempt.epoch);
@@ -462,8 +451,8 @@ impl Session {
                     run.producers.set(id, memory(counter));
                 }
             },
-            AttemptDedupe::Key(key) => self.keys.set(key, memory(0)),
-            AttemptDedupe::Nothing => {}
+            DedupeRef::Key(key) => self.keys.set(key, memory(0)),
+            DedupeRef::Nothing => {}
         }
     }
 

@@ -55,22 +55,32 @@ pub(crate) struct Sessions {
 #[derive(Debug)]
 struct Recent(Box<[RecentPlace]>);
 
+const RECENT_PLACES: usize = 8 * 1024;
+
 type RecentPlace = Cell<Option<(u32, Slot)>>;
 
 impl Default for Recent {
     fn default() -> Recent {
-        const PLACES: usize = 8 * 1024;
-        Recent(vec![Cell::new(None); PLACES].into())
+        Recent(vec![Cell::new(None); RECENT_PLACES].into())
     }
 }
 
 impl Recent {
     /// The place of an id, and its hash.
     fn place(&self, id: &str) -> (&RecentPlace, u32) {
-        let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        let mix = |hash: u64, word: u64| {
+            (hash.rotate_left(32) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        };
         // Ids mostly differ at their ends. A collision only costs a search.
-        let hash = id.bytes().rev().take(24).fold(0x811c_9dc5, mix);
-        (&self.0[(hash ^ hash >> 16) as usize % self.0.len()], hash)
+        let hash = match id.as_bytes().first_chunk() {
+            Some(first) => {
+                let words = id.as_bytes().as_rchunks().1.iter().rev().take(3).chain([first]);
+                words.map(|word| u64::from_le_bytes(*word)).fold(0, mix)
+            }
+            None => id.bytes().map(u64::from).fold(0, mix),
+        };
+        let hash = (mix(hash, 0) >> 32) as u32;
+        (&self.0[hash as usize % RECENT_PLACES], hash)
     }
 }
 
@@ -109,7 +119,10 @@ impl Sessions {
 
     /// The session with an id. The caller must have loaded the id.
     pub(crate) fn find(&self, id: &str) -> Option<Slot> {
-        assert!(!self.unloaded.contains(id), "session {id:?} is looked up without a load");
+        assert!(
+            !(CHECKS_LOADS && self.unloaded.contains(id)),
+            "session {id:?} is looked up without a load"
+        );
         self.resident(id)
     }
 

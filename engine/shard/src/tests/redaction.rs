@@ -40,9 +40,8 @@ fn ranges(all: &[(u64, u64)]) -> Ranges {
 /// The events as readers get them after redactions.
 fn masked(events: &[Event], all: &[(u64, u64)]) -> Vec<Event> {
     let is_in = |seq: Seq| all.iter().any(|(from, to)| (*from..=*to).contains(&seq.0));
-    let form = |Event { seq, json }: &Event| Event {
-        seq: *seq,
-        json: if is_in(*seq) { redact(*seq, json).into() } else { json.clone() },
+    let form = |Event { seq, json, .. }: &Event| {
+        Event::new(*seq, if is_in(*seq) { redact(*seq, json).into() } else { json.clone() })
     };
     events.iter().map(form).collect()
 }

@@ -583,12 +583,12 @@ impl Builder {
         head[12..16].copy_from_slice(&group.0.to_le_bytes());
         head[16..24].copy_from_slice(&term.to_le_bytes());
         head[24..].copy_from_slice(&index.to_le_bytes());
-        let mut hasher = crc32fast::Hasher::new();
-        hasher.update(&head[RECORD_CRC_FROM..]);
-        hasher.update(payload);
-        head[4..8].copy_from_slice(&hasher.finalize().to_le_bytes());
+        let start = self.buffer.len();
         self.buffer.extend_from_slice(&head);
         self.buffer.extend_from_slice(payload);
+        let record = &mut self.buffer.as_mut_slice()[start..];
+        let crc = crc32fast::hash(&record[RECORD_CRC_FROM..]);
+        record[4..8].copy_from_slice(&crc.to_le_bytes());
         self.buffer.pad_to(RECORD_ALIGN);
         self.records = self.records.checked_add(1).expect("a batch is bounded by its segment");
     }

@@ -118,11 +118,11 @@ impl Segments {
     }
 
     /// Records a batch of `bytes` with these highest indexes at [`Segments::place`].
-    pub(super) fn advance(&mut self, bytes: usize, highest: &BTreeMap<GroupId, u64>) {
+    pub(super) fn advance(&mut self, bytes: usize, highest: &[(GroupId, u64)]) {
         assert!(self.fits(bytes), "a batch lies within its segment");
         self.offset += bytes;
         let current = self.used.back_mut().expect("a batch is placed after the first rotation");
-        for (&group, &index) in highest {
+        for &(group, index) in highest {
             current.note(group, index);
         }
     }

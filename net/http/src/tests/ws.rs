@@ -63,9 +63,8 @@ fn read(peer: &mut Peer, bytes: &[u8]) -> Turn {
 }
 
 fn events(lengths: &[usize]) -> Vec<Event> {
-    let event = |(seq, length): (usize, &usize)| Event {
-        seq: Seq(seq as u64 + 1),
-        json: Bytes::from(format!("{{{}}}", "x".repeat(length - 2))),
+    let event = |(seq, length): (usize, &usize)| {
+        Event::new(Seq(seq as u64 + 1), Bytes::from(format!("{{{}}}", "x".repeat(length - 2))))
     };
     lengths.iter().enumerate().map(event).collect()
 }

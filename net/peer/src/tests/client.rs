@@ -33,7 +33,7 @@ fn session() -> SessionId {
 }
 
 fn event(seq: u64) -> Event {
-    Event { seq: Seq(seq), json: Bytes::from(format!("{{\"seq\":{seq}}}")) }
+    Event::new(Seq(seq), Bytes::from(format!("{{\"seq\":{seq}}}")))
 }
 
 /// Both connections of the client lane, as node b has them.

@@ -80,7 +80,7 @@ fn group_row(group: u32, members: usize) -> GroupRow {
 fn events(first: u64, json: &[&'static str]) -> Vec<Event> {
     let each = json.iter().zip(0..);
     let seq = |nth: u64| Seq(first.checked_add(nth).expect("the test's seqs exist"));
-    each.map(|(json, nth)| Event { seq: seq(nth), json: Bytes::from(*json) }).collect()
+    each.map(|(json, nth)| Event::new(seq(nth), Bytes::from(*json))).collect()
 }
 
 fn append(dedupe: Dedupe) -> Append {
@@ -493,7 +493,7 @@ fn the_largest_messages_fit_a_frame() {
     let fragment = "x".repeat(RECORD_BYTES_MAX).into();
     let request = Append { fragment, ..append(Dedupe::Nothing) };
     fits(asked(0, request.into()));
-    let event = |seq, bytes| Event { seq: Seq(seq), json: vec![b'x'; bytes].into() };
+    let event = |seq, bytes| Event::new(Seq(seq), vec![b'x'; bytes].into());
     let pages = [
         vec![event(1, RECORD_BYTES_MAX)],
         (1..=1_000).map(|seq| event(seq, PAGE_BYTES_MAX / 1_000)).collect(),
@@ -787,7 +787,7 @@ fn any_row() -> impl Strategy<Value = SessionRow> {
 fn any_events(least: usize) -> impl Strategy<Value = Vec<Event>> {
     (1..=u64::MAX - 20, vec(vec(any::<u8>(), 1..30), least..20)).prop_map(|(first, json)| {
         let each = (first..).zip(json);
-        each.map(|(seq, json)| Event { seq: Seq(seq), json: json.into() }).collect()
+        each.map(|(seq, json)| Event::new(Seq(seq), json.into())).collect()
     })
 }
 

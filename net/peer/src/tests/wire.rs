@@ -127,7 +127,7 @@ fn samples_before_lives() -> Vec<PeerMessage> {
 }
 
 pub(super) fn plain_block() -> Block {
-    let event = |seq, json: &'static str| Event { seq: Seq(seq), json: json.into() };
+    let event = |seq, json: &'static str| Event::new(Seq(seq), json.into());
     Block::Plain(vec![event(1, "{}"), event(2, "")])
 }
 
@@ -136,7 +136,7 @@ pub(super) fn packed_block() -> Block {
     let mut packing = Packing::new(Seq(2));
     for word in ["a", "b", "c", "d"] {
         let fragment = format!(r#""type":"t","payload":"{word}""#);
-        packing.push(fragment.as_bytes(), Micros(7), &mut Stamps::default());
+        packing.push(fragment.as_str().into(), Micros(7), &mut Stamps::default());
     }
     packing.block_of(Seq(2)).within(Seq(3)..=Seq(4)).unwrap()
 }

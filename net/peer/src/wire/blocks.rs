@@ -59,7 +59,7 @@ pub(crate) fn plain<'a>(
     first: u64,
     json: impl ExactSizeIterator<Item = &'a [u8]>,
 ) -> Option<Block> {
-    let event = |(json, seq)| Event { seq: Seq(seq), json: Bytes::copy_from_slice(json) };
+    let event = |(json, seq)| Event::new(Seq(seq), Bytes::copy_from_slice(json));
     let first = first_of(first, json.len())?;
     Some(Block::Plain(json.zip(first.0..).map(event).collect()))
 }

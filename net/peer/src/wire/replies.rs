@@ -353,7 +353,7 @@ fn events(wire: &ArchivedWireEvents<'_>) -> Option<Vec<Event>> {
     wire.json.iter().for_each(|json| joined.extend_from_slice(json));
     let mut rest: Bytes = joined.freeze();
     let each = wire.json.iter().zip(first..);
-    Some(each.map(|(json, seq)| Event { seq: Seq(seq), json: rest.split_to(json.len()) }).collect())
+    Some(each.map(|(json, seq)| Event::new(Seq(seq), rest.split_to(json.len()))).collect())
 }
 
 fn refusal(wire: &ArchivedWireRefusal<'_>) -> Option<Refusal> {

@@ -49,6 +49,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The text that `read` passes.
+    #[inline(always)]
     pub fn passed(&mut self, read: impl FnOnce(&mut Scanner<'a>) -> Option<()>) -> Option<&'a str> {
         let start = self.text.len() - self.rest.len();
         read(self)?;
@@ -100,19 +101,35 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
+    #[inline(always)]
     fn name(&mut self) -> Option<()> {
         self.next_is(b'"')?;
         self.string()
     }
 
+    #[inline(always)]
     fn skip_colon(&mut self) -> Option<()> {
         self.skip_space();
         self.next_is(b':')?;
         self.skip_space();
         Some(())
     }
+
     /// The rest of a string.
+    #[inline(always)]
     fn string(&mut self) -> Option<()> {
+        // Most names and tokens end within eight bytes.
+        if let Some(eight) = self.rest.first_chunk::<8>() {
+            let plain = specials(u64::from_le_bytes(*eight)).trailing_zeros() as usize / 8;
+            if let Some([b'"', rest @ ..]) = self.rest.get(plain..) {
+                self.rest = rest;
+                return Some(());
+            }
+        }
+        self.long_string()
+    }
+
+    fn long_string(&mut self) -> Option<()> {
         loop {
             self.rest = self.rest.get(plain_bytes(self.rest)..)?;
             match self.next()? {
@@ -174,18 +191,21 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    #[inline(always)]
     fn skip_space(&mut self) {
         while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = self.rest {
             self.rest = rest;
         }
     }
 
+    #[inline(always)]
     fn next(&mut self) -> Option<u8> {
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
         Some(*first)
     }
 
+    #[inline(always)]
     fn next_is(&mut self, wanted: u8) -> Option<()> {
         (self.next()? == wanted).then_some(())
     }

@@ -128,7 +128,7 @@ fn half_of_a_pair_is_kept_in_a_payload_and_refused_in_a_name() {
         let body = format!(r#"{{"type":"a","payload":{{"x":"\u{unit}"}},"idempotency_key":"k"}}"#);
         parse(&body).unwrap().append
     };
-    assert!(half("d800").fragment.contains(r#"{"x":"\ud800"}"#));
+    assert!(half("d800").fragment.to_string().contains(r#"{"x":"\ud800"}"#));
     assert_eq!(half("d800").fingerprint, half("D800").fingerprint);
     assert_ne!(half("d800").fingerprint, half("d801").fingerprint);
     for (body, place) in [
@@ -158,7 +158,7 @@ fn the_mark_of_a_clients_run_event_is_not_in_its_fingerprint() {
 }
 
 fn check_fragment(body: &str, expected: Expect) {
-    expected.assert_eq(&append(body).fragment);
+    expected.assert_eq(&append(body).fragment.to_string());
 }
 
 #[test]
@@ -329,6 +329,6 @@ proptest! {
         let text = if pretty { format!("{payload:#}") } else { payload.to_string() };
         let append = append(&format!("{{\"type\":\"t\",\"payload\":{text}}}"));
         let start = "\"type\":\"t\",\"payload\":";
-        prop_assert_eq!(&append.fragment[start.len()..start.len() + text.len()], &text);
+        prop_assert_eq!(&append.fragment.to_string()[start.len()..start.len() + text.len()], &text);
     }
 }

@@ -28,7 +28,7 @@ impl AsksShards for Script {
             panic!("it asks for {ask:?}");
         };
         assert_eq!((before, limit, ask.created_at), (place.map(Seq), count, Some(Micros(7))));
-        let events = seqs.map(|seq| Event { seq: Seq(seq), json: "{}".into() }).collect();
+        let events = seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect();
         Ok(Reply::Events { events, last_seq: Seq(last_seq) })
     }
 }

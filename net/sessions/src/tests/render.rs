@@ -108,7 +108,7 @@ fn an_append_returns_its_positions() {
 
 #[test]
 fn a_page_of_events_has_a_next_cursor() {
-    let event = |seq| Event { seq: Seq(seq), json: format!("{{\"seq\":{seq}}}").into() };
+    let event = |seq| Event::new(Seq(seq), format!("{{\"seq\":{seq}}}").into());
     let page = |events, next_cursor, previous_cursor| {
         joined(render::events(&Page { events, last_seq: Seq(5), next_cursor, previous_cursor }))
     };

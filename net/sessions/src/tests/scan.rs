@@ -43,7 +43,7 @@ fn events(bursts: &[Burst]) -> Vec<Event> {
                 r#""type":"{kind}","payload":{{"id":"{id}","text":"{text}{:padding$}","obfuscation":"{noise}"}},"actor":"a{actor}","producer_id":"p","producer_seq":{seq}"#,
                 ""
             );
-            events.push(Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_bytes()));
+            events.push(Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_str().into()));
         }
     }
     events
@@ -94,7 +94,7 @@ fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
     let view = View::read(|name| params.get(name)).ok().unwrap();
     let event = |(seq, id): (u64, &str)| {
         let fragment = format!(r#""type":"d","payload":{{"id":"{id}","text":"a"}}"#);
-        Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_bytes())
+        Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_str().into())
     };
     let events: Vec<Event> = (1..).zip(["0", r"\u0031", "2", "3", "4"]).map(event).collect();
     let mut scan = Scan::new(&view, End::Back, 10);

@@ -16,7 +16,7 @@ fn read(query: &str) -> Result<View, Code> {
 /// Events from seq 1 on, with these fields after `seq`.
 fn events(members: &[&str]) -> Vec<Event> {
     let json = |(seq, members): (u64, &&str)| format!(r#"{{"seq":{seq},{members}}}"#).into();
-    (1..).zip(members).map(|(seq, it)| Event { seq: Seq(seq), json: json((seq, it)) }).collect()
+    (1..).zip(members).map(|(seq, it)| Event::new(Seq(seq), json((seq, it)))).collect()
 }
 
 fn lines(events: &[Event]) -> String {

@@ -44,6 +44,9 @@ impl RunEvent {
 
     /// `None` unless the server wrote the event about a run. Other events cost no parsing.
     pub fn by_server(event: &Event) -> Option<RunEvent> {
+        if event.known_type().is_some_and(|kind| !kind.starts_with(b"run.")) {
+            return None;
+        }
         // The type follows the seq.
         const HEAD_BYTES: usize = 64;
         let head = &event.json[..HEAD_BYTES.min(event.json.len())];

@@ -124,7 +124,7 @@ impl<'a> Scan<'a> {
                 Piece::Loose(loose) => {
                     let mut json = Vec::new();
                     loose.write(&mut self.stamps, &mut json);
-                    self.add_events(vec![Event { seq: loose.seq, json: json.into() }]);
+                    self.add_events(vec![Event::new(loose.seq, json.into())]);
                 }
                 Piece::Rows(rows) => self.add_rows(&lanes[rows.lane()], rows)?,
             }
@@ -185,7 +185,7 @@ impl<'a> Scan<'a> {
 fn event(rows: &Rows<'_>, stamps: &mut Stamps) -> Event {
     let mut json = Vec::with_capacity(rows.fragment_bytes() + Stamps::BYTES_MAX);
     rows.write(stamps, &mut json);
-    Event { seq: rows.seq(), json: json.into() }
+    Event::new(rows.seq(), json.into())
 }
 
 impl Lane {

@@ -233,15 +233,17 @@ impl Worker {
         let fingerprint = |number: u64| u128::from(number).to_le_bytes();
         let events = if self.is_stream {
             let first = if self.dice.permille(300) { 1 } else { next };
-            let line =
-                |number| Line { fragment: self.fragment(number), fingerprint: fingerprint(number) };
+            let line = |number| Line {
+                fragment: (*self.fragment(number)).into(),
+                fingerprint: fingerprint(number),
+            };
             let lines = (first..=next).map(line).collect();
             let producer = Some(PRODUCER.into());
             Appends::Lines(Lines { session, producer, first, lines, number: [0; 16], at: 0 })
         } else {
             Appends::One(Append {
                 session,
-                fragment: self.fragment(next),
+                fragment: (*self.fragment(next)).into(),
                 dedupe: Dedupe::Producer(Producer { id: PRODUCER.into(), seq: next }),
                 expected_seq: None,
                 fingerprint: fingerprint(next),

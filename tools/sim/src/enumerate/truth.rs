@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use histories::history::stored;
-use model::command::{ArchivedCommand, ArchivedDedupe, Decoder};
+use model::command::{Command, Dedupe, decode_owned};
 use model::ids::Placement;
 use raft::{Body, Content, Entry, Index, NodeId, Term};
 use shard::peer::PeerMessage;
@@ -92,29 +92,28 @@ impl Truth {
         for (group, chain) in &self.chains {
             for entry in &chain.entries {
                 let Content::Command(payload) = &entry.content else { continue };
-                let mut decoder = Decoder::default();
-                let (command, _) = decoder.decode(payload).expect("a command that was committed");
-                let session = command.session().to_owned();
+                let command = decode_owned(payload).expect("a command that was committed");
+                let session = command.session().to_string();
                 let home = Placement::new(size.groups, 1).founding_group(&session);
                 assert_eq!(home.0, *group, "a command is in its session's group");
                 match command {
-                    ArchivedCommand::Create(_) | ArchivedCommand::CreateSession(_) => {
+                    Command::Create(_) | Command::CreateSession(_) => {
                         self.events.entry(session).or_default();
                     }
-                    ArchivedCommand::Append(append) => {
-                        let ArchivedDedupe::Producer(producer) = &append.dedupe else {
+                    Command::Append(append) => {
+                        let Dedupe::Producer(producer) = &append.dedupe else {
                             unreachable!("scripts name producers");
                         };
                         let key = (session.clone(), producer.id.to_string());
                         let known = counters.entry(key).or_default();
                         let events = self.events.get_mut(&session);
-                        if let Some(events) = events.filter(|_| *known < producer.seq.to_native()) {
-                            *known = producer.seq.to_native();
-                            let digest = Digest::of(append.fragment.as_bytes());
+                        if let Some(events) = events.filter(|_| *known < producer.seq) {
+                            *known = producer.seq;
+                            let digest = Digest::of(append.fragment.to_string().as_bytes());
                             events.push(Held { index: entry.index.0, digest });
                         }
                     }
-                    ArchivedCommand::Patch(_) | ArchivedCommand::SetHidden(_) => {}
+                    Command::Patch(_) | Command::SetHidden(_) => {}
                     _ => unreachable!("scripts have no other command"),
                 }
             }

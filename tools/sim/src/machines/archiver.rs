@@ -296,7 +296,7 @@ impl Archiver {
         if found.is_empty() {
             return Err(Trouble::Broken(format!("the archive lacks event {first}")));
         }
-        Ok(found.into_iter().map(|Line { seq, json }| Event { seq, json }).collect())
+        Ok(found.into_iter().map(|Line { seq, json }| Event::new(seq, json)).collect())
     }
 
     async fn turn(&self, session: &SessionId) -> Turn<'_> {

@@ -100,7 +100,7 @@ impl Shard {
         }
         self.proposals.add(reserved);
         self.note_ending(slot, &command);
-        self.wake(slot);
+        self.wake_for_entries(slot);
     }
 
     /// Proposes a command of the shard itself, if this node leads the group. No client waits for

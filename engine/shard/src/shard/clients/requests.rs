@@ -274,12 +274,14 @@ impl Shard {
             let leader = group.leader();
             return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
         }
-        #[cfg(feature = "sabotage")]
-        if self.options.sabotage == Some(Sabotage::RefuseWithoutRound) && !self.is_possible(&ask) {
-            return self.refuse(ticket, Code::SessionNotFound);
-        }
         if let Err(unread) = self.load_requested(ask.session(), Reach::of(&ask)) {
             return self.park(Read::Ask(ticket, Box::new(ask)), Resume::Command, unread);
+        }
+        #[cfg(feature = "sabotage")]
+        if self.options.sabotage == Some(Sabotage::RefuseWithoutRound)
+            && !self.is_possible(&ask, self.session_of(&ask))
+        {
+            return self.refuse(ticket, Code::SessionNotFound);
         }
         if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {
             return self.refuse(ticket, UNKNOWN);
@@ -287,8 +289,11 @@ impl Shard {
         if self.holder_of_id(&ask).is_some() {
             return self.wait_for_id(ticket, ask, now);
         }
+        let session = self.session_of(&ask);
         match ask.what {
-            What::Do(command) if self.is_possible(&ask) && self.is_admitted(&ask).is_ok() => {
+            What::Do(command)
+                if self.is_possible(&ask, session) && is_admitted(&ask, session).is_ok() =>
+            {
                 self.expire_before(&command, now);
                 self.propose(slot, ticket, command, now);
             }
@@ -300,7 +305,7 @@ impl Shard {
     }
 
     /// Whether the session that a command needs exists, in the life that the request names.
-    fn is_possible(&self, ask: &Ask) -> bool {
+    fn is_possible(&self, ask: &Ask, found: Option<&Session>) -> bool {
         if let What::Do(Command::Delete(delete)) = &ask.what {
             return self.to_delete(delete, ask.fence.is_some()).is_some();
         }
@@ -318,18 +323,18 @@ impl Shard {
         if !needs_session && ask.created_at.is_none() {
             return true;
         }
-        session.is_none_or(|id| {
-            self.living(id).is_some_and(|session| {
+        // The successor of a session that has ended may be in the log already.
+        session.is_none()
+            || found.filter(|session| !session.has_ended()).is_some_and(|session| {
                 ask.admits_life(session.created_at).is_ok()
                     && !(needs_session && session.is_unfinished_copy())
             })
-        })
     }
 
-    /// The session with an id, unless it has ended: its successor may be in the log already.
-    fn living(&self, id: &SessionId) -> Option<&Session> {
+    /// The session that a request names, once that is loaded.
+    fn session_of(&self, ask: &Ask) -> Option<&Session> {
         let sessions = &self.machine.sessions;
-        sessions.find(id.as_str()).map(|slot| sessions.get(slot)).filter(|it| !it.has_ended())
+        sessions.find(ask.session()?.as_str()).map(|slot| sessions.get(slot))
     }
 
     /// Whether a session with the same id was deleted so lately that an earlier attempt may have
@@ -386,21 +391,6 @@ impl Shard {
         Reply::Deletion(Box::new(Deletion { waiting_for, ..deletion(key, record) }))
     }
 
-    /// Checks that a session is within the client's fence, according to the applied state. An
-    /// unknown session is refused for that reason.
-    fn is_admitted(&self, ask: &Ask) -> Result<(), Code> {
-        let (Some(fence), Some(session)) = (&ask.fence, ask.session()) else { return Ok(()) };
-        let found = self.machine.sessions.find(session.as_str());
-        match found.map(|slot| self.machine.sessions.get(slot)).filter(|it| it.kind().is_none()) {
-            Some(session) if !session.has_ended() => session.admits(fence),
-            // A deletion alone still reaches a session that has ended.
-            Some(session) if matches!(ask.what, What::Do(Command::Delete(_))) => {
-                session.admits(fence).map_err(|_| Code::SessionNotFound)
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
     /// Has a read wait for a heartbeat round.
     fn read(&mut self, slot: usize, read: Read, now: Now) {
         if self.dividing.campaigns_in(slot) {
@@ -448,14 +438,15 @@ impl Shard {
             Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),
             Read::Ask(ticket, ask) => (ticket, *ask),
         };
-        if let Err(code) = self.is_admitted(&ask) {
+        let session = self.session_of(&ask);
+        if let Err(code) = is_admitted(&ask, session) {
             return self.refuse(ticket, code);
         }
-        let living = ask.created_at.and(ask.session()).and_then(|id| self.living(id));
+        let living = session.filter(|session| !session.has_ended());
         if let Some(Err(code)) = living.map(|session| ask.admits_life(session.created_at)) {
             return self.refuse(ticket, code);
         }
-        let is_possible = !ask.is_read() && self.is_possible(&ask);
+        let is_possible = !ask.is_read() && self.is_possible(&ask, session);
         let Ask { fence, what, created_at, .. } = ask;
         let query = match what {
             What::See(query) => query,
@@ -554,5 +545,19 @@ impl Shard {
             }
         };
         self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
+    }
+}
+
+/// Checks that a session is within the client's fence, according to the applied state. An
+/// unknown session is refused for that reason.
+fn is_admitted(ask: &Ask, found: Option<&Session>) -> Result<(), Code> {
+    let Some(fence) = &ask.fence else { return Ok(()) };
+    match found.filter(|it| it.kind().is_none()) {
+        Some(session) if !session.has_ended() => session.admits(fence),
+        // A deletion alone still reaches a session that has ended.
+        Some(session) if matches!(ask.what, What::Do(Command::Delete(_))) => {
+            session.admits(fence).map_err(|_| Code::SessionNotFound)
+        }
+        Some(_) | None => Ok(()),
     }
 }

@@ -98,8 +98,10 @@ impl Shard {
         self.turn.ops.extend(unnamed.map(|file| DiskOp::FileRemove { file }));
         while let Some(after) = self.log_writes.waiting.pop_front_if(|after| after.batch <= batch) {
             self.groups[after.slot].node.persisted(after.receipt);
-            self.send_all(after.slot, after.messages);
-            self.wake(after.slot);
+            if !after.messages.is_empty() {
+                self.send_all(after.slot, after.messages);
+            }
+            self.wake_for_entries(after.slot);
         }
     }
 }

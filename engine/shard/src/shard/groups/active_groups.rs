@@ -65,6 +65,12 @@ impl ActiveGroups {
         self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
     }
 
+    /// Which of the sets have a group.
+    fn sets_of(&self, slot: usize) -> ([bool; 4], Option<u64>) {
+        let sets = [&self.involved, &self.former, &self.ticking, &self.unsteady];
+        (sets.map(|set| set.contains(slot)), self.failing.get(&slot).copied())
+    }
+
     /// Records why a group cannot be served. After a change of leader, or with a short lag, a group
     /// does not count as failing yet: requests wait that long for a leader.
     fn note_lack(&mut self, slot: usize, lack: Option<Lack>) {
@@ -85,6 +91,12 @@ impl ActiveGroups {
 impl Shard {
     /// Has the group processed before the turn ends.
     pub(crate) fn wake(&mut self, slot: usize) {
+        self.groups[slot].only_appends = false;
+        self.wake_for_entries(slot);
+    }
+
+    /// The same after a proposal or a write, which change only the group's log.
+    pub(crate) fn wake_for_entries(&mut self, slot: usize) {
         if !std::mem::replace(&mut self.groups[slot].awake, true) {
             self.active_groups.awake.push(slot);
         }
@@ -104,6 +116,17 @@ impl Shard {
         active_groups.unsteady.put(slot, !group.is_steady(own));
         active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
         active_groups.note_lack(slot, group.lack(own));
+    }
+
+    /// The same for a group that [only appends](Group::only_appends).
+    pub(crate) fn note_waiting(&mut self, slot: usize) {
+        let group = &self.groups[slot];
+        self.active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
+        if cfg!(any(test, debug_assertions)) {
+            let before = self.active_groups.sets_of(slot);
+            self.note_activity(slot);
+            assert_eq!(before, self.active_groups.sets_of(slot), "appends change no other set");
+        }
     }
 
     /// The groups in which this node has a part or should have one, as of the last turn.

@@ -53,6 +53,9 @@ pub(crate) struct Group {
     pub(crate) kept_bytes: usize,
     /// Whether the shard processes the group before the turn ends.
     pub(crate) awake: bool,
+    /// Whether this node served the group at its last update of the active groups, and has only
+    /// proposed, written and applied appends since. Those change none of the sets but `waiting`.
+    pub(crate) only_appends: bool,
     /// The last term in which this node led, once the metric has counted it.
     pub(crate) led: Option<Term>,
     /// When this node began to lead the group the last time, in monotonic microseconds.
@@ -181,6 +184,7 @@ impl Group {
             kept: VecDeque::new(),
             kept_bytes: 0,
             awake: true,
+            only_appends: false,
             led: None,
             led_since: 0,
             deposed_at: None,
@@ -368,20 +372,19 @@ impl Group {
     }
 
     /// Queues committed entries to be applied.
-    pub(crate) fn take_committed(&mut self, entries: Vec<Entry>) {
-        if self.committed.is_empty() {
-            self.committed = entries.into();
-        } else {
-            self.committed.extend(entries);
+    pub(crate) fn take_committed(&mut self, entries: &mut Vec<Entry>) {
+        if !entries.is_empty() {
+            entries.drain(..).for_each(|entry| self.committed.push_back(entry));
         }
     }
 
     /// The next entry to apply, if its turn has come.
     pub(crate) fn next_committed(&mut self) -> Option<Entry> {
+        /// More memory than for so many entries was needed by a start or a burst, and is freed.
+        const CAPACITY_KEPT: usize = 16;
         let next =
             if self.is_replaced || self.is_loading { None } else { self.committed.pop_front() };
-        if self.committed.is_empty() {
-            // Frees the memory that the start needed.
+        if self.committed.is_empty() && CAPACITY_KEPT < self.committed.capacity() {
             self.committed = VecDeque::new();
         }
         next
@@ -485,6 +488,7 @@ impl Group {
     /// Frees the queues of a group that has gone quiet.
     pub(crate) fn release_memory(&mut self) {
         self.waiting.shrink_to_fit();
+        self.committed.shrink_to_fit();
         self.rounds.shrink_to_fit();
     }
 

@@ -3,39 +3,30 @@
 use std::collections::BTreeMap;
 
 use model::api::Appended;
-use model::command::ArchivedAppendBatch;
+use model::command::view::{AppendView, BatchHead, DedupeRef, With};
 use model::error::{Code, Refusal};
 
-use crate::state::machine::{Applied, Machine, attempt, later};
-use crate::state::session::{
-    Attempt, AttemptDedupe, Decision, DedupeEntry, ProducerScope, Session,
-};
+use crate::state::machine::{Applied, Machine, later};
+use crate::state::session::{Attempt, Decision, DedupeEntry, Session};
+use crate::state::sessions::Slot;
 
 impl Machine {
     /// Appends a batch, recognizes a retry, or refuses the whole batch.
     pub(crate) fn append_batch(
         &mut self,
-        batch: &ArchivedAppendBatch,
-        scope: ProducerScope,
+        slot: Slot,
+        append: &AppendView<'_>,
+        batch: &BatchHead,
+        with: With,
     ) -> Applied {
-        let id = batch.session.as_str();
-        let Some(slot) = self.find(id, None) else {
-            return Code::SessionNotFound.into();
-        };
-        let session = self.sessions.get(slot);
-        if session.is_importing() {
-            return Code::SessionImporting.into();
-        }
-        if let Some(expected) = batch.expected_seq.as_ref().map(|seq| seq.to_native())
+        let (id, session) = (append.session, self.sessions.get(slot));
+        if let Some(expected) = batch.expected_seq
             && expected != session.last_seq.0
         {
             return Applied::Refused(Box::new(Refusal::expected_seq(expected, session.last_seq.0)));
         }
-        let attempts: Vec<Attempt<'_>> = batch
-            .events
-            .iter()
-            .map(|event| attempt((None, scope), &event.dedupe, event.fingerprint))
-            .collect();
+        let attempts: Vec<Attempt<'_>> =
+            append.events.iter().map(|event| Attempt::of(event, None, with)).collect();
         if let Some(receipts) = repeated(session, &attempts, batch.fingerprint) {
             self.note_retry(slot, receipts[0].seq, receipts[receipts.len() - 1].seq);
             return Applied::AppendedBatch(slot, receipts);
@@ -45,19 +36,19 @@ impl Machine {
             Err(refusal) => return Applied::Refused(Box::new(refusal)),
         };
         let first = session.last_seq.next();
-        let at = later(session.last_at, batch.at.to_native());
+        let at = later(session.last_at, append.at);
         let session = self.change(id, slot);
-        for ((event, attempt), decision) in batch.events.iter().zip(&attempts).zip(&decisions) {
+        for ((event, attempt), decision) in append.events.iter().zip(&attempts).zip(&decisions) {
             if let Decision::Append(_) = decision {
-                session.push(attempt, at, &event.fragment);
+                session.push(attempt, at, event.fragment);
             }
         }
         let all_new = decisions.iter().all(|decision| matches!(decision, Decision::Append(_)));
         let is_named = match attempts.last().map(|attempt| attempt.dedupe) {
-            Some(AttemptDedupe::Producer(producer, counter)) => {
+            Some(DedupeRef::Producer(producer, counter)) => {
                 if all_new {
                     let entry = DedupeEntry { counter, seq: first, fingerprint: batch.fingerprint };
-                    session.note_batch(scope.run, producer, entry);
+                    session.note_batch(with.run, producer, entry);
                 }
                 true
             }
@@ -88,8 +79,7 @@ fn repeated(
     attempts: &[Attempt<'_>],
     fingerprint: [u8; 16],
 ) -> Option<Vec<Appended>> {
-    let &Attempt { dedupe: AttemptDedupe::Producer(producer, counter), run, .. } =
-        attempts.last()?
+    let &Attempt { dedupe: DedupeRef::Producer(producer, counter), run, .. } = attempts.last()?
     else {
         return None;
     };
@@ -114,7 +104,7 @@ fn decide(session: &Session, attempts: &[Attempt<'_>]) -> Result<Vec<Decision>, 
     let mut decisions = Vec::with_capacity(attempts.len());
     for attempt in attempts {
         let decision = match attempt.dedupe {
-            AttemptDedupe::Producer(id, counter) => match counters.insert(id, counter) {
+            DedupeRef::Producer(id, counter) => match counters.insert(id, counter) {
                 None => session.decide(attempt)?,
                 Some(before) if counter == before.saturating_add(1) => {
                     // The one before may be there already, and the session or the run may have
@@ -126,10 +116,10 @@ fn decide(session: &Session, attempts: &[Attempt<'_>]) -> Result<Vec<Decision>, 
                     return Err(Refusal::producer_seq(id, before.saturating_add(1), counter));
                 }
             },
-            AttemptDedupe::Key(key) if keys.insert(key, ()).is_some() => {
+            DedupeRef::Key(key) if keys.insert(key, ()).is_some() => {
                 return Err(Code::IdempotencyConflict.into());
             }
-            AttemptDedupe::Key(_) | AttemptDedupe::Nothing => session.decide(attempt)?,
+            DedupeRef::Key(_) | DedupeRef::Nothing => session.decide(attempt)?,
         };
         decisions.push(match decision {
             Decision::Append(_) => {

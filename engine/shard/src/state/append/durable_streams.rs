@@ -1,12 +1,13 @@
 //! Appends by clients of the Durable Streams protocol. Such a client numbers its requests, not its
 //! events, and each of its processes has an epoch of its own.
 
-use model::error::Code;
+use model::command::view::{AppendView, DedupeRef, StreamHead};
 use model::ids::Seq;
-use model::stream::{ArchivedStreamAppend, JSON, StreamOutcome, StreamReply, StreamSettings, Turn};
+use model::packed::FragmentRef;
+use model::stream::{JSON, StreamOutcome, StreamReply, StreamSettings, Turn};
 
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session};
+use crate::state::session::{Attempt, DedupeEntry, Session};
 use crate::state::sessions::Slot;
 
 /// What a session has for these clients.
@@ -82,15 +83,16 @@ impl Session {
     /// producer's turn, and `Stream-Seq`.
     fn decide_stream(
         &self,
-        append: &ArchivedStreamAppend,
-        turn: Option<&Turn>,
+        append: &AppendView<'_>,
+        stream: &StreamHead<'_>,
         closes: bool,
     ) -> StreamOutcome {
+        let turn = stream.producer.as_ref();
         if self.closed {
             let closed_by = self.stream().and_then(|stream| stream.closed_by.as_ref());
             let is_repeated = match turn {
                 Some(_) => turn == closed_by,
-                None => append.messages.is_empty(),
+                None => append.events.is_empty(),
             };
             return match closes && is_repeated {
                 true => StreamOutcome::Repeated,
@@ -98,7 +100,7 @@ impl Session {
             };
         }
         let own = self.stream_settings().map_or(JSON, |settings| &settings.content_type);
-        if append.content_type.as_ref().is_some_and(|given| !is_same_type(own, given)) {
+        if stream.content_type.is_some_and(|given| !is_same_type(own, given)) {
             return StreamOutcome::OtherType;
         }
         match turn.map(|turn| self.decide_turn(turn)) {
@@ -106,8 +108,7 @@ impl Session {
             Some(other) => return other,
         }
         let last = self.stream().and_then(|stream| stream.stream_seq.as_deref());
-        let is_behind =
-            append.stream_seq.as_deref().is_some_and(|seq| last.is_some_and(|it| seq <= it));
+        let is_behind = stream.stream_seq.is_some_and(|seq| last.is_some_and(|it| seq <= it));
         if is_behind { StreamOutcome::OutOfOrder } else { StreamOutcome::Taken }
     }
 
@@ -152,68 +153,63 @@ fn is_same_type(one: &str, other: &str) -> bool {
 
 impl Machine {
     /// Appends messages to a stream, closes it, or puts off its expiry.
-    pub(crate) fn append_stream(&mut self, append: &ArchivedStreamAppend, closes: bool) -> Applied {
-        let id = append.session.as_str();
-        let Some(slot) = self.find(id, None) else {
-            return Code::SessionNotFound.into();
-        };
-        let session = self.sessions.get(slot);
-        if session.is_importing() {
-            return Code::SessionImporting.into();
-        }
-        let turn = append.producer.as_ref().map(|turn| Turn {
-            id: (*turn.id).into(),
-            epoch: turn.epoch.to_native(),
-            number: turn.number.to_native(),
-        });
-        let is_touch = append.messages.is_empty() && !closes;
+    pub(crate) fn append_stream(
+        &mut self,
+        slot: Slot,
+        append: &AppendView<'_>,
+        stream: &StreamHead<'_>,
+        closes: bool,
+    ) -> Applied {
+        let (id, turn, session) = (append.session, &stream.producer, self.sessions.get(slot));
+        let is_touch = append.events.is_empty() && !closes;
         let outcome = match is_touch {
             true => StreamOutcome::Taken,
-            false => session.decide_stream(append, turn.as_ref(), closes),
+            false => session.decide_stream(append, stream, closes),
         };
         let is_taken = outcome == StreamOutcome::Taken;
-        if outcome == StreamOutcome::Repeated && !append.messages.is_empty() {
-            let (from, to) = session.repeated_seqs(turn.as_ref(), append.messages.len() as u64);
+        if outcome == StreamOutcome::Repeated && !append.events.is_empty() {
+            let (from, to) = session.repeated_seqs(turn.as_ref(), append.events.len() as u64);
             self.note_retry(slot, from, to);
         }
         if is_taken {
-            self.take_messages(slot, append, turn.as_ref());
-            if append.messages.is_empty() {
-                self.renew_expiry(id, slot, append.at.to_native());
+            self.take_messages(slot, append, stream);
+            if append.events.is_empty() {
+                self.renew_expiry(id, slot, append.at);
             }
         }
         if is_taken && closes {
-            self.change(id, slot).stream_mut().closed_by.clone_from(&turn);
-            self.close_slot(id, slot, None, append.at.to_native());
+            self.change(id, slot).stream_mut().closed_by.clone_from(turn);
+            self.close_slot(id, slot, None, append.at);
         }
         let reply = self.sessions.get(slot).stream_reply(turn.as_ref(), outcome);
         Applied::Stream { slot, is_new: is_taken && !is_touch, reply }
     }
 
-    fn take_messages(&mut self, slot: Slot, append: &ArchivedStreamAppend, turn: Option<&Turn>) {
-        if append.messages.is_empty() {
+    fn take_messages(&mut self, slot: Slot, append: &AppendView<'_>, stream: &StreamHead<'_>) {
+        if append.events.is_empty() {
             return;
         }
-        let id = append.session.as_str();
+        let (id, turn) = (append.session, stream.producer.as_ref());
         let session = self.sessions.get(slot);
-        let (at, first) = (later(session.last_at, append.at.to_native()), session.last_seq.next());
+        let (at, first) = (later(session.last_at, append.at), session.last_seq.next());
         let session = self.change(id, slot);
-        for message in append.messages.iter() {
+        for message in append.events.iter() {
             let dedupe = match turn {
-                Some(turn) => AttemptDedupe::Producer(&turn.id, turn.number + 1),
-                None => AttemptDedupe::Nothing,
+                Some(turn) => DedupeRef::Producer(&turn.id, turn.number + 1),
+                None => DedupeRef::Nothing,
             };
             let epoch = turn.map_or(0, |turn| turn.epoch);
             let fingerprint = [0; 16];
             let attempt = Attempt { expected_seq: None, dedupe, epoch, fingerprint, run: None };
-            session.push(&attempt, at, &[message, ",", &append.common].concat());
+            let fragment = [&message.fragment.text()[..], b",", stream.common.as_bytes()].concat();
+            session.push(&attempt, at, FragmentRef::Other(&fragment));
         }
-        if let Some(seq) = append.stream_seq.as_deref() {
+        if let Some(seq) = stream.stream_seq {
             session.stream_mut().stream_seq = Some(seq.into());
         }
         let group = session.group;
         if turn.is_none() {
-            self.note_appended(group, append.number, first);
+            self.note_appended(group, stream.number, first);
         }
         self.note_events(id, slot);
     }

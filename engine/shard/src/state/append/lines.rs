@@ -2,13 +2,15 @@
 //! with the first line: the session skips what it has. It remembers the last line of each producer,
 //! with a digest of all lines up to it.
 
+use model::command::view::{AppendView, DedupeRef, EventView, LinesHead, With};
 use model::error::{Code, Refusal};
 use model::ids::Seq;
 use model::redaction::ANY_CONTENT;
-use model::run::{ArchivedLine, ArchivedLines, LinesReply, RunId};
+use model::run::{LinesReply, RunId};
 
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, AttemptDedupe, DedupeEntry, Session};
+use crate::state::session::{Attempt, DedupeEntry, Session};
+use crate::state::sessions::Slot;
 
 /// What a session has of a stream.
 #[derive(Debug, Clone, Copy, Default)]
@@ -37,20 +39,14 @@ impl Machine {
     /// the session.
     pub(crate) fn append_lines(
         &mut self,
-        lines: &ArchivedLines,
-        run: Option<RunId>,
-        closes: bool,
+        slot: Slot,
+        append: &AppendView<'_>,
+        lines: &LinesHead<'_>,
+        With { run, closes, .. }: With,
     ) -> Applied {
-        let (id, producer) = (lines.session.as_str(), lines.producer.as_deref());
-        let Some(slot) = self.find(id, None) else {
-            return Code::SessionNotFound.into();
-        };
-        let session = self.sessions.get(slot);
-        if session.is_importing() {
-            return Code::SessionImporting.into();
-        }
+        let (id, producer, session) = (append.session, lines.producer, self.sessions.get(slot));
         let mut known = Known::of(session, producer, run);
-        let new = match new_lines(lines, &known) {
+        let new = match new_lines(lines, &append.events, &known) {
             Ok(new) => new,
             Err(refusal) => return Applied::Refused(Box::new(refusal)),
         };
@@ -61,33 +57,33 @@ impl Machine {
         // The end of a stream that has closed the session may be sent again.
         let is_repeated =
             closes && session.closed && run.is_some_and(|run| session.run(run).is_some());
-        if is_over && (!new.is_empty() || (lines.lines.is_empty() && !is_repeated)) {
+        if is_over && (!new.is_empty() || (append.events.is_empty() && !is_repeated)) {
             return Code::RunEnded.into();
         }
-        let at = later(session.last_at, lines.at.to_native());
+        let at = later(session.last_at, append.at);
         let begins = session.last_seq.next();
         let is_new = !new.is_empty();
-        if new.len() < lines.lines.len() {
+        if new.len() < append.events.len() {
             self.note_retry(slot, known.first, known.last);
         }
         if is_new {
             if producer.is_some() && known.count == 0 {
                 // Where the session has forgotten the lines before, their number still counts.
-                known.count = lines.first.to_native() - 1;
+                known.count = lines.first - 1;
             }
             let session = self.change(id, slot);
             for line in new {
                 let seq = session.last_seq.next();
                 known.count += 1;
                 let dedupe = match producer {
-                    Some(producer) => AttemptDedupe::Producer(producer, known.count),
-                    None => AttemptDedupe::Nothing,
+                    Some(producer) => DedupeRef::Producer(producer, known.count),
+                    None => DedupeRef::Nothing,
                 };
                 // A line's digest covers the redacted lines before it.
                 let is_redacted = known.fingerprint == ANY_CONTENT;
                 let fingerprint = if is_redacted { ANY_CONTENT } else { line.fingerprint };
                 let attempt = Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint, run };
-                session.push(&attempt, at, &line.fragment);
+                session.push(&attempt, at, line.fragment);
                 (known.last, known.fingerprint) = (seq, fingerprint);
             }
             if known.first == Seq(0) {
@@ -113,21 +109,25 @@ impl Machine {
 }
 
 /// The lines behind those that are known.
-fn new_lines<'a>(lines: &'a ArchivedLines, known: &Known) -> Result<&'a [ArchivedLine], Refusal> {
-    let first = lines.first.to_native();
-    let Some(producer) = lines.producer.as_deref() else { return Ok(&lines.lines) };
+fn new_lines<'a>(
+    lines: &LinesHead<'_>,
+    events: &'a [EventView<'a>],
+    known: &Known,
+) -> Result<&'a [EventView<'a>], Refusal> {
+    let first = lines.first;
+    let Some(producer) = lines.producer else { return Ok(events) };
     // A session that has forgotten the producer takes the stream where it is.
     if 0 < known.count && known.count + 1 < first {
         return Err(Refusal::producer_seq(producer, known.count + 1, first));
     }
     let skipped = (known.count + 1).saturating_sub(first);
-    let Some(last) = skipped.checked_sub(1) else { return Ok(&lines.lines) };
-    let Some(last) = usize::try_from(last).ok().and_then(|last| lines.lines.get(last)) else {
+    let Some(last) = skipped.checked_sub(1) else { return Ok(events) };
+    let Some(last) = usize::try_from(last).ok().and_then(|last| events.get(last)) else {
         return Ok(&[]);
     };
     if ![last.fingerprint, ANY_CONTENT].contains(&known.fingerprint) {
         return Err(Code::ProducerReplayConflict.into());
     }
     let skipped = usize::try_from(skipped).expect("the line before it is there");
-    Ok(&lines.lines[skipped..])
+    Ok(&events[skipped..])
 }

@@ -1,18 +1,19 @@
-//! Runs in the state machine: begin, renew, stop and end them, and append to them. Every change
-//! that others should see is an event of the session.
+//! Runs in the state machine: begin, renew, stop and end them. Every change that others should see
+//! is an event of the session.
 
+use model::command::view::DedupeRef;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::json;
 use model::limits::PRODUCERS_PER_SESSION;
 use model::run::{
-    ArchivedAppendWith, ArchivedAppends, ChangeRun, EndRun, RunAuthor, RunChange, RunId, RunRecord,
-    RunReply, RunStatus, StartRun, StopRun,
+    ChangeRun, EndRun, RunAuthor, RunChange, RunId, RunRecord, RunReply, RunStatus, StartRun,
+    StopRun,
 };
 
 use crate::base::allocation::allocated;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, AttemptDedupe, DedupeTable, ProducerScope, Session};
+use crate::state::session::{Attempt, DedupeTable, Session};
 use crate::state::sessions::Slot;
 use crate::tables::keys::Section;
 
@@ -114,7 +115,7 @@ impl Run {
         allocated(size_of::<Run>()) + texts + tables
     }
 
-    fn renew(&mut self, at: u64, clock: u64) {
+    pub(super) fn renew(&mut self, at: u64, clock: u64) {
         self.renewed_at = later(self.renewed_at, at);
         self.renewals += 1;
         self.seen_at = clock;
@@ -301,38 +302,6 @@ impl Machine {
         self.end_run((&id, slot), active, &end, at);
     }
 
-    /// Appends events to a run, or the last ones of their session. A retry of an earlier append
-    /// closes the session as well.
-    pub(crate) fn append_with(&mut self, command: &ArchivedAppendWith) -> Applied {
-        let run = command.run.as_ref().map(|run| RunId(run.0.to_native()));
-        let scope = ProducerScope { run, epoch: command.epoch.to_native() };
-        let (outcome, at) = match &command.events {
-            ArchivedAppends::One(append) => (self.append(append, scope), append.at.to_native()),
-            ArchivedAppends::Batch(batch) => {
-                (self.append_batch(batch, scope), batch.at.to_native())
-            }
-            ArchivedAppends::Stream(append) => return self.append_stream(append, command.closes),
-            ArchivedAppends::Lines(lines) => {
-                let outcome = self.append_lines(lines, run, command.closes);
-                (outcome, lines.at.to_native())
-            }
-        };
-        let slot = match &outcome {
-            Applied::Appended(slot, _)
-            | Applied::AppendedBatch(slot, _)
-            | Applied::Lines { slot, .. } => slot,
-            _ => return outcome,
-        };
-        let (id, slot, clock) = (command.events.session().as_str(), *slot, self.clock);
-        if let Some(run) = run.and_then(|run| self.change(id, slot).run_mut(run)) {
-            run.renew(at, clock);
-        }
-        if command.closes {
-            self.close_slot(id, slot, run, at);
-        }
-        outcome
-    }
-
     /// Appends an event about a run. Returns its seq and its time.
     fn append_event(
         &mut self,
@@ -384,10 +353,10 @@ impl Machine {
              \"metadata\":{metadata}{mark},\"refs\":{{}},\"idempotency_key\":null"
         );
         let (seq, at) = (session.last_seq.next(), later(session.last_at, at));
-        let dedupe = AttemptDedupe::Nothing;
+        let dedupe = DedupeRef::Nothing;
         let attempt =
             Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint: [0; 16], run: None };
-        self.change(id.as_str(), slot).push(&attempt, at, &fragment);
+        self.change(id.as_str(), slot).push(&attempt, at, fragment.as_str().into());
         self.note_events(id.as_str(), slot);
         (seq, at)
     }

@@ -3,13 +3,14 @@
 
 use std::fmt::Write as _;
 
+use model::command::view::DedupeRef;
 use model::context::{Action, Appended, Change, Compact, ContextReply, Kind, Message, Put};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, Seq, SessionId};
 
 use crate::state::context::{Compaction, Context, Left, Outlook, Pushed, record};
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, AttemptDedupe, Session};
+use crate::state::session::{Attempt, Session};
 use crate::state::sessions::Slot;
 
 impl Machine {
@@ -95,12 +96,12 @@ impl Machine {
         session.updated_at = session.updated_at.max(at);
         let attempt = Attempt {
             expected_seq: None,
-            dedupe: AttemptDedupe::Nothing,
+            dedupe: DedupeRef::Nothing,
             epoch: 0,
             fingerprint: [0; 16],
             run: None,
         };
-        session.push(&attempt, at, &fragment);
+        session.push(&attempt, at, fragment.as_str().into());
         self.note_events(change.session.as_str(), slot);
         self.context_bytes = self.context_bytes - before + after;
         Applied::Context(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::ask::{Ask, Query, What};
-use model::command::{ArchivedCommand, Command, owned};
+use model::command::{ArchivedCommand, Command, Decoded, owned};
 use model::creation::CreateSession;
 use model::fork::Fork;
 use model::ids::SessionId;
@@ -41,8 +41,7 @@ impl Reach {
     fn of_entry(command: &ArchivedCommand) -> Reach {
         use ArchivedCommand as C;
         match command {
-            C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) | C::ChangeRun(_) => Reach::Bases,
-            C::Close(_) | C::Patch(_) | C::SetHidden(_) => Reach::Bases,
+            C::ChangeRun(_) | C::Close(_) | C::Patch(_) | C::SetHidden(_) => Reach::Bases,
             C::MarkArchived(_) | C::MarkLives(_) | C::MarkPacked(_) => Reach::Bases,
             _ => Reach::Family,
         }
@@ -145,12 +144,16 @@ impl Machine {
     pub(crate) fn load_for(
         &mut self,
         source: &mut dyn PageSource,
-        command: &ArchivedCommand,
+        command: &Decoded<'_>,
     ) -> Result<(), Unread> {
         use ArchivedCommand as C;
         if self.residency.tables.0.is_empty() {
             return Ok(());
         }
+        let command = match command {
+            Decoded::Append(append) => return self.load(source, append.session, Reach::Bases),
+            Decoded::Other(command) => *command,
+        };
         let others: Vec<&str> = match command {
             C::Divide(_) => return Ok(()),
             C::MarkArchived(it) => it.marks.iter().map(|mark| mark.session.as_str()).collect(),

@@ -229,7 +229,7 @@ fn archived_cluster(events: usize) -> (Net, FakeArchive) {
     }
     net.pass(500);
     let texts = net.events(founders()[0], "s");
-    let event = |(seq, json): (u64, String)| (Seq(seq), Event { seq: Seq(seq), json: json.into() });
+    let event = |(seq, json): (u64, String)| (Seq(seq), Event::new(Seq(seq), json.into()));
     let mut archive = FakeArchive { id: ARCHIVE, ..FakeArchive::default() };
     archive.events.insert(id("s"), (1..).zip(texts).map(event).collect());
     assert!(matches!(net.call(&mark("s", events as u64)), Reply::Session(_)));
@@ -307,7 +307,7 @@ fn a_replica_that_lacks_what_others_evicted_takes_it_from_the_archive() {
         net.append("s", &format!("{number:0300}"));
     }
     let texts = net.events(net.leaders()[&0], "s");
-    let event = |(seq, json): (u64, String)| (Seq(seq), Event { seq: Seq(seq), json: json.into() });
+    let event = |(seq, json): (u64, String)| (Seq(seq), Event::new(Seq(seq), json.into()));
     let mut grown = archive;
     grown.events.insert(id("s"), (1..).zip(texts.clone()).map(event).collect());
     assert!(matches!(net.call(&mark("s", 1_300)), Reply::Session(_)));

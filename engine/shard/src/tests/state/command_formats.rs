@@ -224,7 +224,7 @@ fn b18_a_mark_of_one_archive_never_goes_back() {
         let command = model::command::decode(&bytes).unwrap();
         let at =
             Place { group: GroupId(0), term: raft::Term(1), index: Index(0), numbers_lives: false };
-        world.shard.machine.apply(at, command);
+        world.shard.machine.apply(at, &model::command::Decoded::Other(command));
         let slot = world.shard.machine.sessions.find("s").unwrap();
         world.shard.machine.sessions.get(slot).archived_seq
     };

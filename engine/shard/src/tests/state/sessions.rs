@@ -543,7 +543,7 @@ fn events_carry_place_and_time() {
     world.append(append("s", None, "a")).unwrap();
     let tail = world.tail("s", 0);
     let json = format!(r#"{{"seq":1,"type":"t","payload":{{"text":"a"}},"inserted_at":"{at}"}}"#);
-    assert_eq!(world.drain(tail), [Event { seq: Seq(1), json: json.into() }]);
+    assert_eq!(world.drain(tail), [Event::new(Seq(1), json.into())]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Frames show one moment, however their making and the group's going on are interleaved.
 
-use model::command::{Command, decode};
+use model::command::{Command, Decoder};
 use model::ids::{GroupId, Seq, SessionId};
 use model::limits::SNAPSHOT_PART_BYTES;
 use proptest::prelude::*;
@@ -31,7 +31,7 @@ impl Replica {
 
     fn apply(&mut self, command: &Command, group: u32) {
         command.encode(&mut self.scratch);
-        self.machine.apply(at(group), decode(&self.scratch).unwrap());
+        self.machine.apply(at(group), &Decoder::default().decode(&self.scratch).unwrap());
     }
 
     fn create(&mut self, number: u32) {

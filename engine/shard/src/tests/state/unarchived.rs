@@ -3,7 +3,7 @@
 
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;
-use model::command::{ArchivedMark, Command, Create, MarkArchived, Principal, SetHidden, decode};
+use model::command::{ArchivedMark, Command, Create, Decoder, MarkArchived, Principal, SetHidden};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
 use model::ending::{LifeMark, mark_archived};
 use model::expiry::{CreateExpiring, Expiry};
@@ -144,7 +144,7 @@ fn a_page_of_large_rows_ends_early() {
         Command::Create(create).encode(&mut bytes);
         let at =
             Place { group: GroupId(0), term: raft::Term(1), index: Index(0), numbers_lives: false };
-        world.shard.machine.apply(at, decode(&bytes).unwrap());
+        world.shard.machine.apply(at, &Decoder::default().decode(&bytes).unwrap());
     }
     assert_eq!(counted(&look(&mut world, 9)), (4, 0, vec!["a", "b"]));
     assert_eq!(counted(&look(&mut world, 9)), (4, 0, vec!["c", "d"]));

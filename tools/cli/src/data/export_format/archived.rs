@@ -93,7 +93,7 @@ impl<'a> ArchivedSession<'a> {
         }
         let events = self.browser.events(&self.row.id, first)?.into_iter().zip(first.0..=last.0);
         self.confirm_life()?;
-        let text = |(Event { seq, json }, _)| {
+        let text = |(Event { seq, json, .. }, _)| {
             let text = String::from_utf8(json.into());
             text.map(|text| (seq, text)).map_err(|error| format!("event {seq}: {error}"))
         };

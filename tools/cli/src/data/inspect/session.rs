@@ -102,7 +102,7 @@ impl Session {
         let images = shard.segments()?;
         shard.recover(&images, &mut |record: &Record<'_>| {
             let RecordKind::Entry { payload, .. } = record.kind else { return };
-            if Decoder::default().decode(payload).is_ok_and(|(c, _)| c.session() == self.id) {
+            if Decoder::default().decode(payload).is_ok_and(|it| it.session() == self.id) {
                 lines.push(describe(record));
                 bytes += payload.len();
             }

@@ -1,7 +1,7 @@
 //! `inspect wal`: shows the log of each shard.
 
 use clap::Args;
-use model::command::{Command, Decoder, owned};
+use model::command::decode_owned;
 use shard::wal::format::Batch;
 use shard::wal::{Record, RecordKind, inspect};
 
@@ -148,9 +148,8 @@ pub(super) fn describe(record: &Record<'_>) -> String {
             let what = if payload.is_empty() {
                 "nothing (a new leader)".to_owned()
             } else {
-                let shown = |(command, _)| owned::<Command>(command).to_string();
-                let mut decoder = Decoder::default();
-                decoder.decode(payload).map_or_else(|error| format!("unreadable: {error}"), shown)
+                decode_owned(payload)
+                    .map_or_else(|error| format!("unreadable: {error}"), |it| it.to_string())
             };
             format!("group {group} entry term {term} index {index} bytes {} {what}", payload.len())
         }

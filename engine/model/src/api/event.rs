@@ -1,0 +1,78 @@
+//! An event on its way to readers.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::ids::Seq;
+use crate::run::RunId;
+
+/// An event as clients see it. All its readers share the bytes.
+#[derive(Debug, Clone, Eq)]
+pub struct Event {
+    pub seq: Seq,
+    /// The JSON object of the event. Other JSON needs a new `Event`, because of the outline.
+    pub json: Bytes,
+    outline: Option<Outline>,
+}
+
+/// What a shard knew about a live event when it wrote the JSON. Readers then need not parse it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Outline {
+    kind: Range<u16>,
+    payload: Range<u32>,
+    /// 0 for none.
+    run: u64,
+}
+
+impl Outline {
+    #[inline]
+    pub(crate) fn new(
+        kind: Range<usize>,
+        payload: Range<usize>,
+        run: Option<RunId>,
+    ) -> Option<Outline> {
+        Some(Outline {
+            kind: kind.start.try_into().ok()?..kind.end.try_into().ok()?,
+            payload: payload.start.try_into().ok()?..payload.end.try_into().ok()?,
+            run: run.map_or(0, |run| run.0),
+        })
+    }
+}
+
+impl Event {
+    pub fn new(seq: Seq, json: Bytes) -> Event {
+        Event { seq, json, outline: None }
+    }
+
+    pub(crate) fn outlined(seq: Seq, json: Bytes, outline: Option<Outline>) -> Event {
+        Event { seq, json, outline }
+    }
+
+    /// The type as it stands between its quotes; `None` if only parsing can tell.
+    #[inline]
+    pub fn known_type(&self) -> Option<&[u8]> {
+        let Range { start, end } = self.outline.as_ref()?.kind;
+        Some(&self.json[start.into()..end.into()])
+    }
+
+    /// The payload's place in the JSON; `None` if only parsing can tell.
+    #[inline]
+    pub fn known_payload(&self) -> Option<Range<usize>> {
+        let Range { start, end } = self.outline.as_ref()?.payload;
+        Some(start as usize..end as usize)
+    }
+
+    /// The run that it belongs to; `None` if it has none, or only parsing can tell.
+    #[inline]
+    pub fn known_run(&self) -> Option<RunId> {
+        Some(self.outline.as_ref()?.run).filter(|run| *run != 0).map(RunId)
+    }
+}
+
+/// The outline follows from the JSON.
+impl PartialEq for Event {
+    fn eq(&self, other: &Event) -> bool {
+        self.seq == other.seq && self.json == other.json
+    }
+}
