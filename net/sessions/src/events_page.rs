@@ -188,6 +188,8 @@ impl PageRequest {
             },
         };
         selection.truncate(wanted, end);
+        // Clients follow the newest page from `last_seq`, so it must not cover later appends.
+        let last_seq = if place == Place::Newest { newest } else { last_seq };
         Ok(Page::new(selection.into_events(), last_seq, looked))
     }
 }

@@ -12,7 +12,8 @@ use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 
 use crate::client::AsksShards;
-use crate::events_page::newest;
+use crate::events_page::{PageRequest, Place, newest};
+use crate::view::View;
 
 /// The place and limit of a page, the seqs it has, and the session's last seq by the time it is
 /// answered.
@@ -60,4 +61,13 @@ fn a_session_that_grows_is_read_up_to_the_end_it_had() {
 fn a_page_of_large_events_keeps_the_newest() {
     let pages = [(None, 8, 1..6, 8), (Some(9), 8, 1..6, 8), (Some(9), 5, 4..9, 8)];
     check(8, &pages, 4..9);
+}
+
+#[test]
+fn the_newest_page_ends_at_its_last_seq_though_the_session_has_grown() {
+    let script = Script(RefCell::new([(None, 3, 5..8, 9)].into()));
+    let life = Life { session: SessionId::new("s").unwrap(), created_at: Micros(7) };
+    let request = PageRequest { life, place: Place::Newest, limit: 3, view: View::default() };
+    let page = block_on(request.read(&script)).unwrap();
+    assert_eq!((page.events.len(), page.last_seq, page.next_cursor), (3, Seq(7), None));
 }
