@@ -192,7 +192,7 @@ impl Placement {
     }
 
     pub fn shard_of(&self, session: &str) -> ShardId {
-        self.shard(self.founding_group(session))
+        if self.shards == 1 { ShardId(0) } else { self.shard(self.founding_group(session)) }
     }
 
     /// The group that a session would have if the groups were doubled as often as they can be.

@@ -70,6 +70,7 @@ pub struct Parsed {
 
 /// # Errors
 /// `InvalidEvent`, `InvalidMetadata`, `InvalidRefs`, or `InvalidJson`.
+#[inline]
 pub fn append(
     session: SessionId,
     members: &JsonFields<'_>,
@@ -187,6 +188,7 @@ pub fn batched<'a>(members: &JsonFields<'a>) -> Option<&'a str> {
 ///
 /// # Errors
 /// `InvalidEvent`.
+#[inline]
 pub fn closes(members: &JsonFields<'_>) -> Result<bool, Problem> {
     match given(members.close) {
         None | Some("false" | "\"false\"") => Ok(false),
@@ -200,6 +202,7 @@ pub fn closes(members: &JsonFields<'_>) -> Result<bool, Problem> {
 ///
 /// # Errors
 /// `InvalidEvent`.
+#[inline]
 pub fn run(members: &JsonFields<'_>) -> Result<Option<RunId>, Problem> {
     let Some(json) = given(members.run) else { return Ok(None) };
     let number = integer(json)?.and_then(|number| u64::try_from(number).ok());
@@ -212,6 +215,7 @@ pub fn run(members: &JsonFields<'_>) -> Result<Option<RunId>, Problem> {
 ///
 /// # Errors
 /// `InvalidEvent`.
+#[inline]
 pub fn epoch(members: &JsonFields<'_>) -> Result<u64, Problem> {
     let Some(json) = given(members.producer_epoch) else { return Ok(0) };
     if given(members.run).is_some() {
@@ -325,12 +329,14 @@ fn name_of_listed(place: usize) -> String {
 }
 
 /// The `expected_seq` of a request: the `last_seq` that the session must have.
+#[inline(always)]
 fn expected_seq(members: &JsonFields<'_>) -> Result<Option<u64>, Problem> {
     let expected = given(members.expected_seq);
     expected.map(|text| integer_from("expected_seq", text, 0, Code::InvalidEvent)).transpose()
 }
 
 impl<'a> Fields<'a> {
+    #[inline(always)]
     fn check(
         members: &JsonFields<'a>,
         identity: &'a Identity,
@@ -348,6 +354,7 @@ impl<'a> Fields<'a> {
 
     /// The same with another way to find the producer. `bare` is the metadata of the run's events
     /// that have none, with its canonical form, if the caller has it.
+    #[inline(always)]
     fn check_with(
         members: &JsonFields<'a>,
         identity: &'a Identity,
@@ -459,6 +466,7 @@ impl<'a> Fields<'a> {
     ///
     /// # Errors
     /// `InvalidJson` if a field nests too deeply.
+    #[inline(always)]
     fn fingerprint(
         &self,
         identity: &Identity,
@@ -494,6 +502,7 @@ impl<'a> Fields<'a> {
 
     /// If the client sends `producer_seq`, that is used to recognize retries, and the idempotency
     /// key is only stored.
+    #[inline(always)]
     fn dedupe(self) -> Dedupe {
         match (self.producer, self.idempotency_key) {
             (Some(producer), _) => {
@@ -528,6 +537,7 @@ fn given_text<'a>(name: &str, json: &'a str) -> Result<Text<'a>, Problem> {
 }
 
 /// A caller with a token cannot append as another actor.
+#[inline(always)]
 fn actor<'a>(member: Option<&'a str>, identity: &Identity) -> Result<Option<Text<'a>>, Problem> {
     let actor = text("actor", member)?;
     let Principal { kind, id, .. } = &identity.principal;
@@ -542,6 +552,7 @@ fn actor<'a>(member: Option<&'a str>, identity: &Identity) -> Result<Option<Text
     }
 }
 
+#[inline(always)]
 fn payload(member: Option<&str>) -> Result<&str, Problem> {
     member.filter(|json| is_object(json)).ok_or_else(|| wrong("payload", member, "an object"))
 }

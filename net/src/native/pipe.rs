@@ -360,7 +360,8 @@ impl Upload<'_> {
             return Ok(());
         }
         while !self.pieces.is_empty() {
-            let (mut lines, mut bytes, mut payload_bytes) = (Vec::new(), 0, 0);
+            let mut lines = Vec::with_capacity(self.pieces.len().min(BATCH_EVENTS_MAX));
+            let (mut bytes, mut payload_bytes) = (0, 0);
             let mut wrong = None;
             while lines.len() < BATCH_EVENTS_MAX
                 && let Some(piece) = self
@@ -462,7 +463,7 @@ impl Upload<'_> {
         let (events, run) = (Appends::Lines(lines), self.options.run);
         let command = Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }));
         let asked = rt::poll_began();
-        let answer = self.client.ask(self.life.ask(command)).await;
+        let answer = self.client.start(self.life.ask(command)).await;
         self.client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
         let api::Reply::Lines(reply) = answer? else { return Err(unexpected()) };
         self.renewed_at = self.client.connection.link.now();

@@ -227,11 +227,13 @@ impl Texts {
 struct Reader<'a>(Input<'a>);
 
 impl<'a> Reader<'a> {
+    #[inline(always)]
     fn with(&mut self) -> Option<With> {
         let run = self.optional(|input| input.0.number().map(RunId))?;
         Some(With { run, closes: self.flag()?, epoch: self.0.number()? })
     }
 
+    #[inline(always)]
     fn one(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
         let expected_seq = self.optional(|input| input.0.number())?;
         let (fingerprint, dedupe) = (self.digest()?, self.dedupe(DedupeRef::Nothing)?);
@@ -256,6 +258,7 @@ impl<'a> Reader<'a> {
         Some((Kind::Batch(BatchHead { expected_seq, fingerprint }), events))
     }
 
+    #[inline(always)]
     fn lines(&mut self, texts: &'a mut Texts) -> Option<(Kind<'a>, Events<'a>)> {
         let producer = self.optional(Reader::text)?;
         let (first, number) = (self.0.number()?, self.digest()?);
@@ -315,6 +318,7 @@ impl<'a> Reader<'a> {
         })
     }
 
+    #[inline(always)]
     fn dedupe(&mut self, previous: DedupeRef<'a>) -> Option<DedupeRef<'a>> {
         Some(match (self.0.number()?, previous) {
             (0, _) => DedupeRef::Nothing,
@@ -329,6 +333,7 @@ impl<'a> Reader<'a> {
         self.0.length().filter(|count| *count <= PACK_EVENTS_MAX)
     }
 
+    #[inline(always)]
     fn digest(&mut self) -> Option<[u8; 16]> {
         Some(self.optional(|input| input.0.take(16)?.try_into().ok())?.unwrap_or([0; 16]))
     }

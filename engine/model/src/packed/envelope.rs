@@ -110,7 +110,7 @@ pub(super) fn shorten(fragment: &[u8], out: &mut Vec<u8>) {
 }
 
 impl<'a> Split<'a> {
-    #[inline]
+    #[inline(always)]
     fn new(parts: Parts<'a>) -> Split<'a> {
         let mut present = 0;
         for part in 0..parts.len() {
@@ -129,7 +129,7 @@ impl<'a> Split<'a> {
 
     /// The same parts as [`Split::of_text`] finds in the envelope's fragment. `None` if a client's
     /// object has a phrase at which that would cut.
-    #[inline]
+    #[inline(always)]
     pub(super) fn of_envelope(envelope: &Envelope<'a>) -> Option<Split<'a>> {
         let has = |text: &str, phrase: &[u8]| {
             phrase.len() <= text.len() && memmem::find(text.as_bytes(), phrase).is_some()
@@ -156,16 +156,6 @@ impl<'a> Split<'a> {
     }
 
     #[inline]
-    fn take(input: &mut Input<'a>) -> Option<Split<'a>> {
-        let present = u16::try_from(input.number()?).ok().filter(|it| it >> USUAL.len() == 0)?;
-        let mut parts = USUAL;
-        for part in numbers(present) {
-            parts[part] = input.bytes()?;
-        }
-        Some(Split { present, parts })
-    }
-
-    #[inline]
     pub(super) fn short_bytes(&self) -> usize {
         let lengths = numbers(self.present).map(|part| self.parts[part].len());
         number_bytes(self.present.into()) + lengths.map(|it| number_bytes(it) + it).sum::<usize>()
@@ -177,14 +167,24 @@ impl<'a> Split<'a> {
         numbers(self.present).for_each(|part| put_bytes(out, self.parts[part]));
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn text_bytes(&self) -> usize {
         let mut bytes = Length(0);
         self.write_text(&mut bytes);
         bytes.0
     }
 
-    #[inline]
+    /// Reads a short form in place, which spares copies of all parts.
+    #[inline(always)]
+    fn read(&mut self, input: &mut Input<'a>) -> Option<()> {
+        self.present = u16::try_from(input.number()?).ok().filter(|it| it >> USUAL.len() == 0)?;
+        for part in numbers(self.present) {
+            self.parts[part] = input.bytes()?;
+        }
+        Some(())
+    }
+
+    #[inline(always)]
     pub(super) fn write_text(&self, out: &mut impl Sink) {
         // A loop over the texts would hide the phrases' lengths from the compiler.
         macro_rules! put {
@@ -336,13 +336,17 @@ impl<'a> Shortened<'a> {
     #[inline]
     pub(crate) fn take(input: &mut Input<'a>) -> Option<Shortened<'a>> {
         let start = input.0;
-        let text_bytes = Split::take(input)?.text_bytes();
+        let mut split = Split { present: 0, parts: USUAL };
+        split.read(input)?;
+        let text_bytes = split.text_bytes();
         Some(Shortened { bytes: &start[..start.len() - input.0.len()], text_bytes })
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn split(self) -> Split<'a> {
-        Split::take(&mut Input(self.bytes)).expect("each part was there when it was taken")
+        let mut split = Split { present: 0, parts: USUAL };
+        split.read(&mut Input(self.bytes)).expect("each part was there when it was taken");
+        split
     }
 
     /// Whether the fragment is UTF-8. All text between its parts is ASCII.

@@ -78,13 +78,16 @@ impl Form {
     }
 
     /// The same for a range of the sample, and the holes in it.
-    #[inline]
+    #[inline(always)]
     fn fits_within<'a>(
         &self,
         (range, holes): (Range<usize>, Range<usize>),
         text: &'a [u8],
         values: &mut Values<'a>,
     ) -> bool {
+        if holes.is_empty() {
+            return *text == self.sample[range];
+        }
         let (mut copied, mut rest) = (range.start, text);
         for (hole, value) in self.holes[holes.clone()].iter().zip(&mut values[holes]) {
             let fixed = &self.sample[copied..hole.start];

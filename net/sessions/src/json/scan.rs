@@ -12,11 +12,9 @@ pub fn scan<'a>(
     depth_max: usize,
     read: impl FnOnce(&mut Scanner<'a>) -> Option<()>,
 ) -> Option<()> {
-    let mut scanner = Scanner { text, rest: text.as_bytes(), depth_left: depth_max };
-    scanner.skip_space();
+    let mut scanner = Scanner { text, rest: after_space(text.as_bytes()), depth_left: depth_max };
     read(&mut scanner)?;
-    scanner.skip_space();
-    scanner.rest.is_empty().then_some(())
+    after_space(scanner.rest).is_empty().then_some(())
 }
 
 /// A place in a text.
@@ -30,185 +28,169 @@ pub struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     /// Reads an object and visits its fields: the name as a JSON string, and the text of the value.
+    #[inline]
     pub(crate) fn object(
         &mut self,
         mut visit: impl FnMut(&'a str, &'a str) -> Option<()>,
     ) -> Option<()> {
-        self.next_is(b'{')?;
-        self.parts(b'}', |scanner| {
-            let name = scanner.passed(Scanner::name)?;
-            scanner.skip_colon()?;
-            visit(name, scanner.passed(Scanner::value)?)
-        })
+        let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
+        self.rest = after_parts(after_byte(self.rest, b'{')?, b'}', |name| {
+            let colon = after_string(after_byte(name, b'"')?)?;
+            let value = after_colon(colon)?;
+            let rest = after_value(value, depth_left)?;
+            visit(between(text, name, colon)?, between(text, value, rest)?).map(|()| rest)
+        })?;
+        Some(())
     }
 
     /// Reads a list. `read` reads each element.
-    pub fn list(&mut self, read: impl FnMut(&mut Scanner<'a>) -> Option<()>) -> Option<()> {
-        self.next_is(b'[')?;
-        self.parts(b']', read)
+    pub fn list(&mut self, mut read: impl FnMut(&mut Scanner<'a>) -> Option<()>) -> Option<()> {
+        let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
+        self.rest = after_parts(after_byte(self.rest, b'[')?, b']', |rest| {
+            let mut element = Scanner { text, rest, depth_left };
+            read(&mut element).map(|()| element.rest)
+        })?;
+        Some(())
     }
 
     /// The text that `read` passes.
-    #[inline(always)]
     pub fn passed(&mut self, read: impl FnOnce(&mut Scanner<'a>) -> Option<()>) -> Option<&'a str> {
-        let start = self.text.len() - self.rest.len();
+        let start = self.rest;
         read(self)?;
-        self.text.get(start..self.text.len() - self.rest.len())
+        between(self.text, start, self.rest)
     }
 
     pub fn value(&mut self) -> Option<()> {
-        match self.next()? {
-            b'"' => self.string(),
-            b'{' => self.parts(b'}', |scanner| {
-                scanner.name()?;
-                scanner.skip_colon()?;
-                scanner.value()
-            }),
-            b'[' => self.parts(b']', Scanner::value),
-            b't' => self.word(b"rue"),
-            b'f' => self.word(b"alse"),
-            b'n' => self.word(b"ull"),
-            b'-' => {
-                let first = self.next()?;
-                self.number(first)
-            }
-            first => self.number(first),
-        }
-    }
-
-    /// The fields of an object or the elements of a list, up to its end.
-    fn parts(
-        &mut self,
-        end: u8,
-        mut read: impl FnMut(&mut Scanner<'a>) -> Option<()>,
-    ) -> Option<()> {
-        self.depth_left = self.depth_left.checked_sub(1)?;
-        self.skip_space();
-        if self.rest.first() == Some(&end) {
-            self.next();
-        } else {
-            loop {
-                read(self)?;
-                self.skip_space();
-                match self.next()? {
-                    b',' => self.skip_space(),
-                    other if other == end => break,
-                    _ => return None,
-                }
-            }
-        }
-        self.depth_left += 1;
+        self.rest = after_value(self.rest, self.depth_left)?;
         Some(())
     }
+}
 
-    #[inline(always)]
-    fn name(&mut self) -> Option<()> {
-        self.next_is(b'"')?;
-        self.string()
+/// The part of a text between two of its rests.
+#[inline(always)]
+fn between<'a>(text: &'a str, start: &[u8], end: &[u8]) -> Option<&'a str> {
+    text.get(text.len().wrapping_sub(start.len())..text.len().wrapping_sub(end.len()))
+}
+
+// Each function below takes the rest of a text, and returns what follows one piece of JSON. The
+// position thus stays in registers.
+
+#[inline(always)]
+fn after_value(rest: &[u8], depth_left: usize) -> Option<&[u8]> {
+    match rest {
+        [b'"', rest @ ..] => after_string(rest),
+        _ => after_other_value(rest, depth_left),
     }
+}
 
-    #[inline(always)]
-    fn skip_colon(&mut self) -> Option<()> {
-        self.skip_space();
-        self.next_is(b':')?;
-        self.skip_space();
-        Some(())
-    }
-
-    /// The rest of a string.
-    #[inline(always)]
-    fn string(&mut self) -> Option<()> {
-        // Most names and tokens end within eight bytes.
-        if let Some(eight) = self.rest.first_chunk::<8>() {
-            let plain = specials(u64::from_le_bytes(*eight)).trailing_zeros() as usize / 8;
-            if let Some([b'"', rest @ ..]) = self.rest.get(plain..) {
-                self.rest = rest;
-                return Some(());
-            }
+fn after_other_value(rest: &[u8], depth_left: usize) -> Option<&[u8]> {
+    match rest {
+        [b'{', rest @ ..] => {
+            let depth_left = depth_left.checked_sub(1)?;
+            after_parts(rest, b'}', |name| {
+                after_value(after_colon(after_string(after_byte(name, b'"')?)?)?, depth_left)
+            })
         }
-        self.long_string()
+        [b'[', rest @ ..] => {
+            let depth_left = depth_left.checked_sub(1)?;
+            after_parts(rest, b']', |element| after_value(element, depth_left))
+        }
+        [b't', rest @ ..] => rest.strip_prefix(b"rue"),
+        [b'f', rest @ ..] => rest.strip_prefix(b"alse"),
+        [b'n', rest @ ..] => rest.strip_prefix(b"ull"),
+        [b'-', rest @ ..] | rest => after_number(rest),
     }
+}
 
-    fn long_string(&mut self) -> Option<()> {
-        loop {
-            self.rest = self.rest.get(plain_bytes(self.rest)..)?;
-            match self.next()? {
-                b'"' => return Some(()),
-                b'\\' => match self.next()? {
-                    b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => {}
-                    b'u' => {
-                        let (digits, rest) = self.rest.split_first_chunk::<4>()?;
-                        if !digits.iter().all(u8::is_ascii_hexdigit) {
-                            return None;
-                        }
-                        self.rest = rest;
-                    }
-                    _ => return None,
-                },
-                // A control character.
-                _ => return None,
-            }
+/// The fields of an object or the elements of a list, up to its end.
+#[inline(always)]
+fn after_parts<'a>(
+    rest: &'a [u8],
+    end: u8,
+    mut after_part: impl FnMut(&'a [u8]) -> Option<&'a [u8]>,
+) -> Option<&'a [u8]> {
+    let mut rest = after_space(rest);
+    if let Some(rest) = after_byte(rest, end) {
+        return Some(rest);
+    }
+    loop {
+        match after_space(after_part(rest)?) {
+            [b',', next @ ..] => rest = after_space(next),
+            last => return after_byte(last, end),
         }
     }
+}
 
-    fn word(&mut self, letters: &[u8]) -> Option<()> {
-        self.rest = self.rest.strip_prefix(letters)?;
-        Some(())
+#[inline(always)]
+fn after_colon(rest: &[u8]) -> Option<&[u8]> {
+    after_byte(after_space(rest), b':').map(after_space)
+}
+
+/// A string without its opening quote.
+#[inline(always)]
+fn after_string(rest: &[u8]) -> Option<&[u8]> {
+    // Most names and tokens end within eight bytes.
+    if let Some(eight) = rest.first_chunk::<8>() {
+        let plain = specials(u64::from_le_bytes(*eight)).trailing_zeros() as usize / 8;
+        if let Some([b'"', rest @ ..]) = rest.get(plain..) {
+            return Some(rest);
+        }
     }
+    after_long_string(rest)
+}
 
-    /// A number after its sign.
-    fn number(&mut self, first: u8) -> Option<()> {
-        match first {
-            b'0' if self.rest.first().is_some_and(u8::is_ascii_digit) => return None,
-            b'0' => {}
-            b'1'..=b'9' => self.skip_digits(),
+fn after_long_string(mut rest: &[u8]) -> Option<&[u8]> {
+    loop {
+        rest = match rest.get(plain_bytes(rest)..)? {
+            [b'"', rest @ ..] => return Some(rest),
+            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', rest @ ..] => rest,
+            [b'\\', b'u', rest @ ..] => {
+                let (digits, rest) = rest.split_first_chunk::<4>()?;
+                digits.iter().all(u8::is_ascii_hexdigit).then_some(rest)?
+            }
+            // A control character, another escape, or the end of the text.
             _ => return None,
-        }
-        if let [b'.', rest @ ..] = self.rest {
-            self.rest = rest;
-            self.digits()?;
-        }
-        if let [b'e' | b'E', rest @ ..] = self.rest {
-            self.rest = rest;
-            if let [b'+' | b'-', rest @ ..] = self.rest {
-                self.rest = rest;
-            }
-            self.digits()?;
-        }
-        Some(())
+        };
     }
+}
 
-    /// At least one digit.
-    fn digits(&mut self) -> Option<()> {
-        self.rest.first().filter(|first| first.is_ascii_digit())?;
-        self.skip_digits();
-        Some(())
+/// A number without its sign.
+fn after_number(rest: &[u8]) -> Option<&[u8]> {
+    let mut rest = match rest {
+        [b'0', b'0'..=b'9', ..] => return None,
+        _ => after_digits(rest)?,
+    };
+    if let [b'.', fraction @ ..] = rest {
+        rest = after_digits(fraction)?;
     }
-
-    fn skip_digits(&mut self) {
-        while let [b'0'..=b'9', rest @ ..] = self.rest {
-            self.rest = rest;
+    match rest {
+        [b'e' | b'E', b'+' | b'-', exponent @ ..] | [b'e' | b'E', exponent @ ..] => {
+            after_digits(exponent)
         }
+        _ => Some(rest),
     }
+}
 
-    #[inline(always)]
-    fn skip_space(&mut self) {
-        while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = self.rest {
-            self.rest = rest;
-        }
+/// At least one digit.
+fn after_digits(mut rest: &[u8]) -> Option<&[u8]> {
+    rest.first().filter(|first| first.is_ascii_digit())?;
+    while let [b'0'..=b'9', next @ ..] = rest {
+        rest = next;
     }
+    Some(rest)
+}
 
-    #[inline(always)]
-    fn next(&mut self) -> Option<u8> {
-        let (first, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        Some(*first)
+#[inline(always)]
+fn after_space(mut rest: &[u8]) -> &[u8] {
+    while let [b' ' | b'\n' | b'\r' | b'\t', next @ ..] = rest {
+        rest = next;
     }
+    rest
+}
 
-    #[inline(always)]
-    fn next_is(&mut self, wanted: u8) -> Option<()> {
-        (self.next()? == wanted).then_some(())
-    }
+#[inline(always)]
+fn after_byte(rest: &[u8], wanted: u8) -> Option<&[u8]> {
+    rest.split_first().filter(|(first, _)| **first == wanted).map(|(_, rest)| rest)
 }
 
 /// Bytes that are looked at together. The compiler makes vector instructions of it.
