@@ -215,7 +215,8 @@ pub async fn read(
     };
     // Most bodies are small and arrive with their head. They need no deadline and no share.
     if body.is_done() && first.len() <= BODY_BYTES_SMALL.min(bytes_max) {
-        // hyper has woken the task to read a next part, and there is none.
+        // hyper has woken the task to read a next part, and there is none. A lent body wakes the
+        // task again when it is dropped, which must therefore come later.
         rt::take_own_wake();
         return Ok(first);
     }

@@ -158,7 +158,12 @@ impl Read for Transport {
     ) -> Poll<io::Result<()>> {
         let lender = &*self.lender;
         if lender.reader.get() == Reader::Abandoned {
+            let was_idle = lender.link.is_idle();
             ready!(lender.poll_decode(cx, |_| {}));
+            // The rest of a body does not start the deadline of a head.
+            if was_idle && lender.unread.borrow().is_empty() {
+                lender.link.is_idle_since(lender.link.now());
+            }
         }
         match lender.reader.get() {
             Reader::Hyper => lender.poll_take(cx, into.remaining(), |bytes| {
