@@ -265,6 +265,12 @@ impl Upload<'_> {
         let (begun, expires_at) = (link.now(), self.expires_at);
         let silence = begun + Duration::from_secs(PIPE_SILENCE_SECONDS);
         let end = expires_at.map_or(silence, |end| end.min(silence));
+        let check_token = |now: Instant| match expires_at.is_some_and(|end| end <= now) {
+            true => Err(Problem::from(Challenge::Invalid("The token has expired".into()))),
+            false => Ok(()),
+        };
+        // A body that always has bytes waiting never reaches the deadline below.
+        check_token(begun)?;
         loop {
             let must_watch = self.options.run.is_some() && watch.is_none();
             let due = if must_watch { end.min(link.now() + PAUSE) } else { end };
@@ -276,9 +282,7 @@ impl Upload<'_> {
                 return Ok(next);
             }
             let now = link.now();
-            if expires_at.is_some_and(|end| end <= now) {
-                return Err(Challenge::Invalid("The token has expired".into()).into());
-            }
+            check_token(now)?;
             if silence <= now {
                 return Err(Code::RequestTimeout.into());
             }

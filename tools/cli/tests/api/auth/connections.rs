@@ -1,5 +1,8 @@
 //! A connection remembers its last token. Its requests must get the same responses as without that.
 
+use std::io::Write;
+use std::thread;
+
 use serde_json::json;
 
 use crate::harness::http::{Connection, Request};
@@ -53,4 +56,24 @@ fn a_remembered_token_ends_with_its_expiry_and_with_its_key() {
     until("the token is accepted", || status(&lasting) == 200);
     issuer.serve(Serve::Document(issuer.document(&[1])));
     until("its key is withdrawn", || status(&lasting) == 401);
+}
+
+#[test]
+fn a_pipe_that_never_pauses_ends_with_its_token() {
+    let issuer = Issuer::start();
+    let server = start(&issuer, &[]);
+    let create = with(&issuer.token("acme", &json!({})), Request::post("/v1/sessions"));
+    server.api().call(&create.json(&json!({"id": "s"}))).expect(201);
+    let token = issuer.token("acme", &json!({"exp": now() + 1}));
+    let head = format!(
+        "POST /v1/sessions/s/append?type=t HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\n\
+         content-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n"
+    );
+    let mut connection = Connection::open(server.address()).unwrap();
+    connection.send(head.as_bytes()).unwrap();
+    let mut upload = connection.stream().try_clone().unwrap();
+    let lines = format!("{{\"text\":\"{}\"}}\n", "a".repeat(100)).repeat(100);
+    let chunk = format!("{:x}\r\n{lines}\r\n", lines.len());
+    thread::spawn(move || while upload.write_all(chunk.as_bytes()).is_ok() {});
+    assert_eq!(connection.receive("POST").unwrap().status, 401);
 }
