@@ -153,6 +153,11 @@ fn a_data_directory_of_the_third_release_is_complete_and_usable() {
     is_complete_and_usable("0.2.0", 32);
 }
 
+#[test]
+fn a_data_directory_of_the_fourth_release_is_complete_and_usable() {
+    is_complete_and_usable("0.3.0", 36);
+}
+
 /// The names and sizes of the first shard's files that begin with a word.
 fn files(server: &Server, kind: &str) -> BTreeMap<String, u64> {
     let files = fs::read_dir(server.data().join("shard-0000")).expect("the shard has a directory");
