@@ -15,8 +15,8 @@ use crate::Exposition;
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-const APPEND_ALLOCATIONS_MAX: usize = 60;
-const TOKEN_ALLOCATIONS_MAX: usize = 60;
+const APPEND_ALLOCATIONS_MAX: usize = 19;
+const TOKEN_ALLOCATIONS_MAX: usize = 21;
 const STEPS: usize = 400;
 /// Consecutive steps that count together, because a step's work may continue after its result.
 const WINDOW: usize = 4;
