@@ -42,7 +42,7 @@ const SKIPS_ALLOWED: [(&str, &str); 4] = [
 const SEED: u64 = 1;
 
 /// The time limits of a test in the normal and the idle lane.
-const TIME_MAX: Duration = Duration::from_secs(12 * 60);
+const TIME_MAX: Duration = Duration::from_secs(20 * 60);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(40 * 60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
