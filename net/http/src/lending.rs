@@ -131,8 +131,8 @@ impl Lender {
 
     /// The beginning of `bytes` that hyper gets now. What may be a head's first chunk is held back.
     fn before_chunks<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        // A request that has come with its whole JSON body needs no search. If the brace ends a part
-        // of a chunk instead, hyper keeps that upload.
+        // A request that has come with its whole JSON body needs no search. If the brace ends a
+        // part of a chunk instead, hyper keeps that upload.
         let may_be_upload = self.link.awaits_head() && !bytes.ends_with(b"}");
         let end = if may_be_upload { blank_line_end(bytes) } else { None };
         let end = end.filter(|end| bytes.get(*end).is_none_or(u8::is_ascii_hexdigit));
