@@ -52,7 +52,7 @@ enum Reader {
     Abandoned,
     /// The upload is complete, and hyper has yet to learn that.
     Returning,
-    /// Nobody: the upload is malformed or truncated.
+    /// The upload is malformed or truncated, so all reads fail.
     Broken,
 }
 
