@@ -17,8 +17,11 @@ pub const PROTOCOL_4: u16 = 4;
 /// The peer protocol of 0.3.0: requests that name a life, and command format 4. A cluster records
 /// that all its nodes speak it, and refuses older nodes from then on.
 pub const PROTOCOL_5: u16 = 5;
+/// The peer protocol of 0.4.0. All new forms of that release begin once the cluster has recorded
+/// it.
+pub const PROTOCOL_6: u16 = 6;
 /// The oldest and the newest peer protocol that this program speaks.
-pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_4, PROTOCOL_5);
+pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_4, PROTOCOL_6);
 
 /// A node's name in the configuration: unique in its cluster, and the same after every restart.
 /// Never empty.
