@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use crate::cargo;
 
-/// The commit of 0.2.0, whose nodes serve together with today's.
-pub(crate) const COMMIT: &str = "48183e1d";
+/// The commit of 0.3.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "43ea15b6";
 /// The test profile optimizes these crates. That takes longer than it saves in two drills.
 const UNOPTIMIZED: [&str; 2] = [
     "--config=profile.dev.package.starcite-model.opt-level=0",

@@ -9,11 +9,11 @@ use histories::dice::{Dice, Salt};
 use model::error::Fatal;
 
 use crate::fleet::NAMES;
+use crate::formats::write_chunk;
 use crate::ground::{seed, size};
 use crate::harness::wait::until;
 use crate::judge;
 use crate::record::SESSIONS;
-use crate::repacking::write_chunk;
 use crate::stage::Stage;
 use crate::switch::NODES;
 use files::{Damage, Kind, StoredFile};

@@ -5,7 +5,7 @@
 //! In reading order: `ground` has the requirements on the machine; `switch` and `throttle` simulate
 //! faults; `fleet` puts the cluster of `harness` behind the switch; `client` and `balancer` connect
 //! to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
-//! `stage` combines all of them; `repacking` checks the formats of a node's files. The other
+//! `stage` combines all of them; `formats` checks the formats of a node's files. The other
 //! modules are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
@@ -25,6 +25,8 @@ mod figures;
 #[cfg(test)]
 mod fleet;
 #[cfg(test)]
+mod formats;
+#[cfg(test)]
 mod ground;
 #[cfg(test)]
 mod judge;
@@ -36,8 +38,6 @@ mod load;
 mod network;
 #[cfg(test)]
 mod record;
-#[cfg(test)]
-mod repacking;
 #[cfg(test)]
 mod restarts;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::fs;
 use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::wait::until;
-use chats::{ANSWERING, Chats, Client, DOOMED, History, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
+use chats::{Chats, Client, DOOMED, History, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
 use page::follow;
 use site::{AFFECTED, NODES, Site};
 
@@ -206,14 +206,11 @@ fn a_bad_upgrade() {
     site.release = Some(release);
     chats::write(&site);
     site.client().go_on();
-    let mut chats = site.client().chats();
+    let chats = site.client().chats();
 
     follow(&mut site, "A bad upgrade").succeeded();
-    let answering = &mut chats.get_mut(ANSWERING).expect("there is such a chat").row;
-    answering.as_object_mut().and_then(|row| row.remove("run")).expect("its run was active");
     let client = site.client();
-    client.check(&chats);
-    client.check_producer(&chats[SHORT]);
+    client.check_restored(&chats);
     assert!(!client.has_subscription());
     site.await_healthy();
 }

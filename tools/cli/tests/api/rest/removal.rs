@@ -122,20 +122,16 @@ fn a_removal_survives_the_kill_of_all_nodes() {
 }
 
 #[test]
-fn a_removal_waits_until_the_last_node_is_upgraded() {
+fn a_removal_works_while_the_cluster_is_upgraded() {
     let Some(release) = services::released_binary() else { return };
     let mut cluster = Cluster::stopped(3);
-    let current = std::mem::replace(&mut cluster.nodes[2].binary, release);
-    let mut cluster = cluster.started();
-    let api = cluster.nodes[0].api();
-    let (id, path) = create(&api, &json!({"a": "1"}));
-    let change = json!({"remove_metadata": ["a"], "title": "T"});
-    api.patch(&path, &change).refused(503, "cluster_upgrading");
-    assert_eq!(api.row(&id)["version"], 1);
-
-    cluster.stop(2);
-    cluster.nodes[2].binary = current;
-    cluster.restart(2);
-    until("the upgrade is recorded", || api.patch(&path, &change).status == 200);
-    assert_eq!(cluster.nodes[2].api().row(&id)["metadata"], json!({}));
+    cluster.nodes[2].binary = release;
+    let cluster = cluster.started();
+    for (writer, reader) in [(0, 2), (2, 0)] {
+        let api = cluster.nodes[writer].api();
+        let (id, path) = create(&api, &json!({"a": "1"}));
+        let change = json!({"remove_metadata": ["a"]});
+        until("the protocol is recorded", || api.patch(&path, &change).status == 200);
+        assert_eq!(cluster.nodes[reader].api().row(&id)["metadata"], json!({}));
+    }
 }

@@ -16,7 +16,7 @@ pub(super) const LONG: &str = "ses_42";
 /// A chat with a complete run, and numbered events of the producer `user`.
 pub(super) const SHORT: &str = "short";
 /// A chat with an active run.
-pub(super) const ANSWERING: &str = "answering";
+const ANSWERING: &str = "answering";
 /// Chats that a test may delete later.
 pub(super) const DOOMED: [&str; 2] = ["doomed", "doomed-too"];
 /// A chat that [`Client::go_on`] creates.

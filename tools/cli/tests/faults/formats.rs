@@ -1,5 +1,4 @@
-//! The formats of a node's files during an upgrade. Nothing may be packed while a node can still go
-//! back, and afterwards all chunks are.
+//! The formats of a node's files during an upgrade: the last release must read all of them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,12 +13,11 @@ use crate::fleet::{Fleet, SHARDS};
 use crate::harness::random::noise;
 use crate::harness::wait::until;
 
-/// The formats of chunks.
-const PLAIN: u8 = 1;
-pub(crate) const PACKED: u8 = 2;
+/// The format of the release's chunks.
+const PACKED: u8 = 2;
 
 /// The finished chunks of a node, with their formats.
-pub(crate) fn chunks(fleet: &Fleet, node: usize) -> BTreeMap<PathBuf, u8> {
+fn chunks(fleet: &Fleet, node: usize) -> BTreeMap<PathBuf, u8> {
     const MAGIC: &[u8] = b"STARCHNK";
     let folder = |shard| fs::read_dir(fleet.nodes[node].data().join(format!("shard-{shard:04}")));
     let files = (0..SHARDS).flat_map(|shard| folder(shard).expect("a shard has a directory"));
@@ -47,24 +45,17 @@ pub(crate) fn write_chunk(fleet: &Fleet, node: usize) {
     });
 }
 
-/// Whether the release reads the checkpoints and every entry in the log of a stopped node.
-pub(crate) fn is_readable_by_release(fleet: &Fleet, node: usize, release: &Path) -> bool {
+/// Checks that the release reads the chunks, the checkpoints and every entry in the log of a
+/// stopped node.
+pub(crate) fn check_readable(fleet: &Fleet, node: usize, release: &Path) {
+    let chunks = chunks(fleet, node);
+    assert!(chunks.values().all(|format| *format <= PACKED), "{chunks:?}");
     let mut command = Command::new(release);
     command.args(["inspect", "wal", "--records", "--data-dir"]).arg(fleet.nodes[node].data());
     let output = command.output().expect("the binary can be started");
     let records = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    if errors.contains("checkpoint format 6 is unknown") {
-        return false;
-    }
     assert!(output.status.success(), "{errors}");
     assert!(records.contains(" entry term "), "the log has entries");
-    !records.contains("unreadable: ")
-}
-
-/// Checks that a stopped node has written nothing that the release cannot read.
-pub(crate) fn check_plain(fleet: &Fleet, node: usize, release: &Path) {
-    let chunks = chunks(fleet, node);
-    assert!(chunks.values().all(|format| *format == PLAIN), "{chunks:?}");
-    assert!(is_readable_by_release(fleet, node, release), "it has a packed command or tables");
+    assert_eq!(records.lines().find(|line| line.contains("unreadable: ")), None);
 }
