@@ -104,10 +104,6 @@ impl Stream<'_> {
         }
     }
 
-    fn offsets(&self, created_at: Micros) -> Offsets {
-        Offsets::of(&self.client.shared.gateway, created_at)
-    }
-
     async fn find(&self) -> Result<Found, Problem> {
         let missing = match self.client.ask(Query::Session(self.session.clone())).await {
             Ok(api::Reply::Session(row)) if row.importing => {

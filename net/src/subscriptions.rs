@@ -29,7 +29,6 @@ use std::sync::Arc;
 use http::Problem;
 use model::config::WebhookAllow;
 use model::ids::{Micros, Seq};
-use node::Gateway;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use sessions::{Notices, Shared};
@@ -106,8 +105,8 @@ fn too_many_streams() -> Refusal {
     Refusal::new(409, "TOO_MANY_STREAMS", format!("A subscription may name {most} streams"))
 }
 
-fn offset(gateway: &Gateway, link: &Link, seq: u64) -> String {
-    Offsets::of(gateway, Micros(link.created_at)).text(Seq(seq))
+fn offset(link: &Link, seq: u64) -> String {
+    Offsets::of(Micros(link.created_at)).text(Seq(seq))
 }
 
 fn link_type(link: &Link) -> &'static str {
@@ -115,15 +114,15 @@ fn link_type(link: &Link) -> &'static str {
 }
 
 /// The streams that a wake is about, as workers see them.
-fn woken(gateway: &Gateway, subscription: &Subscription) -> Vec<Value> {
+fn woken(subscription: &Subscription) -> Vec<Value> {
     let woken = subscription.links.iter().filter(|(_, link)| 0 < link.woken);
     woken
         .map(|(path, link)| {
             json!({
                 "path": path,
                 "link_type": link_type(link),
-                "acked_offset": offset(gateway, link, link.acked),
-                "tail_offset": offset(gateway, link, link.woken),
+                "acked_offset": offset(link, link.acked),
+                "tail_offset": offset(link, link.woken),
                 "has_pending": true,
             })
         })

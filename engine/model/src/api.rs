@@ -9,7 +9,7 @@ use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::archived::PackedProgress;
-use crate::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4};
+use crate::cluster::MemberId;
 use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
 use crate::doubling::HashRange;
@@ -132,12 +132,6 @@ impl Default for List {
 }
 
 impl List {
-    /// Whether it needs [`PROTOCOL_4`].
-    pub(crate) fn is_later(&self) -> bool {
-        let has_origin = self.forked_from.is_some() || self.descendants_of.is_some();
-        self.order != ListOrder::ById || self.creators.is_some() || has_origin
-    }
-
     /// Bytes of the parts whose length a client chooses.
     pub(crate) fn bytes(&self) -> usize {
         let filters = self.metadata.iter().map(|(name, value)| name.len() + value.len());
@@ -506,15 +500,6 @@ pub enum Follow {
 }
 
 impl Follow {
-    /// The first peer protocol that has it.
-    pub fn since(&self) -> u16 {
-        match self {
-            Follow::Events(_) | Follow::Changes(Watch::Context(..)) => PROTOCOL_3,
-            Follow::Changes(Watch::Group(range)) if range.doublings == 0 => PROTOCOL_3,
-            Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => PROTOCOL_4,
-        }
-    }
-
     /// A hash slot of the sessions that it concerns.
     pub fn hash_slot(&self, placement: Placement) -> u32 {
         match self {

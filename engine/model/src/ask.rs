@@ -6,10 +6,8 @@
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::api::{
-    BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived, Visibility,
-};
-use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
+use crate::api::{BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
+use crate::cluster::PROTOCOL_5;
 use crate::command::{
     Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
 };
@@ -205,19 +203,17 @@ impl Query {
     /// The properties of each kind of query.
     pub fn properties(&self) -> Properties<'_> {
         let (session, since) = match self {
-            Query::Session(session) => (Some(session), PROTOCOL_3),
-            Query::Events(page) => (Some(&page.session), PROTOCOL_3),
-            Query::EventsBefore(page) => (Some(&page.session), PROTOCOL_4),
-            Query::Context(query) => (Some(query.session()), PROTOCOL_3),
-            Query::AppendOutcome(sent) => (Some(&sent.session), PROTOCOL_3),
-            Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_4),
-            Query::Deletion(session, _) => (Some(session), PROTOCOL_4),
+            Query::Session(session) => (Some(session), PROTOCOL_5),
+            Query::Events(page) => (Some(&page.session), PROTOCOL_5),
+            Query::EventsBefore(page) => (Some(&page.session), PROTOCOL_5),
+            Query::Context(query) => (Some(query.session()), PROTOCOL_5),
+            Query::AppendOutcome(sent) => (Some(&sent.session), PROTOCOL_5),
+            Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_5),
+            Query::Deletion(session, _) => (Some(session), PROTOCOL_5),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_5),
             Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_5),
-            Query::List(list) if list.visibility == Visibility::WithExpired => (None, PROTOCOL_5),
-            Query::List(list) if list.is_later() => (None, PROTOCOL_4),
-            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_3),
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_5),
         };
         Properties { session, retry_safety: RetrySafety::ReadOnly, needs_session: false, since }
     }

@@ -10,18 +10,13 @@ use crate::ids::{GroupId, hash};
 // A check for a feature names the protocol that brought it. It never names the newest one, which
 // changes with each release.
 
-/// The last peer protocol of 0.1.0. It is no longer spoken, and every node knows what it had.
-pub const PROTOCOL_3: u16 = 3;
-/// The peer protocol of 0.2.0: runs, forks, deletion, expiry, streams, zones and doubling.
-pub const PROTOCOL_4: u16 = 4;
-/// The peer protocol of 0.3.0: requests that name a life, and command format 4. A cluster records
-/// that all its nodes speak it, and refuses older nodes from then on.
+/// The peer protocol of 0.3.0. Every node of a cluster speaks it.
 pub const PROTOCOL_5: u16 = 5;
 /// The peer protocol of 0.4.0. All new forms of that release begin once the cluster has recorded
-/// it.
+/// that all its nodes speak it. The cluster refuses older nodes from then on.
 pub const PROTOCOL_6: u16 = 6;
 /// The oldest and the newest peer protocol that this program speaks.
-pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_4, PROTOCOL_6);
+pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_5, PROTOCOL_6);
 
 /// A node's name in the configuration: unique in its cluster, and the same after every restart.
 /// Never empty.

@@ -1,13 +1,12 @@
 //! The command that creates a session. Its optional fields have tags, so a new field needs no new
 //! command. Before format 4 each combination of fields had a command: `From` converts those to this
-//! one, and [`Command::into_older_form`] converts it back for nodes that do not know it.
+//! one.
 
 mod tagged;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
-use crate::command::{Command, Create};
+use crate::command::Create;
 use crate::expiry::CreateExpiring;
 use crate::fork::Fork;
 use crate::history::{Import, ImportWith, OptionalFields};
@@ -52,18 +51,6 @@ impl CreateSession {
 
     pub(crate) fn makes_session(&self) -> bool {
         !matches!(&self.start, Start::Part(part, _) if part.made.is_none())
-    }
-
-    /// The first peer protocol that has a form of this command.
-    pub(crate) fn since(&self) -> u16 {
-        let OptionalFields { closed, expiry, forked_from, stream, epochs, generation } =
-            &self.fields;
-        match &self.start {
-            _ if *generation != 0 => PROTOCOL_5,
-            Start::Empty(_) if *closed || stream.is_some() || !epochs.is_empty() => PROTOCOL_5,
-            Start::Empty(_) if expiry.is_none() && forked_from.is_none() => PROTOCOL_3,
-            Start::Empty(_) | Start::Part(..) => PROTOCOL_4,
-        }
     }
 
     pub(crate) fn chosen_bytes(&self) -> usize {
@@ -122,30 +109,6 @@ impl ArchivedCreateSession {
         use ArchivedField::{ForkedFrom, Stream};
         let ArchivedStart::Part(part, _) = &self.start else { return true };
         part.is_last && self.fields.iter().any(|field| matches!(field, ForkedFrom(_) | Stream(_)))
-    }
-}
-
-impl Command {
-    /// The same command for nodes before [`PROTOCOL_5`]. A command without such a form stays as it
-    /// is, and its `since` has it refused.
-    #[must_use]
-    pub fn into_older_form(self) -> Command {
-        let CreateSession { start, fields } = match self {
-            Command::CreateSession(new) if new.since() < PROTOCOL_5 => *new,
-            other => return other,
-        };
-        match (start, fields) {
-            (Start::Part(part, at), extras) => {
-                Command::ImportWith(Box::new(ImportWith { part, extras, at }))
-            }
-            (Start::Empty(create), OptionalFields { forked_from: Some(origin), expiry, .. }) => {
-                Command::Fork(Box::new(Fork { create, origin, expiry }))
-            }
-            (Start::Empty(create), OptionalFields { expiry: Some(expiry), .. }) => {
-                Command::CreateExpiring(Box::new(CreateExpiring { create, expiry }))
-            }
-            (Start::Empty(create), _) => Command::Create(create),
-        }
     }
 }
 

@@ -6,7 +6,7 @@
 //! [`queue`]. `served` answers requests that other nodes forward, within their `reply_quota`.
 //! `leaders` and `leader_lookup` find the leader of a group. `gather` sends a request to all shards
 //! and nodes, and `lists` merges their answers. `append_outcome` finds out whether an append was
-//! carried out when its answer was lost. `life_check` checks lives for older nodes. `reports`
+//! carried out when its answer was lost. `reports`
 //! collects the nodes' status reports, and `moves` hands a client's connection to another core.
 
 pub(crate) mod append_outcome;
@@ -16,7 +16,6 @@ pub(crate) mod gather;
 pub(crate) mod hub;
 pub(crate) mod leader_lookup;
 pub(crate) mod leaders;
-mod life_check;
 pub(crate) mod lists;
 pub(crate) mod mesh;
 pub(crate) mod moves;

@@ -552,15 +552,15 @@ impl Shard {
         0 < self.flush.plain_chunks()
     }
 
-    /// The format of new chunks. A node keeps to the plain one while it may still be replaced by an
-    /// earlier release.
+    /// The format of new chunks.
     pub(crate) fn chunk_format(&self) -> Format {
-        if self.is_upgraded() { Format::Packed } else { Format::Plain }
+        if self.writes_old_files() { Format::Plain } else { Format::Packed }
     }
 
-    /// Whether the cluster has recorded protocol 5.
-    pub(crate) fn is_upgraded(&self) -> bool {
-        PROTOCOL_5 <= self.targets.protocol
+    /// Whether the shard writes the files of 0.2.0. Tests of repacking and conversion create their
+    /// old data in this way.
+    pub(crate) fn writes_old_files(&self) -> bool {
+        self.targets.protocol < PROTOCOL_5
     }
 
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {

@@ -143,14 +143,14 @@ async fn connect(
         Some(Err(broken)) => return failed(broken),
         None => return failed(Broken::Silent),
     };
-    let PeerSession { other, version, sending, mut receiving } = session;
+    let PeerSession { other, sending, mut receiving } = session;
     let _open = core.meters.opened(lane, Direction::Out);
     tracing::debug!(node = %name, member = %other.member, lane = lane.name(), "connected");
     let listen = listen(lane, &mut receiving, &mut incoming);
     let since = Instant::now();
     let (gateway, member) = (&core.gateway, other.member);
-    let offer = core.common.dialed.offer((name.clone(), lane, gateway.core()), member, version);
-    let talker = Talker { core, lane, protocol: version, seal: sending, outgoing };
+    let offer = core.common.dialed.offer((name.clone(), lane, gateway.core()), member);
+    let talker = Talker { core, lane, seal: sending, outgoing };
     let talk = async {
         let Err(broken) = match shards_lane(lane) {
             Some(lane) => talker.talk(gateway.peers().open(member, lane), &offer).await,
@@ -196,7 +196,6 @@ async fn meet(
 struct Talker<'a> {
     core: &'a Core,
     lane: Lane,
-    protocol: u16,
     seal: Seal,
     outgoing: Outgoing<'a>,
 }
@@ -209,7 +208,7 @@ impl Talker<'_> {
         queue: Receiver<M>,
         offer: &Offer<'_>,
     ) -> Result<Infallible, Broken> {
-        let (mut batch, protocol) = (Vec::new(), self.protocol);
+        let mut batch = Vec::new();
         self.send(Kind::Beat, 0, |_| ()).await?;
         loop {
             let waiting = or(queue.waiting(), offer.waiting());
@@ -218,7 +217,7 @@ impl Talker<'_> {
             }
             queue.take(PEER_BATCH_BYTES, &mut batch);
             if !batch.is_empty() {
-                self.send(Kind::Batch, batch.len(), |out| M::encode(protocol, &batch, out)).await?;
+                self.send(Kind::Batch, batch.len(), |out| M::encode(&batch, out)).await?;
                 batch.clear();
             }
             let relayed = offer.take();

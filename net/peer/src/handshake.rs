@@ -95,8 +95,8 @@ macro_rules! refusals {
 
 refusals! {
     /// The two nodes have no version of the peer protocol in common.
-    Version = 1, "its version is not next to this one, or cannot serve doubled groups: replace nodes one at a time from one version to the next, \
-                  the oldest first; docs/operating/upgrades.md has the steps";
+    Version = 1, "the two releases cannot serve together: upgrade through each release in turn, or stop all nodes and start them with the newest; \
+                  after a recorded upgrade no node can go back; docs/operating/upgrades.md has the steps";
     /// It belongs to another cluster.
     Cluster = 2, "it belongs to another cluster";
     /// Its cluster has another number of groups.
@@ -188,8 +188,6 @@ pub(crate) struct LocalNode {
 #[derive(Debug)]
 pub(crate) struct PeerSession {
     pub(crate) other: Identity,
-    /// The version of the peer protocol.
-    pub(crate) version: u16,
     /// Seals the frames that this side sends.
     pub(crate) sending: Seal,
     /// Verifies the frames that the other side sends.
@@ -284,7 +282,6 @@ impl Dialer {
         assert!(self.lane.number() == self.hello[0], "the lane was said first");
         Ok(PeerSession {
             other,
-            version,
             sending: key.seal(Side::Dialing, &said),
             receiving: key.seal(Side::Accepting, &said),
         })
@@ -380,7 +377,6 @@ impl Acceptor {
         let proof = key.proof(Side::Accepting, &said);
         let session = verdict.map_err(Failure::Refuses).map(|()| PeerSession {
             other: remote.identity,
-            version: remote.version,
             sending: key.seal(Side::Accepting, &said),
             receiving: key.seal(Side::Dialing, &said),
         });

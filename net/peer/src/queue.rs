@@ -25,18 +25,18 @@ pub(crate) fn shards_lane(lane: Lane) -> Option<PeerLane> {
 
 /// A message that is sent in batches.
 pub(crate) trait Batched: Message + Sized {
-    /// Appends messages, at least one, to a vector, in the format of a peer protocol.
-    fn encode(protocol: u16, batch: &[Self], out: &mut Vec<u8>);
+    /// Appends messages, at least one, to a vector.
+    fn encode(batch: &[Self], out: &mut Vec<u8>);
 }
 
 impl Batched for PeerMessage {
-    fn encode(protocol: u16, batch: &[PeerMessage], out: &mut Vec<u8>) {
-        wire::encode(protocol, batch, out);
+    fn encode(batch: &[PeerMessage], out: &mut Vec<u8>) {
+        wire::encode(batch, out);
     }
 }
 
 impl Batched for ClientMessage {
-    fn encode(protocol: u16, batch: &[ClientMessage], out: &mut Vec<u8>) {
-        requests::encode(protocol, batch, out);
+    fn encode(batch: &[ClientMessage], out: &mut Vec<u8>) {
+        requests::encode(batch, out);
     }
 }

@@ -39,7 +39,7 @@ async fn hand_over<M: Batched>(core: usize, queue: Receiver<M>, connection: &Sha
             queue.waiting().await;
             queue.take(PEER_BATCH_BYTES, &mut batch);
             let (messages, mut body) = (batch.len(), Vec::new());
-            M::encode(connection.protocol, &batch, &mut body);
+            M::encode(&batch, &mut body);
             batch.clear();
             connection.send(EncodedBatch { core, messages, body }).await;
         }

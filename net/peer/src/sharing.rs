@@ -42,8 +42,8 @@ struct Table {
 
 impl Dialed {
     /// Offers a new connection to the other cores, until the returned value is dropped.
-    pub(crate) fn offer(&self, key: Key, member: MemberId, protocol: u16) -> Offer<'_> {
-        let connection = Arc::new(SharedConnection { member, protocol, state: Mutex::default() });
+    pub(crate) fn offer(&self, key: Key, member: MemberId) -> Offer<'_> {
+        let connection = Arc::new(SharedConnection { member, state: Mutex::default() });
         let mut table = lock(&self.0);
         table.open.insert(key.clone(), Arc::clone(&connection));
         let waiting = table.waiting.extract_if(keys(&key.0, key.1, None), |_, _| true);
@@ -89,7 +89,6 @@ pub(crate) struct EncodedBatch {
 #[derive(Debug)]
 pub(crate) struct SharedConnection {
     pub(crate) member: MemberId,
-    pub(crate) protocol: u16,
     state: Mutex<State>,
 }
 

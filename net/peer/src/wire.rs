@@ -12,9 +12,8 @@ pub(crate) mod validation;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::cluster::{MemberId, PROTOCOL_5};
+use model::cluster::MemberId;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
-use model::packed::Block;
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use rkyv::rancor::Error;
 use rkyv::with::InlineAsBox;
@@ -47,7 +46,6 @@ enum WireMessage<'a> {
         group: u32,
         step: WireStep<'a>,
     },
-    /// Only in the newest peer protocol, like all below.
     Erased {
         group: u32,
         index: u64,
@@ -136,10 +134,8 @@ enum WireStep<'a> {
         number: u64,
         wants: Vec<WireWant<'a>>,
     },
-    Events {
-        number: u64,
-        runs: Vec<WireRun<'a>>,
-    },
+    #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
+    RetiredEvents,
     End {
         number: u64,
         installed: bool,
@@ -147,14 +143,11 @@ enum WireStep<'a> {
     Gone {
         number: u64,
     },
-    /// Only in the newest peer protocol.
     PullLives {
         number: u64,
         wants: Vec<WireLifeWant<'a>>,
     },
-    /// Only in the newest peer protocol.
     Request,
-    /// `Events` in protocol 5.
     Blocks {
         number: u64,
         runs: Vec<WireBlockRun<'a>>,
@@ -177,14 +170,6 @@ struct WireLifeWant<'a> {
 }
 
 #[derive(Debug, Archive, Serialize)]
-struct WireRun<'a> {
-    #[rkyv(with = InlineAsBox)]
-    session: &'a str,
-    first: u64,
-    events: Vec<Box<[u8]>>,
-}
-
-#[derive(Debug, Archive, Serialize)]
 struct WireBlockRun<'a> {
     #[rkyv(with = InlineAsBox)]
     session: &'a str,
@@ -192,10 +177,9 @@ struct WireBlockRun<'a> {
     block: Option<WireBlock<'a>>,
 }
 
-/// Appends messages to a vector, as one archive in the format of a peer protocol.
-pub(crate) fn encode(protocol: u16, messages: &[PeerMessage], out: &mut Vec<u8>) {
-    let wire = |message| WireMessage::new(protocol, message);
-    let batch = WireBatch { messages: messages.iter().map(wire).collect() };
+/// Appends messages to a vector, as one archive.
+pub(crate) fn encode(messages: &[PeerMessage], out: &mut Vec<u8>) {
+    let batch = WireBatch { messages: messages.iter().map(WireMessage::new).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
         .expect("messages hold nothing that cannot be archived in memory");
@@ -221,7 +205,7 @@ pub(crate) fn decode(
 }
 
 impl<'a> WireMessage<'a> {
-    fn new(protocol: u16, message: &'a PeerMessage) -> WireMessage<'a> {
+    fn new(message: &'a PeerMessage) -> WireMessage<'a> {
         match message {
             PeerMessage::Raft { group, message } => WireMessage::Raft {
                 group: group.0,
@@ -235,7 +219,7 @@ impl<'a> WireMessage<'a> {
                 WireMessage::SlowPulse { shard: shard.0, shards, intent, ready, draining, rounds }
             }
             PeerMessage::Snapshot { group, step } => {
-                WireMessage::Snapshot { group: group.0, step: WireStep::new(protocol, step) }
+                WireMessage::Snapshot { group: group.0, step: WireStep::new(step) }
             }
             PeerMessage::Erased { group, index } => {
                 WireMessage::Erased { group: group.0, index: index.0 }
@@ -318,7 +302,7 @@ impl<'a> From<&'a Body> for WireBody<'a> {
 }
 
 impl<'a> WireStep<'a> {
-    fn new(protocol: u16, step: &'a SnapshotStep) -> WireStep<'a> {
+    fn new(step: &'a SnapshotStep) -> WireStep<'a> {
         match step {
             SnapshotStep::Offer { number, last } => {
                 WireStep::Offer { number: *number, last: (*last).into() }
@@ -335,7 +319,6 @@ impl<'a> WireStep<'a> {
                 last: head.last.into(),
                 membership: WireMembership::from(&*head.membership),
             },
-            // Sessions have such lives only once every member speaks the newest protocol.
             SnapshotStep::PullEvents { number, wants }
                 if wants.iter().any(|want| want.life != 0) =>
             {
@@ -347,16 +330,13 @@ impl<'a> WireStep<'a> {
                 number: *number,
                 wants: wants.iter().map(WireWant::from).collect(),
             },
-            SnapshotStep::Events { number, runs } if PROTOCOL_5 <= protocol => {
+            SnapshotStep::Events { number, runs } => {
                 let run = |Run { session, first, block }: &'a Run| WireBlockRun {
                     session: session.as_str(),
                     first: first.0,
                     block: block.as_ref().map(WireBlock::from),
                 };
                 WireStep::Blocks { number: *number, runs: runs.iter().map(run).collect() }
-            }
-            SnapshotStep::Events { number, runs } => {
-                WireStep::Events { number: *number, runs: runs.iter().map(WireRun::from).collect() }
             }
             SnapshotStep::End { number, installed } => {
                 WireStep::End { number: *number, installed: *installed }
@@ -371,14 +351,6 @@ impl<'a> From<&'a Want> for WireWant<'a> {
     fn from(want: &'a Want) -> WireWant<'a> {
         let Want { session, after, last, .. } = want;
         WireWant { session: session.as_str(), after: after.0, last: last.0 }
-    }
-}
-
-impl<'a> From<&'a Run> for WireRun<'a> {
-    fn from(run: &'a Run) -> WireRun<'a> {
-        let events = run.block.iter().flat_map(Block::to_events);
-        let events = events.map(|event| event.json[..].into()).collect();
-        WireRun { session: run.session.as_str(), first: run.first.0, events }
     }
 }
 
@@ -533,10 +505,7 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
                 .map(|wire| Some(Want { life: wire.life.to_native(), ..want(&wire.want)? }))
                 .collect::<Option<_>>()?,
         },
-        W::Events { number, runs } => SnapshotStep::Events {
-            number: number.to_native(),
-            runs: runs.iter().map(run).collect::<Option<_>>()?,
-        },
+        W::RetiredEvents => return None,
         W::Blocks { number, runs } => SnapshotStep::Events {
             number: number.to_native(),
             runs: runs.iter().map(block_run).collect::<Option<_>>()?,
@@ -556,12 +525,6 @@ fn want(wire: &ArchivedWireWant<'_>) -> Option<Want> {
         after: Seq(wire.after.to_native()),
         last: Seq(wire.last.to_native()),
     })
-}
-
-fn run(wire: &ArchivedWireRun<'_>) -> Option<Run> {
-    let (first, events) = (wire.first.to_native(), wire.events.iter().map(|json| &**json));
-    let block = if wire.events.is_empty() { None } else { Some(blocks::plain(first, events)?) };
-    Some(Run { session: SessionId::new(&*wire.session)?, first: Seq(first), block })
 }
 
 fn block_run(wire: &ArchivedWireBlockRun<'_>) -> Option<Run> {

@@ -210,17 +210,11 @@ impl<C: AsksShards> Source<'_, C> {
         let Source { client, life, events: limit, .. } = *self;
         if let Some(limit) = self.blocks.take() {
             let page = BlocksPage { session: life.session.clone(), place, limit };
-            match client.ask(life.ask(Query::Blocks(page))).await {
-                Ok(Reply::Blocks { blocks, last_seq }) => {
-                    self.blocks = Some(BLOCKS_PER_REPLY);
-                    if !blocks.is_empty() {
-                        return Ok((blocks, last_seq));
-                    }
-                }
-                Ok(_) => return Err(unexpected()),
-                // An older node serves the session.
-                Err(problem) if problem.code() == Code::ClusterUpgrading => {}
-                Err(problem) => return Err(problem),
+            let reply = client.ask(life.ask(Query::Blocks(page))).await?;
+            let Reply::Blocks { blocks, last_seq } = reply else { return Err(unexpected()) };
+            self.blocks = Some(BLOCKS_PER_REPLY);
+            if !blocks.is_empty() {
+                return Ok((blocks, last_seq));
             }
         }
         let (events, last_seq) = match place {

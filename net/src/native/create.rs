@@ -6,7 +6,6 @@
 use http::{Handled, Problem, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
-use model::cluster::PROTOCOL_5;
 use model::command::{Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
@@ -118,9 +117,7 @@ async fn carry_out(
 impl Creation {
     fn read(client: &Client<'_>, members: JsonFields<'_>) -> Result<Creation, Problem> {
         let from = Beginning::read(&members)?;
-        // A node of 0.2.0 copies under the id. A repeated request could reach one, and fork twice.
-        let is_upgraded = PROTOCOL_5 <= client.shared.gateway.protocol();
-        let shares = is_upgraded && from.as_ref().is_some_and(|from| from.shares);
+        let shares = from.as_ref().is_some_and(|from| from.shares);
         let id = given(members.id).filter(|_| !shares);
         let mut create = new_session(client, &JsonFields { id, ..members })?;
         let key = given(members.idempotency_key).filter(|_| id.is_none()).map(key).transpose()?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::cluster::PROTOCOL_4;
+use model::cluster::PROTOCOL_5;
 use model::error::{Code, Refusal};
 use model::ids::Placement;
 use model::intent::{INTENT_SESSION, Intent, OperatorCommand};
@@ -68,10 +68,10 @@ pub(crate) fn next_command(
 }
 
 impl Operator {
-    /// Refuses unless all nodes are connected and know doublings, routers too: older ones would
+    /// Refuses unless all nodes are connected, routers too: a node that misses the doubling would
     /// look for sessions in the wrong groups.
     fn check_versions(&self, gateway: &Gateway) -> Result<(), Refusal> {
-        let nodes = self.nodes_lacking(gateway, PROTOCOL_4);
+        let nodes = self.nodes_lacking(gateway, PROTOCOL_5);
         if nodes.is_empty() {
             return Ok(());
         }

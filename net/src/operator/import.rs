@@ -166,8 +166,6 @@ async fn is_deleted(
 ) -> Result<bool, Refusal> {
     match ask(gateway, Query::Deletion(session.clone(), Some(created_at))).await {
         Ok(_) => {}
-        // Nothing was deleted before all nodes knew how.
-        Err(refusal) if refusal.code == Code::ClusterUpgrading => return Ok(false),
         Err(refusal) if refusal.code.status() == 404 => return Ok(false),
         Err(refusal) => return Err(refusal),
     }

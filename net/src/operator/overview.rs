@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::meters::last_hour::History;
 use model::api::GroupRow;
-use model::cluster::{DataNode, MemberId, NameTag, NodeName, PROTOCOL_5};
+use model::cluster::{DataNode, MemberId, NameTag, NodeName};
 use model::health::Cause;
 use node::storage::data_dir::provenance::Provenance;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
@@ -65,7 +65,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "damaged_table": shards.iter().find_map(|shard| Some(shard.damaged_table?.to_string())),
         "chunks_to_repack": shards.iter().map(|shard| shard.gauges.chunks_to_repack).sum::<u64>(),
         "chunks_repacked": shards.iter().map(|shard| shard.gauges.chunks_repacked).sum::<u64>(),
-        "repacking_awaits_upgrade": status.protocol() < PROTOCOL_5,
+        "repacking_awaits_upgrade": false,
         "sessions": shards.iter().map(|shard| shard.gauges.sessions).sum::<u64>(),
         "tails": shards.iter().map(|shard| shard.gauges.tails).sum::<u64>(),
         "disk_free_bytes": resources.disk_free_bytes,

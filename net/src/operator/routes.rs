@@ -164,7 +164,7 @@ async fn handle(
         Operation::Members => members::members(operator, &shared.gateway).await,
         Operation::Import => import::part(connection, operator, request).await?,
         Operation::ImportBatch => import::batch(connection, operator, request).await?,
-        Operation::ImportPositions => import::positions(connection, operator, request).await?,
+        Operation::ImportPositions => import::positions(connection, request).await?,
         Operation::ImportMarks => import::marks(operator).await?,
         Operation::ImportRedactions => import::redactions(operator).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,

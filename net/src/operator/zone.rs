@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::cluster::PROTOCOL_4;
 use model::intent::OperatorCommand;
 use node::Gateway;
 use runtime::rt;
@@ -29,12 +28,9 @@ pub(crate) async fn record_zone(gateway: Gateway, operator: Operator) {
             if status.intent().zone(&cluster.own) == cluster.zone.as_deref() {
                 return;
             }
-            // Nodes of 0.1.0 know no zones: they would move copies back.
-            if gateway.all_speak(&operator.write(status), PROTOCOL_4) {
-                let zone = OperatorCommand::Zone(cluster.own.clone(), cluster.zone.clone());
-                if let Err(refusal) = say(&gateway, zone, None).await {
-                    tracing::warn!(cause = refusal.code.name(), "zone not recorded yet");
-                }
+            let zone = OperatorCommand::Zone(cluster.own.clone(), cluster.zone.clone());
+            if let Err(refusal) = say(&gateway, zone, None).await {
+                tracing::warn!(cause = refusal.code.name(), "zone not recorded yet");
             }
         }
     };

@@ -59,19 +59,16 @@ impl Stream<'_> {
             (0..count).for_each(|_| meters.appended(payload_bytes / count));
         }
         let offsets = match reply.created_at {
-            Some(created_at) => self.offsets(created_at),
+            Some(created_at) => Offsets::of(created_at),
             None => Box::pin(self.present_offsets()).await,
         };
         Ok(answer(&reply, offsets, producer.as_ref(), count == 0))
     }
 
-    /// For a reply that names no life: an older node sent it, or its leader was lost. The append is
-    /// stored, so a failure here yields offsets without a life, which still work.
+    /// For a reply that names no life, because its leader was lost. The append is stored, so a
+    /// failure here yields offsets without a life, which still work.
     async fn present_offsets(&self) -> Offsets {
-        if !Offsets::have_lives(&self.client.shared.gateway) {
-            return Offsets::default();
-        }
-        self.row().await.map(|row| self.offsets(row.created_at)).unwrap_or_default()
+        self.row().await.map(|row| Offsets::of(row.created_at)).unwrap_or_default()
     }
 
     /// The whole body of a request.

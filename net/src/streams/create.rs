@@ -19,7 +19,7 @@ use sessions::{Scope, View, audit};
 
 use super::head::{self, describe};
 use super::message::{self, Kind, common, events};
-use super::offset::{self, Offset, Position};
+use super::offset::{self, Offset, Offsets, Position};
 use super::{Found, Stream, content_type, origin};
 
 const FORKED_FROM: HeaderName = HeaderName::from_static("stream-forked-from");
@@ -178,7 +178,7 @@ impl Stream<'_> {
 
     fn made(&self, status: StatusCode, row: &SessionRow) -> Reply {
         let mut reply = reply::empty(status);
-        describe(&mut reply, self.offsets(row.created_at), row);
+        describe(&mut reply, Offsets::of(row.created_at), row);
         reply
     }
 

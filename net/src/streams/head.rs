@@ -24,7 +24,7 @@ impl Stream<'_> {
     pub(super) async fn head(&self) -> Handled {
         let row = self.row().await?;
         let mut reply = reply::empty(StatusCode::OK);
-        describe(&mut reply, self.offsets(row.created_at), &row);
+        describe(&mut reply, Offsets::of(row.created_at), &row);
         no_store(&mut reply);
         Ok(reply)
     }

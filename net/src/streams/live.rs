@@ -67,7 +67,7 @@ impl MessageStream {
             text: WholeText::default(),
             sent: from,
             end: row.last_seq,
-            offsets: Offsets::of(&shared.gateway, row.created_at),
+            offsets: Offsets::of(row.created_at),
             is_told: false,
             cursor: next_cursor(cursor),
             ended: None,

@@ -3,10 +3,8 @@
 
 use http::Problem;
 use model::api::SessionRow;
-use model::cluster::PROTOCOL_5;
 use model::error::Code;
 use model::ids::{Micros, Seq};
-use node::Gateway;
 use sessions::system;
 
 const DIGITS: usize = 16;
@@ -68,15 +66,8 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    /// Nodes of 0.2.0 refuse an offset with a life, so it has none until all nodes are upgraded.
-    pub(crate) fn of(gateway: &Gateway, created_at: Micros) -> Offsets {
-        Offsets {
-            life: if Offsets::have_lives(gateway) { created_at.0 % BEYOND_DIGITS } else { 0 },
-        }
-    }
-
-    pub(crate) fn have_lives(gateway: &Gateway) -> bool {
-        PROTOCOL_5 <= gateway.protocol()
+    pub(crate) fn of(created_at: Micros) -> Offsets {
+        Offsets { life: created_at.0 % BEYOND_DIGITS }
     }
 
     pub(crate) fn text(self, last: Seq) -> String {

@@ -21,7 +21,7 @@ use sessions::events_page::{PageRequest, Place};
 
 use super::live::MessageStream;
 use super::message::{Kind, joined};
-use super::offset::{self, Offset, Position, next_cursor};
+use super::offset::{self, Offset, Offsets, Position, next_cursor};
 use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_store, tell_end};
 
 const CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
@@ -83,7 +83,7 @@ impl Stream<'_> {
         self.put_off_expiry(&row).await;
         let from = match query.offset.unwrap_or(Offset::After(Position::default())) {
             Offset::After(position) => position.within(&row)?.ok_or_else(|| {
-                let text = self.offsets(row.created_at).text(position.seq);
+                let text = Offsets::of(row.created_at).text(position.seq);
                 let rule = "at most the end of the stream";
                 Problem::field(Code::InvalidCursor, "offset", Some(&text), rule)
             })?,
@@ -135,7 +135,7 @@ impl Stream<'_> {
         // It may have got more since the row was read, but not if it was closed.
         let closed = is_end && row.closed;
         let mut reply = whole(row, &page.events);
-        tell_end(&mut reply, self.offsets(row.created_at), last, closed);
+        tell_end(&mut reply, Offsets::of(row.created_at), last, closed);
         let headers = reply.headers_mut();
         if is_end {
             headers.insert(UP_TO_DATE, TRUE);
@@ -199,7 +199,7 @@ impl Stream<'_> {
     }
 
     fn tell_up_to_date(&self, reply: &mut Reply, row: &SessionRow) {
-        tell_end(reply, self.offsets(row.created_at), row.last_seq, row.closed);
+        tell_end(reply, Offsets::of(row.created_at), row.last_seq, row.closed);
         reply.headers_mut().insert(UP_TO_DATE, TRUE);
     }
 

@@ -452,7 +452,7 @@ impl Driver {
             "subscription_id": record.id,
             "wake_id": wake.id,
             "generation": wake.generation,
-            "streams": woken(&self.shared.gateway, &record.subscription),
+            "streams": woken(&record.subscription),
             "callback_url": callback_url(&record.subscription, &record.id),
             "callback_token": signer.token(&record.id, &wake),
         });

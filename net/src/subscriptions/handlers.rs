@@ -148,9 +148,6 @@ impl<'a> Control<'a> {
         if let Some(confirmed) = self.confirm(client, id, &settings).await? {
             return Ok(confirmed);
         }
-        if settings.feed.is_some() {
-            self.check_upgraded().await?;
-        }
         if SUBSCRIPTIONS_MAX <= self.store.count().await? {
             let message =
                 format!("The cluster has {SUBSCRIPTIONS_MAX} subscriptions, and takes no more");
@@ -312,7 +309,7 @@ impl<'a> Control<'a> {
             "wake_id": wake.id,
             "generation": wake.generation,
             "token": signer.token(id, &wake),
-            "streams": woken(&self.state.shared.gateway, &record.subscription),
+            "streams": woken(&record.subscription),
             "lease_ttl_ms": record.subscription.settings.lease_ms,
         });
         Ok(reply::json(StatusCode::OK, Bytes::from(response.to_string())))
@@ -376,7 +373,7 @@ impl<'a> Control<'a> {
         let streams: Vec<Value> = links
             .iter()
             .map(|(path, link)| {
-                json!({"path": path, "link_type": link_type(link), "acked_offset": offset(&self.state.shared.gateway, link, link.acked)})
+                json!({"path": path, "link_type": link_type(link), "acked_offset": offset(link, link.acked)})
             })
             .collect();
         let (kind, webhook, wake_stream) = match &settings.delivery {

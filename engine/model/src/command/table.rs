@@ -14,7 +14,7 @@ use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
 use crate::archived::{LivesInArchive, MarkPacked};
 use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
-use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
+use crate::cluster::PROTOCOL_5;
 use crate::context::{ArchivedChange, Change, NumberedChange};
 use crate::creation::CreateSession;
 use crate::doubling::Divide;
@@ -28,7 +28,7 @@ use crate::redaction::{MarkRedacted, Redact};
 use crate::run::{AppendWith, ChangeRun};
 
 /// The peer protocol that each format of commands needs, from format 1 on.
-const PROTOCOLS: [u16; 4] = [PROTOCOL_3, PROTOCOL_3, PROTOCOL_4, PROTOCOL_5];
+const PROTOCOLS: [u16; 4] = [PROTOCOL_5; 4];
 
 /// The value of a column, or its default.
 macro_rules! or {
@@ -279,7 +279,7 @@ commands! { c, id;
     }
     /// Creates a session.
     CreateSession(Box<CreateSession>) {
-        format: 4, since: c.since(), session: *c.session(), at: *c.at_mut(),
+        format: 4, session: *c.session(), at: *c.at_mut(),
         creates: c.makes_session(), needs_session: false, bytes: c.chosen_bytes(),
         grows: c.text_bytes(), watched: c.is_announced().then_some(Created), sound: c.is_sound(),
         shown: ("{} {id}{}", c.verb(), c.fields.describe()),

@@ -2,7 +2,6 @@
 
 use expect_test::expect;
 
-use crate::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
 use crate::command::{Command, Create, Decoded, Principal, decode, owned};
 use crate::creation::{CreateSession, Start};
 use crate::expiry::{CreateExpiring, Expiry};
@@ -99,7 +98,7 @@ fn an_unknown_tag_is_refused() {
 }
 
 #[test]
-fn each_older_command_converts_both_ways_and_has_the_same_properties() {
+fn each_older_command_keeps_its_properties_when_it_is_converted() {
     let expiring = CreateExpiring { create: create(), expiry: Expiry::At(Micros(9)) };
     let fork = |expiry| Fork { create: create(), origin: origin(), expiry };
     let part = |made: bool, is_last, extras| {
@@ -108,18 +107,18 @@ fn each_older_command_converts_both_ways_and_has_the_same_properties() {
         ImportWith { part, extras, at: 8 }
     };
     let mut pairs = vec![
-        (command(create()), Command::Create(create()), PROTOCOL_3),
-        (command(expiring.clone()), Command::CreateExpiring(Box::new(expiring)), PROTOCOL_4),
+        (command(create()), Command::Create(create())),
+        (command(expiring.clone()), Command::CreateExpiring(Box::new(expiring))),
     ];
     for fork in [fork(None), fork(Some(Expiry::After(1)))] {
-        pairs.push((command(fork.clone()), Command::Fork(Box::new(fork)), PROTOCOL_4));
+        pairs.push((command(fork.clone()), Command::Fork(Box::new(fork))));
     }
     for part in [
         part(true, false, all_fields()),
         part(false, true, all_fields()),
         part(true, true, OptionalFields::default()),
     ] {
-        pairs.push((command(part.clone()), Command::ImportWith(Box::new(part)), PROTOCOL_4));
+        pairs.push((command(part.clone()), Command::ImportWith(Box::new(part))));
     }
     let properties = |command: &Command| {
         let bytes = command.to_bytes();
@@ -134,18 +133,10 @@ fn each_older_command_converts_both_ways_and_has_the_same_properties() {
             archived.watched_as().is_some(),
         )
     };
-    for (mut new, mut old, since) in pairs {
+    for (mut new, mut old) in pairs {
         new.set_at(77);
         old.set_at(77);
-        assert_eq!((new.format(), new.properties().since), (4, since));
+        assert_eq!(new.format(), 4);
         assert_eq!((new.properties(), properties(&new)), (old.properties(), properties(&old)));
-        assert_eq!(new.into_older_form(), old);
     }
-}
-
-#[test]
-fn a_field_that_no_older_command_has_is_not_dropped() {
-    let new = empty_with(OptionalFields { closed: true, ..Default::default() });
-    assert_eq!(new.properties().since, PROTOCOL_5);
-    assert_eq!(new.clone().into_older_form(), new);
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use model::api::{Follow, Reply, TailMessage};
 use model::ask::{Ask, Query, RetrySafety, What};
-use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS, PROTOCOL_5};
+use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
@@ -222,6 +222,7 @@ impl Gateway {
             .all(|node| node == own || self.0.clients.member(node).is_some_and(speaks))
     }
 
+    /// Sends one request to another node, and waits for the reply.
     pub(crate) async fn call_member(
         &self,
         member: MemberId,
@@ -231,22 +232,6 @@ impl Gateway {
         if !self.speaks(member, ask.properties().since) {
             return Ok(Refusal::from(Code::ClusterUpgrading).into());
         }
-        if ask.created_at.is_some() && !self.speaks(member, PROTOCOL_5) {
-            return Box::pin(self.call_and_check_life(member, ask)).await;
-        }
-        self.exchange(member, ask).await
-    }
-
-    /// Sends one request to another node, and waits for the reply.
-    pub(super) async fn exchange(
-        &self,
-        member: MemberId,
-        mut ask: Ask,
-    ) -> Result<Reply, StepOutcome> {
-        ask.what = match ask.what {
-            What::Do(new) if !self.speaks(member, PROTOCOL_5) => What::Do(new.into_older_form()),
-            what => what,
-        };
         let timeout = timeout_for(&ask);
         let clients = &self.0.clients;
         let call = Away { clients, number: clients.begin_call(member) };
@@ -294,9 +279,9 @@ impl Gateway {
         loop {
             let tail = match step {
                 Step::Here => Some(self.tail(what.clone())),
-                Step::There(node) => self.tail_there(node, what.clone())?,
+                Step::There(node) => self.tail_there(node, what.clone()),
                 Step::Anyone(nth) => match self.nth_without_replica(group, nth) {
-                    Some(node) => self.tail_there(node, what.clone())?,
+                    Some(node) => self.tail_there(node, what.clone()),
                     None => None,
                 },
                 Step::Wait(micros) => {
@@ -366,20 +351,12 @@ impl Gateway {
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
-    ///
-    /// # Errors
-    /// `ClusterUpgrading` if the other node is too old to know this kind of tail.
-    fn tail_there(&self, node: NameTag, what: Follow) -> Result<Option<Tail>, Refusal> {
+    fn tail_there(&self, node: NameTag, what: Follow) -> Option<Tail> {
         if node == tag(self.0.cluster.own) {
-            return Ok(Some(self.tail(what)));
+            return Some(self.tail(what));
         }
         let hub = Rc::clone(&self.0);
-        let Some(member) = hub.clients.member(node) else { return Ok(None) };
-        if !self.speaks(member, what.since()) {
-            // A node whose version is not known yet has just been connected.
-            let is_older = hub.heard.protocol(member).is_some();
-            return if is_older { Err(Code::ClusterUpgrading.into()) } else { Ok(None) };
-        }
+        let member = hub.clients.member(node)?;
         let (id, queue) = hub.new_tail();
         hub.note_remote_tail(id, member);
         let tail = Tail {
@@ -392,12 +369,12 @@ impl Gateway {
         };
         let asked = ToShard::Open { tail: id, what };
         if tail.hub.clients.push(member, ClientMessage::ToShard(asked)) {
-            return Ok(Some(tail));
+            return Some(tail);
         }
         // The other node never received the open, so it must not receive a close: closes are
         // bounded by the number of opens.
         tail.queue.release();
-        Ok(None)
+        None
     }
 
     /// The queues of messages from this core's shards to other nodes.

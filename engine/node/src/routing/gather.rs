@@ -159,7 +159,7 @@ impl Gateway {
     }
 
     /// Records how far sessions are archived. Returns `false` if that must be retried later:
-    /// another node leads a group by now, or some of its members are too old to know such marks.
+    /// another node leads a group by now.
     pub async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
         let mut by_group: BTreeMap<GroupId, Vec<LifeMark>> = BTreeMap::new();
         for mark in marks {

@@ -203,7 +203,7 @@ impl NodeStatus {
     /// when it last ran.
     pub(crate) fn new(placement: Placement, cluster: &Cluster, intent: Intent) -> NodeStatus {
         let own = tag(cluster.own);
-        let protocol = AtomicU16::new(intent.protocol());
+        let protocol = AtomicU16::new(intent.protocol().max(PEER_PROTOCOLS.0));
         let wanted = Wanted { intent, complete: false, write: cluster.write.clone() };
         let members = cluster.founders.iter().map(|founder| tag(*founder)).chain([own]);
         let status = NodeStatus {
@@ -397,8 +397,8 @@ impl NodeStatus {
         }
     }
 
-    /// The peer protocol that all nodes of the cluster speak and will speak; 0 until the cluster
-    /// has recorded one. New forms on disk and in responses wait for it.
+    /// The peer protocol that all nodes of the cluster speak and will speak: the oldest one, until
+    /// the cluster has recorded a later one. New forms on disk and in responses wait for it.
     pub fn protocol(&self) -> u16 {
         if self.alone { PEER_PROTOCOLS.1 } else { self.protocol.load(Ordering::Acquire) }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::api::{Appended, GroupRow, Reply};
 use model::ask::{Ask, Query, What};
-use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
+use model::cluster::{MemberId, PROTOCOL_5};
 use model::command::{Append, AppendBatch, BatchEvent, Command, Dedupe, Producer};
 use model::context::{Action, Change, ContextReply, Kind};
 use model::error::{Code, Refusal};
@@ -205,21 +205,6 @@ fn a_node_that_was_not_heard_yet_is_not_taken_for_an_old_one() {
         };
         let (reply, ()) = futures_lite::future::zip(call, serve).await;
         assert_eq!(reply, Reply::AppendedBatch(Vec::new()));
-    });
-}
-
-#[test]
-fn a_creation_is_sent_in_the_form_that_its_receiver_knows() {
-    between(|gateway, leader, _| async move {
-        for (protocol, format) in [(PROTOCOL_4, 1), (PROTOCOL_5, 4)] {
-            gateway.link(leader.member, Some(protocol));
-            let serve = async {
-                let (ticket, ask) = leader.asked().await;
-                assert!(matches!(ask.what, What::Do(sent) if sent.format() == format));
-                leader.say(&gateway, ticket, Refusal::from(Code::SessionExists).into());
-            };
-            futures_lite::future::zip(gateway.call(create("s")), serve).await;
-        }
     });
 }
 

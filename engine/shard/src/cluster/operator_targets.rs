@@ -28,7 +28,7 @@ pub struct OperatorTargets {
     /// The groups that operators want a certain node to lead, ascending.
     pub preferred: Vec<(GroupId, NameTag)>,
     pub doublings: Doublings,
-    /// The peer protocol that all nodes are recorded to speak; 0 if there is no such record.
+    /// The peer protocol that all nodes speak and will speak.
     pub protocol: u16,
 }
 

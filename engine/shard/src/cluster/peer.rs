@@ -146,7 +146,6 @@ impl PeerMessage {
                         wants.iter().map(|want| want.session.as_str().len() + FIXED).sum()
                     }
                     SnapshotStep::Events { runs, .. } => {
-                        // An older node gets the events as JSON.
                         let block = |block: &Block| block.json_bytes() + block.held_bytes();
                         let run = |run: &Run| FIXED + run.block.as_ref().map_or(0, block);
                         runs.iter().map(run).sum()

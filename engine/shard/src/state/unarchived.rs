@@ -285,7 +285,6 @@ impl Machine {
     pub(crate) fn unarchived(
         &mut self,
         ask: Unarchived,
-        has_records: bool,
         led: impl Fn(GroupId) -> bool,
     ) -> UnarchivedPage {
         let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
@@ -316,9 +315,7 @@ impl Machine {
                 && !sessions.get(slot).holds_text();
             if is_free {
                 let session = sessions.get(slot);
-                let has_context = has_records || backlogs[&group].rows.contains_key(&slot);
-                let context = session.context().filter(|_| has_context);
-                let record = if has_records { session.state_bytes() as u64 } else { 0 };
+                let (context, record) = (session.context(), session.state_bytes() as u64);
                 bytes += session.text_bytes() as u64 + record + context.map_or(0, Context::bytes);
             }
             (is_free, bytes < BYTES_PER_LOOK)
@@ -339,7 +336,7 @@ impl Machine {
             let session = sessions.get(slot);
             let backlog = archiving.backlog(session.group);
             let row_changed = backlog.rows.contains_key(&slot);
-            let row = unarchived_row(sessions, slot, archive, row_changed, has_records);
+            let row = unarchived_row(sessions, slot, archive, row_changed);
             // If another archive holds its events, and so its mark, no mark will confirm this row.
             let is_last = session.last_seq <= whole_objects(row.elsewhere)
                 && backlog.events.contains_key(&slot);
@@ -356,7 +353,6 @@ impl Machine {
         &self,
         id: &SessionId,
         archive: ArchiveId,
-        has_records: bool,
     ) -> Result<UnarchivedPage, Refusal> {
         let found = self.sessions.find(id.as_str());
         let slot = found.filter(|it| !self.sessions.get(*it).has_ended());
@@ -369,7 +365,7 @@ impl Machine {
         let archiving = self.archiving.as_ref().filter(|known| known.archive == archive);
         let backlog = archiving.and_then(|known| known.backlogs.get(&session.group));
         let row_changed = backlog.is_some_and(|backlog| backlog.rows.contains_key(&slot));
-        let mut row = unarchived_row(&self.sessions, slot, archive, row_changed, has_records);
+        let mut row = unarchived_row(&self.sessions, slot, archive, row_changed);
         // The reply must fit a frame between nodes.
         if row.record.is_none() && RECORD_BYTES_MAX < row.bytes() {
             row.context = None;
@@ -384,14 +380,13 @@ fn unarchived_row(
     slot: Slot,
     archive: ArchiveId,
     row_changed: bool,
-    has_records: bool,
 ) -> UnarchivedRow {
     let (id, session) = (sessions.id(slot).as_str(), sessions.get(slot));
     let copied = session.copied_to(archive);
     let cut =
         (session.is_expired() && copied < session.last_seq).then(|| session.expired_at(copied));
     let shown = cut.as_ref().unwrap_or(session);
-    let record = has_records.then(|| shown.record(id)).flatten();
+    let record = shown.record(id);
     let context = shown.context().filter(|_| row_changed || record.is_some());
     UnarchivedRow {
         row: shown.row(id),

@@ -8,7 +8,6 @@ mod replicas;
 use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
 use model::ask::{Ask, Query};
-use model::cluster::PROTOCOL_4;
 use model::ending::Close;
 use model::error::Code;
 use model::fence::Fence;
@@ -157,8 +156,6 @@ fn impossible_redactions_are_refused() {
     let fence = Fence { tenant_id: "other".into(), creators: None };
     let fenced = Ask::from(command("s", 1, 1)).within(fence);
     assert_eq!(world.receipt(fenced), Err(Code::ForbiddenTenant));
-    world.speak(PROTOCOL_4);
-    assert_eq!(world.receipt(command("s", 1, 1)), Err(Code::ClusterUpgrading));
     assert!(world.read_all("s") == chat);
 }
 

@@ -25,6 +25,9 @@ use crate::shard::{Options, Shard};
 use crate::start::recovery::{self, Files};
 use crate::wal::end;
 
+/// The protocol with which a shard writes the files of 0.2.0.
+pub(super) const OLD_FILES: u16 = 0;
+
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
 /// Requests that wait for the archiver. It refuses more.
 const ARCHIVER_QUEUE: usize = 300;

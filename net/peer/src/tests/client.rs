@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::{Event, EventsPage, List, Reply, TailEnd, TailMessage, TailOpen, Visibility};
 use model::ask::{Query, What};
-use model::cluster::{PROTOCOL_4, PROTOCOL_5};
+use model::cluster::PROTOCOL_5;
 use model::error::{Code, Refusal};
 use model::exchange::{TailId, Ticket};
 use model::ids::{Seq, SessionId};
@@ -55,7 +55,7 @@ impl Both {
 
     fn say(&mut self, messages: &[ClientMessage]) {
         let mut archive = Vec::new();
-        requests::encode(self.ours.1.version, messages, &mut archive);
+        requests::encode(messages, &mut archive);
         self.ours.0.send_sealed(&mut self.ours.1, BATCH, &archive);
     }
 
@@ -247,8 +247,11 @@ fn a_client_learns_that_the_node_that_serves_it_is_lost() {
 #[test]
 fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
     let node = Node::start();
-    let first = LocalNode { versions: (PROTOCOL_4, PROTOCOL_4), ..node.local() };
+    let first = LocalNode { versions: (PROTOCOL_5, PROTOCOL_5), ..node.local() };
     assert!(node.connect(first, Lane::Client).is_ok(), "the release before is served");
+    let older = LocalNode { versions: (3, 4), ..node.local() };
+    let refused = node.connect(older, Lane::Client).err();
+    assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::Version)));
     let refused = node.connect(node.local(), Lane::ProvenClient).err();
     assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::AuthMode)));
     assert!(node.connect(node.local(), Lane::Log).is_ok(), "the log goes on between them");
@@ -258,9 +261,9 @@ fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
 fn a_node_that_breaks_the_protocol_on_the_client_lane_is_disconnected() {
     let node = Node::start();
     let mut archive = Vec::new();
-    requests::encode(PROTOCOL_5, &[closed(1)], &mut archive);
+    requests::encode(&[closed(1)], &mut archive);
     let mut absurd = Vec::new();
-    requests::encode(PROTOCOL_5, &[credited(1, 0)], &mut absurd);
+    requests::encode(&[credited(1, 0)], &mut absurd);
     for (label, content) in [
         (Label { lane: Lane::Log, ..BATCH }, &archive[..]),
         (BATCH, b"no archive"),

@@ -7,7 +7,7 @@ use model::api::{
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{Ask, Query, What};
-use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
+use model::cluster::MemberId;
 use model::command::{
     Append, Command, Create, Dedupe, Patch, Principal, Producer, SetHidden, TitleChange,
 };
@@ -303,20 +303,15 @@ fn later_samples() -> Vec<ClientMessage> {
     ]
 }
 
-/// Encodes messages for nodes of the previous release.
-pub(super) fn encoded(messages: &[ClientMessage]) -> Vec<u8> {
-    encoded_as(PROTOCOL_4, messages)
-}
-
 pub(super) fn decoded(archive: &[u8]) -> Result<Vec<ClientMessage>, &'static str> {
     let mut messages = Vec::new();
     decode(archive, |message| messages.push(message))?;
     Ok(messages)
 }
 
-pub(super) fn encoded_as(protocol: u16, messages: &[ClientMessage]) -> Vec<u8> {
+pub(super) fn encoded(messages: &[ClientMessage]) -> Vec<u8> {
     let mut out = Vec::new();
-    encode(protocol, messages, &mut out);
+    encode(messages, &mut out);
     out
 }
 
@@ -326,10 +321,8 @@ fn messages_come_back_as_they_were() {
         let one = [message];
         assert_eq!(decoded(&encoded(&one)).as_deref(), Ok(&one[..]));
     }
-    for protocol in [PROTOCOL_4, PROTOCOL_5] {
-        for samples in [samples(), later_samples()] {
-            assert_eq!(decoded(&encoded_as(protocol, &samples)), Ok(samples));
-        }
+    for samples in [samples(), later_samples()] {
+        assert_eq!(decoded(&encoded(&samples)), Ok(samples));
     }
 }
 
@@ -337,7 +330,7 @@ fn messages_come_back_as_they_were() {
 fn an_archive_is_read_wherever_it_lies() {
     for place in 0..16 {
         let mut out = vec![0xee; place];
-        encode(PROTOCOL_4, &samples(), &mut out);
+        encode(&samples(), &mut out);
         assert_eq!(out[..place], vec![0xee; place]);
         assert_eq!(decoded(&out[place..]), Ok(samples()), "at {place}");
     }
@@ -353,7 +346,7 @@ fn every_code_goes_by_its_name() {
         };
         for message in [code.message(), "", "another text"] {
             let reply = replied(1, refusal(message).into());
-            let archive = encoded_as(PROTOCOL_5, std::slice::from_ref(&reply));
+            let archive = encoded(std::slice::from_ref(&reply));
             let name = code.name().as_bytes();
             assert!(archive.windows(name.len()).any(|window| window == name));
             assert_eq!(decoded(&archive), Ok(vec![reply]));
@@ -439,17 +432,15 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn a_life_is_named_to_nodes_of_protocol_5_alone() {
+fn requests_and_replies_name_a_life() {
     let get = || Ask::from(Query::Session(session("ses_1")));
     let reply = |created_at| Reply::Stream(StreamReply { created_at, ..stream_reply() });
     let with = [asked(1, get().of_life(Micros(7))), replied(2, reply(Some(Micros(7))))];
-    let without = [asked(1, get()), replied(2, reply(None))];
-    assert_eq!(encoded_as(PROTOCOL_4, &with), encoded_as(PROTOCOL_4, &without));
-    let archive = encoded_as(PROTOCOL_5, &with);
+    let archive = encoded(&with);
     assert_eq!(decoded(&archive).as_deref(), Ok(&with[..]));
     expect!["81ad1b29cb645b06"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let list = Ask::from(Query::List(List::default())).of_life(Micros(7));
-    assert!(decoded(&encoded_as(PROTOCOL_5, &[asked(1, list)])).is_err(), "a list has no life");
+    assert!(decoded(&encoded(&[asked(1, list)])).is_err(), "a list has no life");
 }
 
 #[test]
@@ -547,30 +538,30 @@ fn blocks_and_packed_appends_keep_their_layout() {
     let append = Ask::from(Command::Append(append(Dedupe::Key("key".into()))));
     let appends = [asked(3, append.clone().of_life(Micros(4))), fenced(append)];
     let messages: Vec<ClientMessage> = block_samples().into_iter().chain(appends).collect();
-    let archive = encoded_as(PROTOCOL_5, &messages);
+    let archive = encoded(&messages);
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["f98d8a8dd21076af"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]
 fn marks_and_records_keep_their_layout() {
-    let archive = encoded_as(PROTOCOL_5, &archive_samples());
+    let archive = encoded(&archive_samples());
     assert_eq!(decoded(&archive), Ok(archive_samples()));
     expect!["e9df75d9c0ee5710"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let no_marks = asked(1, mark_packed(ArchiveId(7), Vec::new()).into());
     for empty in [no_marks, replied(2, Reply::Unarchived(Box::default()))] {
-        assert!(decoded(&encoded_as(PROTOCOL_5, &[empty])).is_err());
+        assert!(decoded(&encoded(&[empty])).is_err());
     }
 }
 
 #[test]
 fn redactions_keep_their_layout() {
-    let archive = encoded_as(PROTOCOL_5, &redaction_samples());
+    let archive = encoded(&redaction_samples());
     assert_eq!(decoded(&archive), Ok(redaction_samples()));
     expect!["791504363c3f9fc8"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let unsound = SessionRow { redacted: Ranges::of(Seq(0), Seq(1)), ..row("ses_1") };
     let reply = replied(1, Reply::Session(Box::new(unsound)));
-    assert!(decoded(&encoded_as(PROTOCOL_5, &[reply])).is_err());
+    assert!(decoded(&encoded(&[reply])).is_err());
 }
 
 #[test]
@@ -582,7 +573,7 @@ fn blocks_that_make_no_sense_are_refused() {
         reply(vec![packed_block(), plain_block()], 9),
         reply(vec![packed_block()], 3),
     ] {
-        let archive = encoded_as(PROTOCOL_5, std::slice::from_ref(&message));
+        let archive = encoded(std::slice::from_ref(&message));
         assert!(decoded(&archive).is_err(), "{message:?}");
     }
 }
@@ -735,9 +726,12 @@ fn any_creation() -> impl Strategy<Value = Ask> {
 fn any_request() -> impl Strategy<Value = Ask> {
     prop_oneof![
         any_creation(),
-        any_creation().prop_map(|ask| match ask.what {
-            What::Do(command) => command.into_older_form().into(),
-            What::See(query) => query.into(),
+        any_creation().prop_map(|ask| match &ask.what {
+            What::Do(Command::CreateSession(new)) => match &new.start {
+                Start::Empty(create) => Command::Create(create.clone()).into(),
+                Start::Part(..) => ask,
+            },
+            What::Do(_) | What::See(_) => ask,
         }),
         any_append(),
         any_patch(),
@@ -868,11 +862,9 @@ proptest! {
 
     #[test]
     fn any_messages_come_back(messages in vec(any_message(), 1..8)) {
-        for protocol in [PROTOCOL_4, PROTOCOL_5] {
-            let archive = encoded_as(protocol, &messages);
-            let read = decoded(&archive);
-            prop_assert_eq!(read.as_deref(), Ok(&messages[..]));
-        }
+        let archive = encoded(&messages);
+        let read = decoded(&archive);
+        prop_assert_eq!(read.as_deref(), Ok(&messages[..]));
     }
 
     /// An authenticated node that runs another program might send any bytes.
@@ -886,13 +878,11 @@ proptest! {
         messages in vec(any_message(), 1..4),
         bends in vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
     ) {
-        for protocol in [PROTOCOL_4, PROTOCOL_5] {
-            let mut bytes = encoded_as(protocol, &messages);
-            for (at, to) in &bends {
-                let at = at.index(bytes.len());
-                bytes[at] = *to;
-            }
-            let _ = decoded(&bytes);
+        let mut bytes = encoded(&messages);
+        for (at, to) in &bends {
+            let at = at.index(bytes.len());
+            bytes[at] = *to;
         }
+        let _ = decoded(&bytes);
     }
 }

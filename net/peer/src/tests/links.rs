@@ -6,7 +6,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use model::cluster::{MemberId, PROTOCOL_5};
+use model::cluster::MemberId;
 use model::config::{ClusterConfig, Secret, TlsFiles};
 use model::ids::{GroupId, Placement, ShardId};
 use model::intent::Intent;
@@ -261,7 +261,7 @@ impl Wire {
 
     pub(super) fn say(&mut self, session: &mut PeerSession, messages: &[PeerMessage]) {
         let mut archive = Vec::new();
-        wire::encode(PROTOCOL_5, messages, &mut archive);
+        wire::encode(messages, &mut archive);
         self.send_sealed(session, Label { lane: Lane::Log, kind: Kind::Batch }, &archive);
     }
 
@@ -421,7 +421,7 @@ fn a_node_that_breaks_the_protocol_is_disconnected() {
         rounds: 1,
     });
     let mut archive = Vec::new();
-    wire::encode(PROTOCOL_5, &[pulse], &mut archive);
+    wire::encode(&[pulse], &mut archive);
     // Without a seal, with the seal of another frame, and the same frame twice.
     let (mut wire, _) = connect();
     wire.send(batch.lane, batch.kind, &archive);

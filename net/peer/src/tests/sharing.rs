@@ -49,7 +49,7 @@ fn connections_stop_growing_with_cores_times_nodes() {
 #[test]
 fn a_connection_is_found_while_it_is_open() {
     let (dialed, b) = (Dialed::default(), name("b"));
-    let offer = dialed.offer((b.clone(), Lane::Log, 2), MEMBER, 4);
+    let offer = dialed.offer((b.clone(), Lane::Log, 2), MEMBER);
     let is_found = |node, lane, dialer| {
         block_on(poll_once(dialed.opened(&name(node), lane, 0, dialer))).is_some()
     };
@@ -65,7 +65,7 @@ fn a_new_connection_wakes_the_cores_that_wait_for_it() {
     let (dialed, b) = (Dialed::default(), name("b"));
     let mut offer = None;
     let dialing = async {
-        offer = Some(dialed.offer((b.clone(), Lane::Log, 0), MEMBER, 4));
+        offer = Some(dialed.offer((b.clone(), Lane::Log, 0), MEMBER));
         pending().await
     };
     // `or` polls the waiting core first, and again only after a wake-up.
@@ -76,7 +76,7 @@ fn a_new_connection_wakes_the_cores_that_wait_for_it() {
 #[test]
 fn one_batch_of_each_core_waits_at_most() {
     let (dialed, b) = (Dialed::default(), name("b"));
-    let offer = dialed.offer((b.clone(), Lane::Log, 0), MEMBER, 4);
+    let offer = dialed.offer((b.clone(), Lane::Log, 0), MEMBER);
     let connection = block_on(dialed.opened(&b, Lane::Log, 1, None));
     block_on(connection.send(batch(1, 1)));
     let mut second = pin!(connection.send(batch(1, 2)));
@@ -90,7 +90,7 @@ fn one_batch_of_each_core_waits_at_most() {
 #[test]
 fn batches_of_each_core_keep_their_order_and_all_cores_notice_the_end() {
     let (dialed, b) = (Dialed::default(), name("b"));
-    let offer = dialed.offer((b.clone(), Lane::Client, 0), MEMBER, 4);
+    let offer = dialed.offer((b.clone(), Lane::Client, 0), MEMBER);
     thread::scope(|scope| {
         for core in 0..3 {
             let connection = block_on(dialed.opened(&b, Lane::Client, core, Some(0)));

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::Event;
-use model::cluster::{MemberId, PROTOCOL_4, PROTOCOL_5};
+use model::cluster::MemberId;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
@@ -149,12 +149,8 @@ fn events_of(block: Block) -> PeerMessage {
 }
 
 pub(super) fn encoded(messages: &[PeerMessage]) -> Vec<u8> {
-    encoded_as(PROTOCOL_5, messages)
-}
-
-fn encoded_as(protocol: u16, messages: &[PeerMessage]) -> Vec<u8> {
     let mut out = Vec::new();
-    encode(protocol, messages, &mut out);
+    encode(messages, &mut out);
     out
 }
 
@@ -181,7 +177,7 @@ fn messages_come_back_as_they_were() {
 fn an_archive_is_read_wherever_it_lies() {
     for place in 0..16 {
         let mut out = vec![0xee; place];
-        encode(PROTOCOL_5, &samples(), &mut out);
+        encode(&samples(), &mut out);
         assert_eq!(out[..place], vec![0xee; place]);
         assert_eq!(decoded(&out[place..]), Ok(samples()), "at {place}");
     }
@@ -232,7 +228,7 @@ fn a_session_has_a_name() {
 /// Nodes of neighbouring versions depend on it.
 #[test]
 fn the_layout_does_not_change() {
-    let digest = blake3::hash(&encoded_as(PROTOCOL_4, &samples_before_lives())).to_hex();
+    let digest = blake3::hash(&encoded(&samples_before_lives())).to_hex();
     expect!["e9054f12dc21a6ed1207d40ab4f93576989246cc3b0dfbdeb5f0dfa9eceb98b0"].assert_eq(&digest);
     let hex = |message: PeerMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
@@ -242,14 +238,6 @@ fn the_layout_does_not_change() {
     let append =
         Body::Append { previous: (Term(1), Index(0)), entries, committed: Index(0), round: 3 };
     expect!["636f6d6d616e640400000000000000010000000000000001e8ffffff070000000000000000000000000000000000000000ff00000005000000000000000401000000000000000000000000000000b9ffffff01000000000000000000000003000000000000000000000000000000c2ffffff01000000"].assert_eq(&hex(raft(5, append)));
-}
-
-#[test]
-fn an_older_node_gets_the_events_of_a_pack_as_json() {
-    let sent = encoded_as(PROTOCOL_4, &[events_of(packed_block())]);
-    let as_json = [events_of(Block::Plain(packed_block().to_events()))];
-    assert_eq!(sent, encoded_as(PROTOCOL_4, &as_json));
-    assert_eq!(decoded(&sent).as_deref(), Ok(&as_json[..]));
 }
 
 #[test]

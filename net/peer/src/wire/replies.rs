@@ -9,7 +9,7 @@ use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
     Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage, UnarchivedPage,
 };
-use model::cluster::{MemberId, PROTOCOL_5};
+use model::cluster::MemberId;
 use model::command::owned;
 use model::context::{ContextReply, Notice};
 use model::doubling::HashRange;
@@ -128,9 +128,8 @@ pub(crate) struct WireRefusal<'a> {
 }
 
 impl<'a> WireReply<'a> {
-    /// A reply for a node that speaks a peer protocol.
-    pub(crate) fn new(protocol: u16, reply: &'a Reply) -> WireReply<'a> {
-        let has_ranges = |row: &SessionRow| PROTOCOL_5 <= protocol && !row.redacted.is_empty();
+    pub(crate) fn new(reply: &'a Reply) -> WireReply<'a> {
+        let has_ranges = |row: &SessionRow| !row.redacted.is_empty();
         match reply {
             Reply::Session(row) if has_ranges(row) => WireReply::RedactedRow(row, &row.redacted),
             Reply::Sessions { rows, more, groups } if rows.iter().any(has_ranges) => {
@@ -158,8 +157,8 @@ impl<'a> WireReply<'a> {
             Reply::Run(reply) => WireReply::Run(reply),
             Reply::Lines(reply) => WireReply::Lines(*reply),
             Reply::Stream(reply) => match reply.created_at {
-                Some(at) if PROTOCOL_5 <= protocol => WireReply::StreamOfLife(*reply, at),
-                Some(_) | None => WireReply::Stream(*reply),
+                Some(at) => WireReply::StreamOfLife(*reply, at),
+                None => WireReply::Stream(*reply),
             },
             Reply::Unarchived(page) => WireReply::Record(page),
         }

@@ -3,11 +3,10 @@
 //!
 //! Requests are archived as `model` lays them out, replies as in `replies`. Golden bytes in the
 //! tests detect accidental changes of the layout: another layout needs another version of the peer
-//! protocol. Protocol 5 only adds variants, and nodes of protocol 4 are not sent those.
+//! protocol.
 
 use model::api::Follow;
 use model::ask::{Ask, What};
-use model::cluster::PROTOCOL_5;
 use model::command::{Encoder, owned, unpack};
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::fence::Fence;
@@ -90,16 +89,16 @@ enum WireMessage<'a> {
     },
 }
 
-/// Appends messages to a vector, as one archive in the format of a peer protocol.
+/// Appends messages to a vector, as one archive.
 ///
 /// # Panics
 /// If there are no messages, or if the seqs of events are not consecutive.
-pub(crate) fn encode(protocol: u16, messages: &[ClientMessage], out: &mut Vec<u8>) {
+pub(crate) fn encode(messages: &[ClientMessage], out: &mut Vec<u8>) {
     assert!(!messages.is_empty(), "a batch says something");
-    let mut encoder = (PROTOCOL_5 <= protocol).then(Encoder::default);
+    let mut encoder = Encoder::default();
     let wire = |message| {
-        let packed = encoder.as_mut().and_then(|encoder| WireMessage::packed(message, encoder));
-        packed.unwrap_or_else(|| WireMessage::new(protocol, message))
+        let packed = WireMessage::packed(message, &mut encoder);
+        packed.unwrap_or_else(|| WireMessage::new(message))
     };
     let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
@@ -151,14 +150,11 @@ impl<'a> WireMessage<'a> {
         Some(WireMessage::PackedAsk { ticket: ticket.0, fence, is_retry, created_at, command })
     }
 
-    fn new(protocol: u16, message: &'a ClientMessage) -> WireMessage<'a> {
+    fn new(message: &'a ClientMessage) -> WireMessage<'a> {
         match message {
             ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => match ask.created_at {
-                Some(created_at) if PROTOCOL_5 <= protocol => {
-                    WireMessage::AskOfLife { ticket: ticket.0, ask, created_at }
-                }
-                // The gateway checks the life in place of an older node.
-                Some(_) | None => WireMessage::Ask { ticket: ticket.0, ask },
+                Some(created_at) => WireMessage::AskOfLife { ticket: ticket.0, ask, created_at },
+                None => WireMessage::Ask { ticket: ticket.0, ask },
             },
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 WireMessage::Open { tail: tail.0, what }
@@ -168,7 +164,7 @@ impl<'a> WireMessage<'a> {
             }
             ClientMessage::ToShard(ToShard::Close { tail }) => WireMessage::Close { tail: tail.0 },
             ClientMessage::FromShard(FromShard::Reply { ticket, reply }) => {
-                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(protocol, reply) }
+                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(reply) }
             }
             ClientMessage::FromShard(FromShard::Tail { tail, message }) => {
                 WireMessage::Tail { tail: tail.0, message: message.into() }

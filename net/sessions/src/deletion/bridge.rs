@@ -6,7 +6,6 @@
 
 use http::Problem;
 use model::api::SessionRow;
-use model::cluster::PROTOCOL_5;
 use model::ending::Delete;
 use model::error::Code;
 use model::fork::{BRIDGE_PREFIX, ForkOrigin};
@@ -32,9 +31,7 @@ fn id(life: &Life) -> SessionId {
 /// Creates the bridge of a fork that is about to be deleted, unless it has no forks.
 pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
     let gateway = &client.shared.gateway;
-    // Nodes of 0.2.0 would list a bridge.
-    let Some(origin) = fork.forked_from.as_deref().filter(|_| PROTOCOL_5 <= gateway.protocol())
-    else {
+    let Some(origin) = fork.forked_from.as_deref() else {
         return Ok(());
     };
     if !keeping_forks::may_exist(gateway, fork.life()).await {

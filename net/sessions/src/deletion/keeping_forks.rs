@@ -110,7 +110,6 @@ async fn search(gateway: &Gateway, origin: Life, limit: usize) -> Result<Keeping
         named: BTreeSet::from([origin.clone()]),
         queued: BTreeSet::from([origin.clone()]),
         queue: VecDeque::from([(origin, Sharers::Unknown)]),
-        is_upgrading: false,
     };
     while !search.found.has_more
         && let Some((life, sharers)) = search.queue.pop_front()
@@ -134,9 +133,6 @@ struct Search<'a> {
     /// Sessions whose forks have yet to be listed, and all that were ever among them.
     queue: VecDeque<(Life, Sharers)>,
     queued: BTreeSet<Life>,
-    /// Whether a node of the previous release has refused a query. It lists no expired forks and
-    /// no sharers.
-    is_upgrading: bool,
 }
 
 /// Whether the sessions that share events of a session were found with those of its base.
@@ -148,16 +144,7 @@ enum Sharers {
 
 impl Search<'_> {
     async fn add_sharers(&mut self, life: &Life) -> Result<(), Problem> {
-        if self.is_upgrading {
-            return Ok(());
-        }
-        let (rows, more) = match self.rows(Query::Sharers(life.clone())).await {
-            Err(problem) if problem.code() == Code::ClusterUpgrading => {
-                self.is_upgrading = true;
-                return Ok(());
-            }
-            page => page?,
-        };
+        let (rows, more) = self.rows(Query::Sharers(life.clone())).await?;
         self.found.has_more |= more;
         for row in rows {
             // That session may be deleted, and have copied forks too.
@@ -231,22 +218,11 @@ impl Search<'_> {
     }
 
     /// Reads a page of a list, and leaves the request for the next page in its place.
-    async fn next_page(
-        &mut self,
-        next: &mut Option<List>,
-    ) -> Result<Option<Vec<SessionRow>>, Problem> {
+    async fn next_page(&self, next: &mut Option<List>) -> Result<Option<Vec<SessionRow>>, Problem> {
         let Some(list) = next.take().filter(|_| !self.found.has_more) else { return Ok(None) };
-        let (rows, more) = loop {
-            let visibility =
-                if self.is_upgrading { Visibility::All } else { Visibility::WithExpired };
-            let page = List { limit: LIST_LIMIT_MAX, visibility, ..list.clone() };
-            match self.rows(Query::List(page)).await {
-                Err(problem) if problem.code() == Code::ClusterUpgrading && !self.is_upgrading => {
-                    self.is_upgrading = true;
-                }
-                page => break page?,
-            }
-        };
+        let page =
+            List { limit: LIST_LIMIT_MAX, visibility: Visibility::WithExpired, ..list.clone() };
+        let (rows, more) = self.rows(Query::List(page)).await?;
         let last = rows.last().filter(|_| more);
         *next = last.map(|last| List { cursor: Some(last.id.as_str().into()), ..list });
         Ok(Some(rows))

@@ -1,24 +1,14 @@
 //! Tells a command how much the cluster has of some sessions, so that it sends only the rest.
 
-use std::time::{Duration, Instant};
-
 use futures_util::future::try_join_all;
 use model::api::Reply;
 use model::ask::Query;
-use model::cluster::PROTOCOL_5;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros, SessionId};
 use node::Gateway;
-use runtime::rt;
 use serde::{Deserialize, Serialize};
 
 use super::{IMPORT_BATCH_SESSIONS_MAX, ask, is_deleted};
-use crate::operator::Operator;
-
-/// A new cluster records its protocol soon after its start, once all nodes are connected.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(8);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A session whose position is requested.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -50,36 +40,15 @@ pub struct FoundSession {
 /// Responds to a JSON list of [`PositionQuery`].
 ///
 /// # Errors
-/// `InvalidParameter`; `ClusterUpgrading` before the cluster has recorded protocol 5; or why a
-/// session cannot be read now.
-pub(crate) async fn positions(
-    operator: &Operator,
-    gateway: &Gateway,
-    body: &[u8],
-) -> Result<Vec<Position>, Refusal> {
+/// `InvalidParameter`, or why a session cannot be read now.
+pub(crate) async fn positions(gateway: &Gateway, body: &[u8]) -> Result<Vec<Position>, Refusal> {
     let queries: Vec<PositionQuery> = serde_json::from_slice(body)
         .map_err(|error| Refusal::because(Code::InvalidParameter, error))?;
     if IMPORT_BATCH_SESSIONS_MAX < queries.len() {
         let cause = format_args!("a request has at most {IMPORT_BATCH_SESSIONS_MAX} sessions");
         return Err(Refusal::because(Code::InvalidParameter, cause));
     }
-    await_upgrade(operator, gateway).await?;
     try_join_all(queries.into_iter().map(|query| position(gateway, query))).await
-}
-
-async fn await_upgrade(operator: &Operator, gateway: &Gateway) -> Result<(), Refusal> {
-    let began = Instant::now();
-    while gateway.stopper().status().protocol() < PROTOCOL_5 {
-        if operator.nodes_lacking(gateway, PROTOCOL_5).is_empty() {
-            if UPGRADE_TIMEOUT < began.elapsed() {
-                return Err(Code::RaftUnavailable.into());
-            }
-        } else if CONNECT_TIMEOUT < began.elapsed() {
-            return Err(Code::ClusterUpgrading.into());
-        }
-        rt::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
 }
 
 async fn position(gateway: &Gateway, query: PositionQuery) -> Result<Position, Refusal> {

@@ -1,9 +1,7 @@
 //! Restores a part of a session: compares what the session has, and adds what it lacks.
 
-use model::cluster::PROTOCOL_5;
 use model::command::Command;
 use model::error::{Code, Refusal};
-use model::expiry::Expiry;
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::Micros;
 use node::Gateway;
@@ -53,12 +51,6 @@ pub(super) async fn restore_part(
                     return if adds { Err(other_tenant()) } else { Ok(Imported::Known) };
                 }
             }
-        }
-        // While a node is unavailable, the gateway would wait for the upgrade with every part.
-        let has_ttl = matches!(restored.extras.expiry, Some(Expiry::After(_)));
-        let may_continue = found.is_some_and(|it| it.is_complete || restored.part.kind.is_some());
-        if gateway.stopper().status().protocol() < PROTOCOL_5 && !has_ttl && !may_continue {
-            return import_part(gateway, restored.into_import()).await;
         }
         let step = RestoreStep::Part(Box::new(restored.clone()));
         let restore = Command::Restore(Box::new(Restore { created_at, step, at: 0 }));

@@ -46,14 +46,10 @@ pub(crate) async fn batch(
 }
 
 /// How much the cluster has of some sessions.
-pub(crate) async fn positions(
-    connection: &Connection,
-    operator: &Operator,
-    request: Request,
-) -> Result<Value, Problem> {
+pub(crate) async fn positions(connection: &Connection, request: Request) -> Result<Value, Problem> {
     let Connection { server, link, .. } = connection;
     let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
-    Ok(json!(position::positions(operator, &server.gateway, &body).await.map_err(Box::new)?))
+    Ok(json!(position::positions(&server.gateway, &body).await.map_err(Box::new)?))
 }
 
 /// The lives that have a deletion mark in the node's archive.

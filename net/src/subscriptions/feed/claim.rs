@@ -7,8 +7,6 @@ use futures_lite::future::or;
 use http::{Problem, Reply, reply};
 use hyper::StatusCode;
 use model::api::{TailMessage, Watch};
-use model::cluster::PROTOCOL_5;
-use model::error::Code;
 use model::ids::SessionId;
 use model::limits::FEED_WAIT_MS_MAX;
 use node::{Gateway, Tail};
@@ -23,27 +21,12 @@ use crate::subscriptions::settings::invalid;
 use crate::subscriptions::state::{Effect, Event, Refused};
 use crate::subscriptions::store::{Failure, Record, session};
 
-/// How long a node that has just started may need to learn the cluster's protocol.
-const UPGRADE_WAIT: Duration = Duration::from_secs(2);
 /// How long the creation of a feed waits until the driver has begun.
 const BEGIN_WAIT: Duration = Duration::from_secs(5);
 /// The pause between two reads of something that cannot be watched.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Control<'_> {
-    /// A node of an earlier release could lead the feed's group, and would not drive the feed.
-    pub(in crate::subscriptions) async fn check_upgraded(&self) -> Result<(), Problem> {
-        let deadline = Instant::now() + UPGRADE_WAIT;
-        while self.state.shared.gateway.protocol() < PROTOCOL_5 {
-            if deadline <= Instant::now() {
-                let cause = "a feed needs all nodes to run this version";
-                return Err(Problem::because(Code::ClusterUpgrading, cause));
-            }
-            rt::sleep(PAUSE).await;
-        }
-        Ok(())
-    }
-
     /// Waits a while for the driver, so that the feed reports a deletion right after its creation.
     pub(in crate::subscriptions) async fn await_begun(
         &self,

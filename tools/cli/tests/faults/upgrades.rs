@@ -79,12 +79,17 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     double(&mut stage, 2 * GROUPS);
     stage.phase_and_ready("all die".to_owned(), |stage| {
         stage.kill("all died after the doubling", &[0, 1, 2]);
-        (0..NODES).for_each(|node| is_readable(&stage.fleet, node));
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
-    // This version records no newer protocol, so a node can still go back.
-    stage.phase_and_ready(format!("{} goes back at last", NAMES[0]), |stage| {
-        replace(stage, 0, Some(&old), is_readable);
+    stage.phase_and_ready(format!("{} cannot go back", NAMES[0]), |stage| {
+        stage.fleet.kill(0);
+        std::fs::remove_dir_all(stage.fleet.nodes[0].data()).expect("its data can be removed");
+        stage.fleet.install(0, Some(&old));
+        stage.fleet.spawn(0);
+        until("it is refused", || stage.fleet.nodes[1].log().contains("cannot serve together"));
+        stage.fleet.kill(0);
+        stage.fleet.install(0, None);
+        stage.fleet.spawn(0);
     });
     chats.finish();
     stage.finish();

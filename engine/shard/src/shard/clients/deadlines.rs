@@ -1,7 +1,6 @@
 //! Ends what its time has come for: runs whose workers are silent, and sessions that expire. The
 //! group's leader decides, and every replica applies the same command.
 
-use model::cluster::PROTOCOL_4;
 use model::command::Command;
 use model::expiry::{Expire, ExpiryStep};
 use model::ids::{Micros, Now};
@@ -137,7 +136,6 @@ impl Shard {
         }
         self.neighbours.clock_at = now.monotonic + CLOCK_MICROS;
         let linked = self.neighbours.linked();
-        let able = linked.filter(|node| self.neighbours.speaks(*node, PROTOCOL_4));
-        self.turn.sends.extend(able.map(|node| (node, PeerMessage::Clock(now.wall))));
+        self.turn.sends.extend(linked.map(|node| (node, PeerMessage::Clock(now.wall))));
     }
 }

@@ -13,9 +13,8 @@ use crate::state::record::SessionRecord;
 const GENERATION_MASK: u64 = (1 << 53) - 1;
 
 impl Shard {
-    /// Prepares a command that may create a session, once the cluster speaks protocol 5. Checks its
-    /// record, and gives a session that is imported over its deletion another generation: the
-    /// archive's deletion mark must not apply to it.
+    /// Prepares a command that may create a session. Checks its record, and gives a session that is
+    /// imported over its deletion another generation: the archive's deletion mark must not apply.
     pub(super) fn prepare_import(
         &self,
         slot: usize,

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use model::api::Reply;
-use model::cluster::{MemberId, PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
+use model::cluster::{MemberId, PEER_PROTOCOLS};
 use model::command::{Command, Encoder};
 use model::context::{Action, Change};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
 use model::run::Appends;
-use raft::NodeId;
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
@@ -56,10 +55,7 @@ impl Shard {
     /// Proposes a command, unless there is no room. Room is checked here and never when a command
     /// is applied: replicas must agree on what an entry does.
     pub(crate) fn propose(&mut self, slot: usize, ticket: Ticket, mut command: Command, now: Now) {
-        let is_upgraded = self.all_members_speak(slot, PROTOCOL_5);
-        if !is_upgraded {
-            command = command.into_older_form();
-        } else if command.makes_session() {
+        if command.makes_session() {
             command = match self.prepare_import(slot, command, now) {
                 Ok(command) => command,
                 Err(refusal) => return self.turn.replies.push((ticket, refusal.into())),
@@ -71,7 +67,7 @@ impl Shard {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
         let Some(growth) = self.growth(&command) else { return self.refuse_growth(ticket) };
-        if !self.all_members_speak(slot, since) {
+        if !self.all_nodes_speak(since) {
             return self.refuse(ticket, Code::ClusterUpgrading);
         }
         // A deletion frees room, so it needs none but a few bytes of the log.
@@ -88,7 +84,7 @@ impl Shard {
         let at = if command.makes_session() { self.birth(slot, &command, at) } else { at };
         command.set_at(at.0);
         let encoder = &mut self.proposals.encoder;
-        let packed = is_upgraded.then(|| encoder.packed(&command).map(Arc::from)).flatten();
+        let packed = encoder.packed(&command).map(Arc::from);
         let payload: Arc<[u8]> = packed.unwrap_or_else(|| encoder.plain(&command).into());
         if RECORD_BYTES_MAX < payload.len() {
             return self.refuse(ticket, Code::InvalidEvent);
@@ -152,19 +148,10 @@ impl Shard {
         at
     }
 
-    /// Whether every member of a group knows the commands that came with a peer protocol: replicas
-    /// must agree on what an entry does. Each answer is durable, so a member may be unavailable.
-    pub(crate) fn all_members_speak(&self, slot: usize, protocol: u16) -> bool {
-        let own = self.options.cluster.own;
-        let speaks = |id: NodeId| id == own || self.neighbours.speaks(id, PROTOCOL_4);
-        let group = &self.groups[slot];
-        match protocol {
-            ..=PROTOCOL_3 => true,
-            _ if protocol <= self.targets.protocol => true,
-            PROTOCOL_4 => group.numbers_lives || group.node.membership().members().all(speaks),
-            // The present members are not enough: an older node could join the group later.
-            _ => false,
-        }
+    /// Whether every node knows the commands that came with a peer protocol: replicas must agree on
+    /// what an entry does. A group's present members are not enough: an older node could join.
+    pub(crate) fn all_nodes_speak(&self, protocol: u16) -> bool {
+        protocol <= self.targets.protocol.max(PEER_PROTOCOLS.0)
     }
 
     pub(crate) fn has_room(&self, bytes: usize) -> bool {

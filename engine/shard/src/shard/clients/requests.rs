@@ -128,10 +128,8 @@ impl Shard {
                 return self.queries.archivers.push_front((ticket, ask));
             }
             let led = |group: GroupId| groups.binary_search(&group).is_ok();
-            let page = self.machine.unarchived(ask, self.is_upgraded(), led);
-            if self.is_upgraded() {
-                self.add_archive(ask.archive, &page, now);
-            }
+            let page = self.machine.unarchived(ask, led);
+            self.add_archive(ask.archive, &page, now);
             self.turn.replies.push((ticket, Reply::Unarchived(Box::new(page))));
         }
     }
@@ -513,12 +511,10 @@ impl Shard {
                 Some(self.machine.append_outcome(&sent, Some(run)))
             }
             Query::Sharers(life) => Some(self.machine.sharers(&life)),
-            Query::Record(archive, id) => {
-                Some(match self.machine.record_row(&id, archive, self.is_upgraded()) {
-                    Ok(page) => Reply::Unarchived(Box::new(page)),
-                    Err(refusal) => refusal.into(),
-                })
-            }
+            Query::Record(archive, id) => Some(match self.machine.record_row(&id, archive) {
+                Ok(page) => Reply::Unarchived(Box::new(page)),
+                Err(refusal) => refusal.into(),
+            }),
             // The leader alone knows what a receipt waits for.
             Query::Deletion(..) | Query::Redactions(_) if !self.groups[slot].is_serving() => {
                 Some(Reply::NotLeader { leader: self.groups[slot].leader() })

@@ -103,7 +103,7 @@ impl Shard {
         let is_same = next.is_some_and(|next| {
             (next.created_at, next.generation()) == (record.created_at, record.generation)
         });
-        (self.is_upgraded() && !is_same).then_some(record.deleted_at)
+        (!is_same).then_some(record.deleted_at)
     }
 
     /// Requests the first step for new deletions of the groups that this node leads.
@@ -111,7 +111,7 @@ impl Shard {
         if !self.machine.deletions.has_pending() || now.monotonic < self.archive_erasure.look_at {
             return;
         }
-        let Some(archive) = self.present_archive().filter(|_| self.is_upgraded()) else { return };
+        let Some(archive) = self.present_archive() else { return };
         self.archive_erasure.look_at = now.monotonic + LOOK_MICROS;
         for group in self.machine.deletions.pending_groups() {
             if self.groups[self.slot_of(group)].is_serving() {
@@ -150,7 +150,7 @@ impl Shard {
 
     /// Requests the marks of deleted sessions whose events are still being copied for forks.
     pub(super) fn mark_leaving(&mut self) {
-        let Some(archive) = self.present_archive().filter(|_| self.is_upgraded()) else { return };
+        let Some(archive) = self.present_archive() else { return };
         let (leaving, sessions) = (&self.machine.forks.leaving, &self.machine.sessions);
         let marked = &mut self.archive_erasure.marked;
         marked.retain(|slot, it| {
@@ -235,7 +235,7 @@ impl Shard {
                 self.empty_archive(key, now);
             } else if absent.is_none() && !waits_for_keeper {
                 sessions.push(ErasedSession { session: key.1, life: key.2 });
-            } else if absent.is_some() && is_listed && self.is_upgraded() {
+            } else if absent.is_some() && is_listed {
                 lives.push((key.1, key.2));
             }
         }
@@ -286,11 +286,9 @@ impl Shard {
         self.archive_erasure.requests.insert(number, (archive, Request::All(key)));
     }
 
-    /// The archives that a deletion waits for, and that this node does not use. Before protocol 5 a
-    /// group cannot record that one of several archives is empty, so only the first one counts.
+    /// The archives that a deletion waits for, and that this node does not use.
     fn absent_archives(&self, record: &Record) -> impl Iterator<Item = ArchiveId> {
-        let counted = if self.is_upgraded() { usize::MAX } else { 1 };
-        record.archives.iter().copied().take(counted).filter(|it| self.is_absent(*it))
+        record.archives.iter().copied().filter(|it| self.is_absent(*it))
     }
 
     pub(super) fn is_absent(&self, archive: ArchiveId) -> bool {

@@ -31,7 +31,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::sync::Arc;
 
-use model::cluster::PROTOCOL_4;
 use model::ending::NumberedLife;
 use model::ids::{GroupId, Now, Seq, SessionId};
 use model::limits::ERASED_PER_PASS;
@@ -631,7 +630,6 @@ impl Shard {
                 self.complete_redactions(slot, now);
             } else if let Some(leader) = self.groups[slot].node.status().leader
                 && let Some(index) = self.machine.unerased.erased_up_to(group)
-                && self.neighbours.speaks(leader, PROTOCOL_4)
             {
                 self.turn.sends.push((leader, PeerMessage::Erased { group, index }));
             }

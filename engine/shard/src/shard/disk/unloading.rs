@@ -122,7 +122,7 @@ impl Shard {
     pub(crate) fn writes_tables(&self, now: Now) -> bool {
         let needed = self.machine.session_bytes + self.options.segment_bytes;
         self.machine.residency.is_converted
-            || (self.is_upgraded()
+            || (!self.writes_old_files()
                 && self.unloading.convert_at <= now.monotonic
                 && self.flush.retry_at.is_none()
                 && self.eviction.free_bytes.is_none_or(|free| needed <= free))

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 
 use model::api::TailEnd;
-use model::cluster::{DataNode, PROTOCOL_4};
 use model::doubling::HashRange;
 use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
@@ -71,7 +70,7 @@ impl Shard {
                 continue;
             }
             let applied = self.groups[slot].applied().1;
-            let is_due = before.get(&slot) == Some(&applied) && self.leaders_know_requests(slot);
+            let is_due = before.get(&slot) == Some(&applied);
             if is_due && self.is_held(self.machine.divisions.range(self.groups[slot].id)) {
                 self.begin_drop(slot, now);
                 continue;
@@ -105,16 +104,6 @@ impl Shard {
             && has_state()
             && is_idle()
             && !self.is_member_since_applied(slot)
-    }
-
-    /// Whether each node that may come to lead a group answers a request for a snapshot.
-    fn leaders_know_requests(&self, slot: usize) -> bool {
-        let own = self.options.cluster.own;
-        let is_current = |node: &DataNode| {
-            let mut linked = self.neighbours.linked().filter(|id| tag(*id) == node.name);
-            node.name == tag(own) || linked.any(|id| self.neighbours.speaks(id, PROTOCOL_4))
-        };
-        self.groups[slot].numbers_lives || self.targets.write.iter().all(is_current)
     }
 
     fn begin_drop(&mut self, slot: usize, now: Now) {
@@ -178,10 +167,8 @@ impl Shard {
 
     /// Answers a leader that sends entries of a dropped group.
     pub(crate) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
-        if self.neighbours.speaks(leader, PROTOCOL_4) {
-            let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
-            self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
-        }
+        let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
+        self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
     }
 
     /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use model::cluster::PROTOCOL_4;
 use model::command::Decoder;
 use model::ids::{GroupId, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
@@ -63,8 +62,6 @@ pub struct NeighbourStatus {
 #[derive(Debug)]
 struct Neighbour {
     linked: bool,
-    /// The newest peer protocol that it has spoken; 0 if none is known yet.
-    protocol: u16,
     /// When it was last connected, or last sent a pulse.
     seen: u64,
     /// Until when each of its shards counts as heard without another pulse; `None` if its pulses
@@ -115,11 +112,6 @@ impl Neighbours {
                 && 0 < shards
                 && neighbour.heard[shard_there(group, self.founding_groups, shards)].is_some()
         })
-    }
-
-    /// Whether a node is known to speak a peer protocol.
-    pub(crate) fn speaks(&self, node: NodeId, protocol: u16) -> bool {
-        self.nodes.get(&node).is_some_and(|neighbour| protocol <= neighbour.protocol)
     }
 
     /// The present wall-clock time of a node that is connected, by the time that it last sent.
@@ -301,7 +293,6 @@ impl Shard {
     fn nodes_entry(&mut self, node: NodeId, now: Now) -> &mut Neighbour {
         let fresh = || Neighbour {
             linked: false,
-            protocol: 0,
             seen: now.monotonic,
             heard: Vec::new(),
             since: now.monotonic,
@@ -322,7 +313,6 @@ impl Shard {
         }
         let neighbour = self.nodes_entry(node, now);
         (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
-        neighbour.protocol = protocol.unwrap_or(neighbour.protocol);
         // The connection to it may come later than the one from it, and pulses are dropped until
         // then.
         neighbour.pace.hurry();
@@ -464,8 +454,6 @@ impl Shard {
         let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
         let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
-            // A node whose protocol is not known yet gets every pulse.
-            let slow_rounds = if PROTOCOL_4 <= neighbour.protocol { slow_rounds } else { 1 };
             if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
                 self.turn.sends.push((*node, PeerMessage::Pulse(Pulse { rounds, ..pulse })));
             }

@@ -3,7 +3,7 @@
 use histories::stored_text;
 use model::api::Reply;
 use model::ask::Query;
-use model::cluster::{NameTag, PROTOCOL_3, replicas};
+use model::cluster::{NameTag, replicas};
 use model::ids::GroupId;
 use raft::{Body, Index, Message, NodeId, Term};
 
@@ -151,14 +151,6 @@ fn a_node_that_has_dropped_a_group_refuses_candidates_from_before_it_left() {
     net.settle();
     let [(_, _, PeerMessage::Raft { message, .. })] = &net.held[..] else { panic!("it answers") };
     assert_eq!(message.body, Body::VoteReply { granted: false });
-}
-
-#[test]
-fn nothing_is_dropped_beside_a_node_of_the_release_before() {
-    let (mut net, left) = moved();
-    net.give(left, Input::Link { node: node(4, 1), protocol: Some(PROTOCOL_3) });
-    net.pass(4 * PAUSE_MS);
-    assert_eq!(net.gauges(left).sessions, 1);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use model::cluster::PROTOCOL_3;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
@@ -52,14 +51,12 @@ fn sees_alive(net: &Net, own: NodeId, other: NodeId) -> bool {
 }
 
 #[test]
-fn only_a_leader_its_members_and_the_previous_release_get_every_pulse() {
+fn only_a_leader_and_its_members_get_every_pulse() {
     let (mut net, leader) = at_rest();
-    let old = router(1);
-    net.give(leader, Input::Link { node: old, protocol: Some(PROTOCOL_3) });
     net.pass(3_000);
     let followers: Vec<_> = founders().into_iter().filter(|node| *node != leader).collect();
     let sent = pulses(&mut net, leader, 1_200);
-    for node in [followers[0], followers[1], old] {
+    for node in [followers[0], followers[1]] {
         assert_eq!(sent[&node], [1; 12], "{node}");
     }
     assert_eq!(sent[&router(0)], [4; 3]);

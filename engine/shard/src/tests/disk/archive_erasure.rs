@@ -2,7 +2,6 @@
 
 use model::api::Reply;
 use model::ask::Query;
-use model::cluster::{PROTOCOL_4, PROTOCOL_5};
 use model::command::Command;
 use model::ending::{Holder, LifeMark, mark_archived};
 use model::error::Code;
@@ -80,24 +79,20 @@ fn the_next_life_is_archived_once_the_objects_are_removed() {
 }
 
 #[test]
-fn nothing_is_marked_before_protocol_5_or_for_a_session_that_came_back_then() {
-    for upgrades in [false, true] {
-        let mut world = world();
-        world.speak(PROTOCOL_4);
-        let Command::Restore(restore) = part(5, 1..3, true) else { unreachable!() };
-        let RestoreStep::Part(restored) = restore.step else { unreachable!() };
-        world.answer(restored.part.clone());
-        world.answer(delete("s"));
-        world.answer(restored.part);
-        if upgrades {
-            world.speak(PROTOCOL_5);
-        }
-        world.pass(SECOND / 10);
-        assert_eq!(world.backlog(ARCHIVE), []);
-        assert_eq!(awaited(&mut world, "s"), None);
-        assert_eq!(steps(&world, "s"), [("all", false)]);
-        assert_eq!(world.backlog(ARCHIVE)[0].generation, 0);
-    }
+fn nothing_is_marked_for_a_session_that_an_earlier_release_imported_again() {
+    let mut world = world();
+    let Command::Restore(restore) = part(5, 1..3, true) else { unreachable!() };
+    let RestoreStep::Part(restored) = restore.step else { unreachable!() };
+    world.answer(restored.part.clone());
+    world.answer(delete("s"));
+    // That release proposed the part as it came, without a new generation.
+    let slot = world.shard.home("s");
+    world.shard.propose_own(slot, Command::Import(Box::new(restored.part)), world.now);
+    world.pass(SECOND / 10);
+    assert_eq!(world.backlog(ARCHIVE), []);
+    assert_eq!(awaited(&mut world, "s"), None);
+    assert_eq!(steps(&world, "s"), [("all", false)]);
+    assert_eq!(world.backlog(ARCHIVE)[0].generation, 0);
 }
 
 #[test]

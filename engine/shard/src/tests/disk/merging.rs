@@ -2,12 +2,11 @@
 
 use histories::stored_text;
 use model::api::Event;
-use model::cluster::PROTOCOL_4;
 use model::limits::{MERGE_PAUSE_MICROS, MERGED_CHUNKS_MIN};
 
 use crate::effect::{FileName, Input};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append};
+use crate::tests::world::{OLD_FILES, World, append};
 
 const SESSIONS: [&str; 2] = ["a", "b"];
 
@@ -117,7 +116,7 @@ fn a_merge_waits_for_room_and_for_the_upgrade() {
     wait_for_merge(&mut world);
     assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
     world.shard.step(Input::FreeSpace(u64::MAX), world.now);
-    world.speak(PROTOCOL_4);
+    world.speak(OLD_FILES);
     wait_for_merge(&mut world);
     assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
     let mut world = world.restart();

@@ -5,7 +5,7 @@ use histories::dice::noise;
 use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
 use model::ask::Query;
-use model::cluster::{PROTOCOL_4, PROTOCOL_5};
+use model::cluster::PROTOCOL_5;
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE_MS};
@@ -15,7 +15,7 @@ use crate::base::codec::{Take, put_frame};
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::files::chunk::{Format, read_header};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{OLD_FILES, World, append, id};
 
 const SESSIONS: [&str; 2] = ["a", "b"];
 const EVENTS: u64 = 150;
@@ -76,7 +76,7 @@ fn repack_some(world: &mut World, steps: usize) -> bool {
 
 #[test]
 fn chunks_stay_plain_until_protocol_5_and_are_repacked_then() {
-    let mut world = filled(PROTOCOL_4);
+    let mut world = filled(OLD_FILES);
     let bytes = |world: &World| chunks(world).map(|(_, bytes)| bytes.len()).sum::<usize>();
     let (all, before) = (SESSIONS.map(|name| events(&mut world, name)), bytes(&world));
     wait_for_repacking(&mut world);
@@ -96,7 +96,7 @@ fn chunks_stay_plain_until_protocol_5_and_are_repacked_then() {
 #[test]
 fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
     let mut world = World::new(1, 1 << 20);
-    world.speak(PROTOCOL_4);
+    world.speak(OLD_FILES);
     for number in 0..2_000 {
         let name = format!("s{number}");
         world.create(&name);
@@ -119,9 +119,9 @@ fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
 
 #[test]
 fn a_crash_at_any_step_of_a_repacking_loses_nothing() {
-    let all = events(&mut filled(PROTOCOL_4), "a");
+    let all = events(&mut filled(OLD_FILES), "a");
     for steps in 0..200 {
-        let mut world = filled(PROTOCOL_4);
+        let mut world = filled(OLD_FILES);
         let is_done = repack_some(&mut world, steps);
         let mut world = world.restart();
         assert!(events(&mut world, "a") == all, "after {steps} steps");
@@ -136,9 +136,9 @@ fn a_crash_at_any_step_of_a_repacking_loses_nothing() {
 
 #[test]
 fn a_deletion_at_any_step_of_a_repacking_leaves_no_text() {
-    let all = events(&mut filled(PROTOCOL_4), "b");
+    let all = events(&mut filled(OLD_FILES), "b");
     for steps in 0..200 {
-        let mut world = filled(PROTOCOL_4);
+        let mut world = filled(OLD_FILES);
         let is_done = repack_some(&mut world, steps);
         assert!(has_text(&world, "a"));
         world.answer(delete("a"));
@@ -155,7 +155,7 @@ fn a_deletion_at_any_step_of_a_repacking_leaves_no_text() {
 
 #[test]
 fn repacking_waits_for_room() {
-    let mut world = filled(PROTOCOL_4);
+    let mut world = filled(OLD_FILES);
     let (all, plain) = (events(&mut world, "a"), formats(&world));
     world.disk.full_for_files = true;
     world.speak(PROTOCOL_5);
@@ -168,7 +168,7 @@ fn repacking_waits_for_room() {
 
 #[test]
 fn repacking_leaves_the_last_free_space_to_the_log() {
-    let mut world = filled(PROTOCOL_4);
+    let mut world = filled(OLD_FILES);
     let plain = formats(&world);
     world.shard.step(Input::FreeSpace(world.options.segment_bytes), world.now);
     world.speak(PROTOCOL_5);
@@ -189,7 +189,7 @@ fn blocks(world: &mut World, name: &str, place: Place) -> Vec<Event> {
 
 #[test]
 fn blocks_have_the_events_of_a_fork_in_both_directions() {
-    for protocol in [PROTOCOL_4, PROTOCOL_5] {
+    for protocol in [OLD_FILES, PROTOCOL_5] {
         let mut world = filled(protocol);
         world.fork("a", "fork", 70);
         (0..5)

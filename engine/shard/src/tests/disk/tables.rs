@@ -9,7 +9,6 @@ mod lists;
 use histories::stored_text;
 use model::api::{EventsPage, List, ListOrder, Reply};
 use model::ask::Query;
-use model::cluster::PROTOCOL_4;
 use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
@@ -18,7 +17,7 @@ use model::ids::Seq;
 use crate::effect::{FileName, Ticket};
 use crate::readers::lists::Lists;
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{OLD_FILES, World, append, id};
 
 const SECOND: u64 = 1_000_000;
 const DAY: u64 = 24 * 60 * 60 * SECOND;
@@ -253,7 +252,7 @@ fn receipts_stay_on_disk_for_their_time() {
 #[test]
 fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
     let mut world = World::new(4, 1 << 20).unloading();
-    world.speak(PROTOCOL_4);
+    world.speak(OLD_FILES);
     world.add_chats(0..20);
     world.rest();
     assert!(world.tables().is_empty() && world.shard.gauges().sessions_resident == 20);
@@ -261,7 +260,7 @@ fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
     let mut world = world.restart_from_checkpoint();
     world.rest();
     let mut world = world.restart();
-    world.speak(PROTOCOL_4);
+    world.speak(OLD_FILES);
     world.add_chats(20..21);
     world.answer(delete(&chat(20)));
     assert!(!world.tables().is_empty());

@@ -4,7 +4,7 @@
 use histories::dice::noise;
 use model::api::{Appended, Reply, TailEnd, TailMessage};
 use model::ask::{Ask, Query};
-use model::cluster::{PROTOCOL_3, PROTOCOL_4, PROTOCOL_5};
+use model::cluster::{PROTOCOL_5, PROTOCOL_6};
 use model::command::{
     AppendBatch, ArchivedMark, BatchEvent, Command, Dedupe, MarkArchived, MoveTenant, Principal,
     Producer,
@@ -19,7 +19,7 @@ use rkyv::util::AlignedVec;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::Input;
 use crate::state::machine::Place;
-use crate::tests::cluster::{Net, founders};
+use crate::tests::cluster::Net;
 use crate::tests::world::{World, append, create, id};
 
 fn event(producer: Option<(&str, u64)>, text: &str) -> BatchEvent {
@@ -241,30 +241,14 @@ fn nothing_new_is_proposed_before_all_members_know_it() {
     net.pass(2_000);
     net.call(&create("s"));
     let leader = net.leaders()[&0];
-    let old = founders().into_iter().find(|node| *node != leader).unwrap();
     let mut all_speak = |protocol| {
-        net.give(leader, Input::Link { node: old, protocol });
+        let targets = OperatorTargets::of(&net.nodes[&leader].options.cluster);
+        net.give(leader, Input::Targets(OperatorTargets { protocol, ..targets }));
         let shard = net.nodes[&leader].shard.as_ref().unwrap();
-        [PROTOCOL_3, PROTOCOL_4, PROTOCOL_5].map(|it| shard.all_members_speak(0, it))
+        [PROTOCOL_5, PROTOCOL_6].map(|it| shard.all_nodes_speak(it))
     };
-    assert_eq!(all_speak(Some(PROTOCOL_3)), [true, false, false]);
-    assert_eq!(all_speak(Some(PROTOCOL_4)), [true, true, false]);
-    assert_eq!(all_speak(Some(PROTOCOL_5)), [true, true, false], "an older node could join");
-    assert_eq!(
-        all_speak(None),
-        [true, true, false],
-        "a node that is away comes back with no older version"
-    );
-    net.call(&model::ending::Close { session: model::ids::SessionId::new("s").unwrap(), at: 0 });
-    let speaks_5 = |net: &Net| {
-        let shard = net.nodes[&leader].shard.as_ref().unwrap();
-        assert!(shard.groups[0].numbers_lives);
-        shard.all_members_speak(0, PROTOCOL_5)
-    };
-    assert!(!speaks_5(&net), "the flag of protocol 4 says nothing of protocol 5");
-    let targets = OperatorTargets::of(&net.nodes[&leader].options.cluster);
-    net.give(leader, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
-    assert!(speaks_5(&net));
+    assert_eq!(all_speak(PROTOCOL_5), [true, false]);
+    assert_eq!(all_speak(PROTOCOL_6), [true, true]);
 }
 
 #[test]

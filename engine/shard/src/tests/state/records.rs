@@ -4,7 +4,6 @@ use expect_test::expect;
 use model::api::{Event, Reply, SessionRow, Unarchived, UnarchivedRow};
 use model::archived::{Attach, PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{Ask, ContextQuery, Query};
-use model::cluster::PROTOCOL_4;
 use model::command::{Command, SetHidden};
 use model::context::{Change, Kind, Policy};
 use model::ending::Close;
@@ -250,7 +249,7 @@ fn a_context_gets_its_window_and_a_fork_becomes_independent() {
 
 #[test]
 fn a_command_that_disagrees_with_its_record_is_refused() {
-    let (lost, events) = lost_session();
+    let (lost, _) = lost_session();
     let mut world = world();
     let valid = || attachment(&lost, Some(6), &[]);
     let beyond = vec![r#"{"seq":7,"a":1}"#.into()];
@@ -264,12 +263,6 @@ fn a_command_that_disagrees_with_its_record_is_refused() {
         assert_eq!(world.attach(&lost.row, attach), Err(Code::InvalidParameter));
     }
     assert_eq!(world.shard.gauges().sessions, 0);
-    let mut earlier = World::new(1, 1 << 20);
-    earlier.speak(PROTOCOL_4);
-    let copy = attachment(&lost, None, &events);
-    assert_eq!(earlier.attach(&lost.row, copy), Err(Code::ClusterUpgrading));
-    earlier.create("s");
-    assert_eq!(earlier.backlog(ARCHIVE)[0].record, None);
 }
 
 /// Archives keep records for longer than any release runs.

@@ -286,7 +286,7 @@ fn list_in_turns(world: &mut World, list: Query) -> (Vec<String>, usize) {
 fn many_sessions() -> World {
     let mut world = World::new(4, 1 << 30);
     // Without tables, lists search only the index in memory.
-    world.speak(model::cluster::PROTOCOL_4);
+    world.speak(crate::tests::world::OLD_FILES);
     for number in 0..20_000 {
         let mut create = create(&format!("s{number:05}"));
         if let Command::Create(create) = &mut create {

@@ -241,7 +241,7 @@ fn changes_that_came_by_a_snapshot_are_given() {
     net.pass_until_counted(10_000, new);
     let shard = net.nodes.get_mut(&new).unwrap().shard.as_mut().unwrap();
     assert!(0 < shard.facts().snapshots_installed);
-    let rows = shard.machine.unarchived(ask, false, |_| true).rows;
+    let rows = shard.machine.unarchived(ask, |_| true).rows;
     let mut names = names(&rows);
     names.sort_unstable();
     assert_eq!(names, [("empty", 0, true), ("hidden", 0, true)]);

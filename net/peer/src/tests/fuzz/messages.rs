@@ -73,7 +73,7 @@ fn what_clients_are_sent_can_be_encoded() {
         if let Ok(messages) = client_wire::decoded(&archive) {
             is_bounded(&archive, messages.iter().map(ClientMessage::bytes));
             // Damage can produce a message that names a life, which protocol 4 leaves out.
-            let again = client_wire::encoded_as(model::cluster::PROTOCOL_5, &messages);
+            let again = client_wire::encoded(&messages);
             assert_eq!(client_wire::decoded(&again), Ok(messages));
         }
     });

@@ -78,9 +78,6 @@ fn the_offset_of_a_stream_names_its_life_on_every_node() {
         |request: Request| api.call(&request).header("stream-next-offset").unwrap().to_owned();
     let stream = "/v1/stream/life";
     api.call(&Request::new("PUT", stream).json(&json!([1, 2])));
-    until("all nodes know that all are upgraded", || {
-        (0..3).all(|_| !offset(Request::get(stream)).starts_with('0'))
-    });
     let mut old = String::new();
     for _ in 0..3 {
         old = offset(Request::post(stream).json(&json!(3)));

@@ -309,14 +309,11 @@ fn a_feed_outlives_the_node_that_drives_it() {
 }
 
 #[test]
-fn a_feed_needs_every_node_to_be_upgraded() {
-    // The version of a node that has never started is unknown.
+fn a_new_cluster_has_feeds_before_all_its_nodes_have_started() {
     let mut cluster = Cluster::stopped(4);
     (0..3).for_each(|node| cluster.spawn(node));
     cluster.await_ready();
     let (api, feed) = (cluster.nodes[0].api(), put(&path("f", ""), &json!({"type": "feed"})));
-    is_refused(&api.call(&feed), 503, "CLUSTER_UPGRADING");
-    cluster.restart(3);
     until("the feed is created", || api.call(&feed).status < 300);
 }
 

@@ -24,7 +24,7 @@ impl Shard {
     pub fn needs_free_space(&self) -> bool {
         self.has_plain_chunks()
             || self.machine.residency.is_converted
-            || self.is_upgraded()
+            || !self.writes_old_files()
             || MERGED_CHUNKS_MIN <= self.flush.chunks().len()
     }
 

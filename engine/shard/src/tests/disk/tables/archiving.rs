@@ -94,7 +94,7 @@ fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
     let led: Vec<GroupId> = (0..world.options.placement.groups()).map(GroupId).collect();
     while !scan(&mut world, &led) {}
     let ask = Unarchived { archive: ARCHIVE, limit: 0 };
-    assert!(world.shard.machine.unarchived(ask, true, |_| true).sessions < 2_000);
+    assert!(world.shard.machine.unarchived(ask, |_| true).sessions < 2_000);
     assert_eq!(world.shard.machine.awaited_archive(), None, "the scan is not complete");
     let reply = world.answer(Query::Unarchived(ask));
     assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == 2_000), "{reply:?}");

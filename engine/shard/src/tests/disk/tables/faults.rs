@@ -1,7 +1,7 @@
 //! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
 
 use model::api::{ListOrder, Reply};
-use model::cluster::{PROTOCOL_4, PROTOCOL_5};
+use model::cluster::PROTOCOL_5;
 use model::command::Command;
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
@@ -9,14 +9,14 @@ use model::expiry::{CreateExpiring, Expiry};
 use super::{SECOND, chat, titled, with_chats};
 use crate::effect::FileName;
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, open};
+use crate::tests::world::{OLD_FILES, World, append, open};
 
 const CHATS: usize = 12;
 
 /// A shard whose next flush converts a checkpoint with all sessions.
 fn before_conversion() -> World {
     let mut world = World::new(4, 1 << 20);
-    world.speak(PROTOCOL_4);
+    world.speak(OLD_FILES);
     world.add_chats(0..CHATS - 2);
     world.rest();
     world.add_chats(CHATS - 2..CHATS);
