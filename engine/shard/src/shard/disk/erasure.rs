@@ -630,6 +630,7 @@ impl Shard {
                 self.complete_redactions(slot, now);
             } else if let Some(leader) = self.groups[slot].node.status().leader
                 && let Some(index) = self.machine.unerased.erased_up_to(group)
+                && leader != self.options.cluster.own
             {
                 self.turn.sends.push((leader, PeerMessage::Erased { group, index }));
             }
