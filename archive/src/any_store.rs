@@ -20,6 +20,7 @@ use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
+use crate::retry::User;
 use crate::s3::{Credentials, S3Bucket};
 
 /// One of the archives that can be configured.
@@ -31,22 +32,28 @@ pub(crate) enum AnyStore {
 }
 
 impl AnyStore {
+    /// The store of a server.
+    ///
     /// # Errors
     /// If the settings are invalid.
     pub(crate) fn new(adapter: &Adapter) -> Result<AnyStore, String> {
+        AnyStore::for_user(adapter, User::Server)
+    }
+
+    pub(crate) fn for_user(adapter: &Adapter, user: User) -> Result<AnyStore, String> {
         match adapter {
             Adapter::Local { dir } => {
                 Ok(AnyStore::Local(Box::new(Objects::new(Directory::new(dir), 4))))
             }
             Adapter::None => Err("no archive is configured".to_owned()),
             Adapter::S3(settings) => {
-                let bucket = S3Bucket::new(settings)?;
+                let bucket = S3Bucket::new(settings, user)?;
                 let credentials = bucket.credentials().clone();
                 let objects = Objects::new(bucket, settings.write_retries);
                 Ok(AnyStore::S3(Box::new(objects), credentials))
             }
             Adapter::Postgres(settings) => {
-                Ok(AnyStore::Postgres(Box::new(Postgres::new(settings)?)))
+                Ok(AnyStore::Postgres(Box::new(Postgres::new(settings, user)?)))
             }
         }
     }

@@ -24,6 +24,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 
 use crate::any_store::AnyStore;
+use crate::retry::User;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
 /// or its data is damaged. The requests of several threads are in flight together. Sessions with a
@@ -96,7 +97,7 @@ impl Browser {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
     pub fn new(settings: &ArchiveSettings) -> Result<Browser, String> {
-        let store = AnyStore::new(&settings.adapter)?;
+        let store = AnyStore::for_user(&settings.adapter, User::Command)?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
         let (calls, mut received) = unbounded_channel::<Call>();

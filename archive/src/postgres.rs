@@ -6,6 +6,8 @@
 //! write is one statement that checks the session's row itself. So a node that hangs holds no lock,
 //! and changes nothing of a deleted or a later life when it wakes up.
 
+mod batcher;
+mod batches;
 pub(crate) mod columns;
 mod deletions;
 mod events;
@@ -18,6 +20,7 @@ mod tls;
 
 use std::cell::{Cell, RefCell};
 
+use batches::Batches;
 use columns::key;
 use model::api::SessionRow;
 use model::archived::Point;
@@ -39,6 +42,8 @@ use sessions::DocumentColumn;
 use target::Target;
 use tokio_postgres::types::Type;
 
+use crate::retry::User;
+
 /// Rows in one page of a list.
 const PAGE_ROWS: u16 = 1_000;
 /// Attempts of a write that conflicts with other writers.
@@ -50,6 +55,7 @@ const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
 #[derive(Debug)]
 pub(crate) struct Postgres {
     pool: Pool,
+    batches: Batches,
     migrate: bool,
     write_rows: u32,
     read_rows: u32,
@@ -68,10 +74,11 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// # Errors
     /// If a TLS file cannot be used.
-    pub(crate) fn new(settings: &PostgresSettings) -> Result<Postgres, String> {
+    pub(crate) fn new(settings: &PostgresSettings, user: User) -> Result<Postgres, String> {
         let target = Target::new(settings)?;
         Ok(Postgres {
-            pool: Pool::new(target, settings.pool_size as usize),
+            pool: Pool::new(target, settings.pool_size as usize, user),
+            batches: Batches::new(settings.write_batch_rows as usize),
             migrate: settings.migrate,
             write_rows: settings.write_batch_rows,
             read_rows: settings.read_batch_rows,

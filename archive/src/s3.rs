@@ -26,14 +26,13 @@ use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 use wire::Wire;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Place, Put, Tag};
-use crate::{keys, retry};
-
-/// Attempts of a request that is answered with 503: every store does that now and then.
-const TRIES: u32 = 3;
+use crate::keys;
+use crate::retry::{self, Retries, User};
 
 /// A bucket, and the common prefix of all its object names.
 pub(crate) struct S3Bucket {
     wire: Wire,
+    retries: Retries,
     credentials: Credentials,
     region: Region,
     /// The bucket's name, if it is part of the path.
@@ -52,7 +51,7 @@ impl S3Bucket {
     /// # Errors
     /// If the endpoint needs TLS and the system has no CA certificates, or a file with
     /// credentials cannot be used.
-    pub(crate) fn new(settings: &S3Settings) -> Result<S3Bucket, String> {
+    pub(crate) fn new(settings: &S3Settings, user: User) -> Result<S3Bucket, String> {
         let amazon = || {
             let china = if settings.region.starts_with("cn-") { ".cn" } else { "" };
             format!("https://s3.{}.amazonaws.com{china}", settings.region)
@@ -79,7 +78,8 @@ impl S3Bucket {
             "" => String::new(),
             prefix => format!("{prefix}/"),
         };
-        Ok(S3Bucket { wire, credentials, region, in_path, prefix, place })
+        let retries = Retries::new(user);
+        Ok(S3Bucket { wire, retries, credentials, region, in_path, prefix, place })
     }
 
     pub(crate) fn credentials(&self) -> &Credentials {
@@ -98,7 +98,14 @@ impl S3Bucket {
         request: impl Fn() -> SignedRequest,
     ) -> Result<S3Response, Trouble> {
         let attempt = async |client: Client| match client.sign_and_dispatch(request()).await {
-            Ok(response) => S3Response::read(response).await,
+            Ok(response) => {
+                let response = S3Response::read(response).await?;
+                // A gateway may send a page of its own with the status of a success.
+                if response.status == 200 && (operation != "delete" || !response.body.is_empty()) {
+                    response.tag()?;
+                }
+                Ok(response)
+            }
             Err(error) => {
                 let error = RusotoError::<Infallible>::from(error);
                 Err(Trouble::Passing(format!("S3 cannot be reached: {error}")))
@@ -123,6 +130,9 @@ impl S3Bucket {
                 Err(RusotoError::Unknown(response)) => {
                     Ok(S3Response::new(response.status.as_u16(), None, response.body))
                 }
+                Err(RusotoError::Service(no_bucket)) => {
+                    Err(Trouble::Lasting(format!("S3 cannot list objects: {no_bucket}")))
+                }
                 Err(other) => Err(Trouble::Passing(format!("S3 cannot list objects: {other}"))),
             }
         };
@@ -130,34 +140,39 @@ impl S3Bucket {
         page.take().ok_or_else(|| response.trouble())
     }
 
-    /// Sends a request again if the store is busy, or refuses keys that can be replaced. In both
-    /// cases the store has not carried out the request.
+    /// Sends a request again after a transient failure, or with other keys if the store refuses
+    /// them. A conditional write may thus be refused because its own first attempt took effect.
     async fn attempts(
         &self,
         operation: &'static str,
         attempt: impl AsyncFn(Client) -> Result<S3Response, Trouble>,
     ) -> Result<S3Response, Trouble> {
         let mut keys = self.credentials.keys().await?;
-        let (mut busy, mut are_keys_replaced) = (0, false);
+        let mut are_keys_replaced = false;
         loop {
-            let response = attempt(Client::new_with(keys.provider(), self.wire.clone())).await;
-            count(operation, response.as_ref().ok().map(|response| response.status));
-            let response = response?.with_message(&keys);
-            if response.refuses_keys() && !are_keys_replaced {
-                let Some(others) = self.credentials.replace(&keys).await else {
-                    return match self.credentials.failure() {
-                        Some(why) => Err(Trouble::Passing(format!("{}; {why}", response.text()))),
-                        None => Ok(response),
-                    };
-                };
-                (keys, are_keys_replaced) = (others, true);
-                continue;
-            }
-            busy += 1;
-            if busy == TRIES || !response.is_busy() {
+            let counted = async || {
+                let response = attempt(Client::new_with(keys.provider(), self.wire.clone())).await;
+                count(operation, response.as_ref().ok());
+                if response.as_ref().is_ok_and(S3Response::is_server_error) {
+                    self.retries.note_reached();
+                }
+                response
+            };
+            let is_transient = |response: &Result<S3Response, Trouble>| match response {
+                Ok(response) => response.is_transient(),
+                Err(trouble) => matches!(trouble, Trouble::Passing(_)),
+            };
+            let response = self.retries.run(counted, is_transient).await?.with_message(&keys);
+            if !response.refuses_keys() || are_keys_replaced {
                 return Ok(response);
             }
-            retry::pause(busy).await;
+            let Some(others) = self.credentials.replace(&keys).await else {
+                return match self.credentials.failure() {
+                    Some(why) => Err(Trouble::Passing(format!("{}; {why}", response.text()))),
+                    None => Ok(response),
+                };
+            };
+            (keys, are_keys_replaced) = (others, true);
         }
     }
 
@@ -176,9 +191,10 @@ impl S3Bucket {
     }
 }
 
-fn count(operation: &'static str, status: Option<u16>) {
-    let outcome = match status {
-        Some(200..300 | 404) => "ok",
+fn count(operation: &'static str, response: Option<&S3Response>) {
+    let outcome = match response.map(|response| response.status) {
+        Some(200..300) => "ok",
+        Some(404) if response.is_some_and(S3Response::lacks_object) => "ok",
         Some(409 | 412) => "refused",
         Some(_) | None => "error",
     };

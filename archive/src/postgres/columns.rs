@@ -22,9 +22,10 @@ const DIGITS_MAX: usize = 8_000;
 /// The rows of [`Columns::all`], whose parameters follow those of a fence.
 pub(super) const GIVEN: &str = "
     unnest($4::int8[], $5::text[], $6::text[], $7::text[], $8::text[], $9::int8[], $10::text[],
-        $11::text[], $12::text[], $13::text[], $14::text[], $15::text[], $16::text[], $17::int8[])
+        $11::text[], $12::text[], $13::text[], $14::text[], $15::text[], $16::text[], $17::int8[],
+        $18::text[])
     as given (seq, type, payload, actor, producer_id, producer_seq, tenant_id, source, metadata,
-        refs, idempotency_key, inserted_at, event_json, checksum)";
+        refs, idempotency_key, inserted_at, event_json, checksum, session_id)";
 
 /// A parameter of a statement, with its type.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
@@ -45,6 +46,7 @@ pub(super) struct Columns {
     inserted_at: Vec<String>,
     event_json: Vec<String>,
     checksum: Vec<i64>,
+    session_id: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -65,11 +67,14 @@ struct Event<'a> {
 }
 
 impl Columns {
+    /// Takes the key and the events of each session.
+    ///
     /// # Errors
     /// If a line is not an event.
-    pub(super) fn of(lines: &[Line]) -> Result<Columns, Trouble> {
+    pub(super) fn of(sessions: &[(&str, &[Line])]) -> Result<Columns, Trouble> {
         let mut columns = Columns::default();
-        for line in lines {
+        let lines = sessions.iter().flat_map(|(id, lines)| lines.iter().map(|line| (*id, line)));
+        for (id, line) in lines {
             let bad = |error: &dyn std::fmt::Display| {
                 Trouble::Broken(format!("event {} cannot be archived: {error}", line.seq))
             };
@@ -93,12 +98,13 @@ impl Columns {
             columns.inserted_at.push(utc.unwrap_or(event.inserted_at));
             columns.event_json.push(text.to_owned());
             columns.checksum.push(checksum(&line.json));
+            columns.session_id.push(id.to_owned());
         }
         Ok(columns)
     }
 
     /// In the order of [`GIVEN`].
-    pub(super) fn all(&self) -> [Parameter<'_>; 14] {
+    pub(super) fn all(&self) -> [Parameter<'_>; 15] {
         [
             (&self.seq, Type::INT8_ARRAY),
             (&self.kind, Type::TEXT_ARRAY),
@@ -114,6 +120,7 @@ impl Columns {
             (&self.inserted_at, Type::TEXT_ARRAY),
             (&self.event_json, Type::TEXT_ARRAY),
             (&self.checksum, Type::INT8_ARRAY),
+            (&self.session_id, Type::TEXT_ARRAY),
         ]
     }
 }

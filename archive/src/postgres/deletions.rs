@@ -41,9 +41,7 @@ impl Postgres {
         if !self.schema().await?.has_lives {
             return Ok(false);
         }
-        let select = "select from starcite_deletions
-            where session_id = $1::text and life = $2::text and erasable";
-        Ok(!self.pool.query(select, &Fence::new(life, None).and(&[])).await?.is_empty())
+        Ok(self.look_up(&Fence::new(life, None), None).await?.is_marked)
     }
 
     pub(super) async fn select_marks(&self, id: &str) -> Result<Vec<DeletionMark>, Trouble> {

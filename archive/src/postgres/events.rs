@@ -10,7 +10,7 @@ use objects::store::Trouble;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::columns::{Columns, GIVEN, Parameter, checksum};
+use super::columns::{Parameter, checksum};
 use super::sessions::Fence;
 use super::{Postgres, TRIES, lost_races};
 
@@ -48,27 +48,7 @@ impl Postgres {
     /// Inserts missing events and compares existing ones; returns the number of new rows, or `None`
     /// if the session's row has changed.
     async fn insert_batch(&self, fence: &Fence, lines: &[Line]) -> Result<Option<usize>, Trouble> {
-        let schema = self.schema().await?;
-        let writable = self.writable(schema);
-        let checksum = if schema.has_lives && self.is_upgraded.get() { ", checksum" } else { "" };
-        // The lock makes an erasure wait for this statement, or this statement see the erasure.
-        let insert = format!(
-            "with living as (select id from sessions where {writable} for share),
-             inserted as (
-                insert into events (session_id, seq, type, payload, actor, producer_id,
-                    producer_seq, tenant_id, source, metadata, refs, idempotency_key, inserted_at,
-                    event_json{checksum})
-                select $1::text, seq, type, payload::jsonb, actor, producer_id, producer_seq,
-                    tenant_id, source, metadata::jsonb, refs::jsonb, idempotency_key,
-                    date_trunc('second', inserted_at::timestamp), event_json{checksum}
-                from living, {GIVEN}
-                on conflict (session_id, seq) do nothing returning seq)
-             select array(select seq::int8 from inserted order by seq) from living"
-        );
-        let columns = Columns::of(lines)?;
-        let rows = self.pool.query(&insert, &fence.and(&columns.all())).await?;
-        let Some(row) = rows.first() else { return Ok(None) };
-        let inserted: Vec<i64> = row.get(0);
+        let Some(inserted) = self.insert_missing(fence, lines).await? else { return Ok(None) };
         let is_old = |line: &&Line| inserted.binary_search(&column(line.seq)).is_err();
         let mut old = lines.iter().filter(is_old).peekable();
         while let Some(first) = old.peek().map(|line| line.seq) {

@@ -12,6 +12,7 @@ use tokio_postgres::{Client, Error, Row};
 
 use super::columns::Parameter;
 use super::target::{Link, Target};
+use crate::retry::{Retries, User};
 
 /// The timeout of a statement, and of closing an abandoned connection.
 pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,6 +23,8 @@ const IDLE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Pool {
     target: Target,
+    /// `None` in a server, which repeats whole jobs.
+    retries: Option<Retries>,
     /// One permit for each connection that is in use, or abandoned and not closed yet.
     permits: Arc<Semaphore>,
     /// Idle connections and when each became idle. The last one was used most recently.
@@ -29,8 +32,9 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(target: Target, size: usize) -> Pool {
-        Pool { target, permits: Arc::new(Semaphore::new(size)), idle: RefCell::default() }
+    pub(super) fn new(target: Target, size: usize, user: User) -> Pool {
+        let retries = (user == User::Command).then(|| Retries::new(user));
+        Pool { target, retries, permits: Arc::new(Semaphore::new(size)), idle: RefCell::default() }
     }
 
     pub(super) async fn query(
@@ -50,9 +54,23 @@ impl Pool {
         self.run(async |client| client.execute_typed(statement, parameters).await).await
     }
 
+    /// Runs `work`, which must be idempotent.
+    pub(super) async fn run<T>(
+        &self,
+        work: impl AsyncFn(&Client) -> Result<T, Error>,
+    ) -> Result<T, Trouble> {
+        let attempt = async || self.run_once(&work).await;
+        match &self.retries {
+            Some(retries) => {
+                retries.run(attempt, |it| matches!(it, Err(Trouble::Passing(_)))).await
+            }
+            None => attempt().await,
+        }
+    }
+
     /// Runs `work` with a connection. If it fails, the connection is closed, because it may be in
     /// the middle of a transaction.
-    pub(super) async fn run<T>(
+    async fn run_once<T>(
         &self,
         work: impl AsyncFn(&Client) -> Result<T, Error>,
     ) -> Result<T, Trouble> {

@@ -126,7 +126,7 @@ impl Postgres {
                 where events.session_id = $1::text and events.seq = given.seq)
              select from living"
         );
-        let columns = Columns::of(lines)?;
+        let columns = Columns::of(&[(&fence.id, lines)])?;
         Ok(!self.pool.query(&update, &fence.and(&columns.all())).await?.is_empty())
     }
 

@@ -8,7 +8,7 @@ use objects::session::SessionDocument;
 use objects::store::{Listed, Trouble};
 use tokio_postgres::types::Type;
 
-use super::columns::{Parameter, key, life_key, plain, typed_json};
+use super::columns::{Parameter, key, life_key};
 use super::schema::Schema;
 use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races};
 
@@ -21,11 +21,12 @@ pub(super) struct ArchivedSession {
 }
 
 /// The first three parameters of each statement that changes a session or its events.
+#[derive(Clone)]
 pub(super) struct Fence {
     pub(super) id: String,
-    life: String,
+    pub(super) life: String,
     /// The `session_json` that the row must still have. It names the row's life.
-    exact: Option<String>,
+    pub(super) exact: Option<String>,
 }
 
 /// A column with a further document of a session.
@@ -37,6 +38,17 @@ pub(super) enum DocumentColumn {
 
 /// The condition that the row of a [`Fence`] is unchanged.
 pub(super) const UNCHANGED: &str = "id = $1::text and session_json is not distinct from $3::text";
+
+impl ArchivedSession {
+    fn parse(
+        id: &str,
+        (json, is_exact, is_erasing): (String, bool, bool),
+    ) -> Result<ArchivedSession, Trouble> {
+        let document = SessionDocument::parse(json.as_bytes())
+            .map_err(|why| Trouble::Broken(format!("session {id} is damaged: {why}")))?;
+        Ok(ArchivedSession { document, exact: is_exact.then_some(json), is_erasing })
+    }
+}
 
 impl Fence {
     pub(super) fn new(life: &NumberedLife, there: Option<ArchivedSession>) -> Fence {
@@ -54,7 +66,7 @@ impl Fence {
 }
 
 impl DocumentColumn {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             DocumentColumn::Context => "context_json",
             DocumentColumn::Record => "record_json",
@@ -63,20 +75,7 @@ impl DocumentColumn {
 }
 
 impl Postgres {
-    /// The condition under which the life of a [`Fence`] may be written.
-    pub(super) fn writable(&self, schema: Schema) -> String {
-        format!("{UNCHANGED} and not {} and {}", schema.erasing(), self.unmarked(schema))
-    }
-
-    fn unmarked(&self, schema: Schema) -> &'static str {
-        if !self.heeds_marks(schema) {
-            return "true";
-        }
-        "not exists (select from starcite_deletions
-            where session_id = $1::text and life = $2::text and erasable)"
-    }
-
-    fn heeds_marks(&self, schema: Schema) -> bool {
+    pub(super) fn heeds_marks(&self, schema: Schema) -> bool {
         schema.has_lives && self.is_upgraded.get()
     }
 
@@ -99,19 +98,23 @@ impl Postgres {
         );
         let rows = self.pool.query(&select, &[(&id, Type::TEXT)]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let (json, is_exact): (String, bool) = (row.get(0), row.get(1));
-        let document = SessionDocument::parse(json.as_bytes())
-            .map_err(|why| Trouble::Broken(format!("session {id} is damaged: {why}")))?;
-        let exact = is_exact.then_some(json);
-        Ok(Some(ArchivedSession { document, exact, is_erasing: row.get(2) }))
+        ArchivedSession::parse(id, (row.get(0), row.get(1), row.get(2))).map(Some)
     }
 
-    /// The row of a life that may be written, if the id has a row.
-    async fn select_living(&self, life: &NumberedLife) -> Result<Option<ArchivedSession>, Trouble> {
-        self.refuse_marked(life).await?;
-        match self.select_session(&key(life.session())).await? {
+    /// The row of a life that may be written, if the id has a row, and one of its documents.
+    async fn select_living(
+        &self,
+        life: &NumberedLife,
+        column: Option<DocumentColumn>,
+    ) -> Result<(Option<ArchivedSession>, Option<String>), Trouble> {
+        let fence = Fence::new(life, None);
+        let found = self.look_up(&fence, column).await?;
+        if found.is_marked && self.is_upgraded.get() {
+            return Err(OTHER_LIFE);
+        }
+        match found.session.map(|it| ArchivedSession::parse(&fence.id, it)).transpose()? {
             Some(there) if there.is_erasing || !there.document.is_of(life) => Err(OTHER_LIFE),
-            there => Ok(there),
+            there => Ok((there, found.document)),
         }
     }
 
@@ -124,7 +127,7 @@ impl Postgres {
         let document = SessionDocument::of(row, life.generation);
         let json = document.as_is();
         for _ in 0..TRIES {
-            let there = self.select_living(life).await?;
+            let (there, _) = self.select_living(life, None).await?;
             let is_new = there.is_none();
             let is_current = there.as_ref().is_some_and(|there| {
                 document.is_older_than(&there.document) || there.document.as_is() == json
@@ -148,55 +151,6 @@ impl Postgres {
         Err(lost_races("session", &key(&row.id)))
     }
 
-    /// Inserts or updates a row. Returns false if another writer came first.
-    async fn write_row(
-        &self,
-        fence: &Fence,
-        row: &SessionRow,
-        json: &str,
-        is_new: bool,
-    ) -> Result<bool, Trouble> {
-        let schema = self.schema().await?;
-        let statement = if is_new {
-            format!(
-                "insert into sessions (id, title, tenant_id, metadata, creator_id, creator_type,
-                    created_at, updated_at, version, archived, session_json)
-                 select $1::text, $4::text, $5::text, $6::text::jsonb, $7::text, $8::text,
-                    date_trunc('second', $9::text::timestamp), $10::text::timestamptz, $11::int8,
-                    $12::bool, $13::text
-                 where {} on conflict (id) do nothing",
-                self.unmarked(schema)
-            )
-        } else {
-            format!(
-                "update sessions set title = $4::text, tenant_id = $5::text,
-                    metadata = $6::text::jsonb, updated_at = $10::text::timestamptz,
-                    version = $11::int8, archived = $12::bool, session_json = $13::text
-                 where {}",
-                self.writable(schema)
-            )
-        };
-        let title = row.title.as_deref().map(plain);
-        let [tenant, creator, kind] =
-            [&row.creator.tenant_id, &row.creator.id, &row.creator.kind].map(|part| plain(part));
-        let metadata = typed_json(&row.metadata);
-        let (created_at, updated_at) = (row.created_at.to_string(), row.updated_at.to_string());
-        let version = i64::try_from(row.version).unwrap_or(i64::MAX);
-        let parameters = fence.and(&[
-            (&title, Type::TEXT),
-            (&tenant, Type::TEXT),
-            (&metadata, Type::TEXT),
-            (&creator, Type::TEXT),
-            (&kind, Type::TEXT),
-            (&created_at, Type::TEXT),
-            (&updated_at, Type::TEXT),
-            (&version, Type::INT8),
-            (&row.hidden, Type::BOOL),
-            (&json, Type::TEXT),
-        ]);
-        Ok(self.pool.execute(&statement, &parameters).await? == 1)
-    }
-
     pub(super) async fn select_document(
         &self,
         id: &str,
@@ -216,24 +170,17 @@ impl Postgres {
         replaces: impl Fn(&str) -> Result<bool, Trouble>,
     ) -> Result<(), Trouble> {
         let (id, name) = (key(life.session()), column.name());
-        let update = format!(
-            "update sessions set {name} = $4::text
-             where {} and {name} is not distinct from $5::text",
-            self.writable(self.schema().await?)
-        );
         for _ in 0..TRIES {
-            let Some(session) = self.select_living(life).await? else {
+            let (Some(session), there) = self.select_living(life, Some(column)).await? else {
                 return Err(Trouble::Vanished(format!("session {id}")));
             };
             let fence = Fence::new(life, Some(session));
-            let there = self.select_document(&id, column).await?;
             if let Some(there) = &there
                 && (there == json || !replaces(there)?)
             {
                 return Ok(());
             }
-            let parameters = fence.and(&[(&json, Type::TEXT), (&there, Type::TEXT)]);
-            if self.pool.execute(&update, &parameters).await? == 1 {
+            if self.replace_document(&fence, column, there, json).await? {
                 return Ok(());
             }
         }

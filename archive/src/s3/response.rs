@@ -45,13 +45,29 @@ impl S3Response {
     /// # Errors
     /// If the response has no ETag.
     pub(super) fn tag(&self) -> Result<Tag, Trouble> {
-        let lacking = || Trouble::Lasting("the S3 store sent no ETag for an object".to_owned());
+        let lacking = || Trouble::Passing("the S3 store sent no ETag for an object".to_owned());
         self.tag.as_deref().map(|tag| Tag(tag.into())).ok_or_else(lacking)
     }
 
-    /// Whether the object is missing, as opposed to the bucket.
+    /// Whether the store itself says that the object is missing. A proxy without a route to the
+    /// store responds with 404 too.
     pub(super) fn lacks_object(&self) -> bool {
-        self.element("Code") != Some("NoSuchBucket")
+        self.element("Code") == Some("NoSuchKey")
+    }
+
+    pub(super) fn is_server_error(&self) -> bool {
+        matches!(self.status, 429 | 500..)
+    }
+
+    /// Whether the same request may succeed later.
+    pub(super) fn is_transient(&self) -> bool {
+        match self.status {
+            400 => matches!(self.element("Code"), Some("RequestTimeout" | "IncompleteBody")),
+            404 => !matches!(self.element("Code"), Some("NoSuchKey" | "NoSuchBucket")),
+            408 => true,
+            501 => false,
+            _ => self.is_server_error(),
+        }
     }
 
     /// Whether the store is overloaded. The request was not carried out.
@@ -83,7 +99,7 @@ impl S3Response {
     pub(super) fn trouble(&self) -> Trouble {
         let text = self.text();
         match self.status {
-            408 | 429 | 500.. => Trouble::Passing(text),
+            _ if self.is_transient() => Trouble::Passing(text),
             300..400 => Trouble::Lasting(format!(
                 "{text}; is the bucket in another region or at another endpoint?"
             )),

@@ -12,10 +12,11 @@ use model::command::Principal;
 use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
-use services::{Conditions, Lists, MemoryStore, Rate, Rules};
+use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules};
 
 use super::S3Bucket;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Only, Put};
+use crate::retry::User;
 use crate::{Archiver, Browser, Job, JobOutcome};
 
 /// An archiver that has just started.
@@ -95,12 +96,54 @@ fn the_connections_of_a_restore_are_reused() {
     let store = MemoryStore::start(Rules::PLAIN);
     let Adapter::S3(settings) = settings(&store, "events").adapter else { panic!("it is S3") };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let bucket = S3Bucket::new(&settings).unwrap();
+    let bucket = S3Bucket::new(&settings, User::Command).unwrap();
     for _ in 0..3 {
         let found = runtime.block_on(join_all((0..128).map(|_| bucket.get("absent"))));
         assert!(found.iter().all(|object| matches!(object, Ok(None))));
     }
     assert!(store.connections() <= 128, "{}", store.connections());
+}
+
+/// A bucket with the object `a`, behind a gateway.
+fn behind_gateway(user: User) -> (FaultyGateway, S3Bucket) {
+    let store = MemoryStore::start(Rules::PLAIN);
+    store.insert("/events/starcite/a", "text");
+    let gateway = FaultyGateway::start(&store.url());
+    let Adapter::S3(mut settings) = settings(&store, "events").adapter else { panic!("it is S3") };
+    settings.endpoint = Some(gateway.url().into());
+    (gateway, S3Bucket::new(&settings, user).unwrap())
+}
+
+#[tokio::test]
+async fn each_kind_of_request_is_retried_after_each_fault() {
+    let check = async |fault| {
+        let (gateway, bucket) = behind_gateway(User::Command);
+        assert!(bucket.get("absent").await.unwrap().is_none());
+        gateway.fail("GET", &[fault; 3]);
+        assert_eq!(bucket.get("a").await.unwrap().unwrap().body, "text", "{fault:?}");
+        gateway.fail("PUT", &[fault]);
+        let put = bucket.put("b", "more".into(), &Only::IfAbsent).await;
+        assert!(matches!(put, Ok(Put::Done(_))), "{fault:?}: {put:?}");
+        gateway.fail("list-type", &[fault]);
+        assert_eq!(bucket.list("", None).await.unwrap().keys, ["a", "b"], "{fault:?}");
+        // Some stores confirm a deletion with an empty response of status 200.
+        gateway.fail("DELETE", &[if fault == Fault::Empty { Fault::Closed } else { fault }]);
+        bucket.delete("a").await.unwrap();
+        assert!(bucket.get("a").await.unwrap().is_none(), "{fault:?}");
+        assert_eq!(gateway.faults_left(), 0);
+    };
+    join_all(Fault::ALL.map(check)).await;
+}
+
+#[tokio::test]
+async fn a_lasting_fault_never_means_that_an_object_is_missing() {
+    let check = async |fault| {
+        let (gateway, bucket) = behind_gateway(User::Server);
+        gateway.fail("", &[fault; 100]);
+        assert!(bucket.get("a").await.is_err(), "{fault:?}");
+        assert!(bucket.list("", None).await.is_err(), "{fault:?}");
+    };
+    join_all(Fault::ALL.map(check)).await;
 }
 
 #[test]

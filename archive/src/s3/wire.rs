@@ -88,7 +88,14 @@ impl DispatchSignedRequest for Wire {
         let inner = Arc::clone(&self.0);
         Box::pin(async move {
             let response = async {
-                translate_response(inner.send(translate(request)?, ANSWER_BYTES_MAX).await?)
+                let is_list = request.params.contains_key("list-type");
+                let response = inner.send(translate(request)?, ANSWER_BYTES_MAX).await?;
+                // Rusoto would take an empty body, or any other document, for an empty list.
+                let is_whole = response.body().trim_ascii_end().ends_with(b"ListBucketResult>");
+                if is_list && response.status().is_success() && !is_whole {
+                    return Err("the response is not a complete list".into());
+                }
+                translate_response(response)
             };
             response.await.map_err(|error| HttpDispatchError::new(describe(&*error)))
         })

@@ -1,14 +1,16 @@
 //! Cases of databases only: other clients use them too, and there may be a pooler in between.
 
+use std::sync::mpsc;
 use std::thread;
 
 use archive::{Job, JobOutcome, Ownership, RecordDocument};
+use model::api::SessionRow;
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
 use crate::place::{
-    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, events, life, put, read, row, until,
-    write,
+    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, event, events, life, put, read, row,
+    until, write,
 };
 
 fn start(place: &TestArchive) -> Client {
@@ -221,6 +223,86 @@ fn an_erasure_waits_for_an_insert_that_has_begun() {
         drop(blocker);
     });
     assert_eq!(place.query("select count(*), (select count(*) from sessions) from events"), "0|0");
+}
+
+/// Queues all jobs before the first one begins. Returns their outcomes in order.
+fn perform_together(client: &Client, jobs: Vec<Job>) -> Vec<JobOutcome> {
+    let (senders, outcomes): (Vec<_>, Vec<_>) = jobs.iter().map(|_| mpsc::channel()).unzip();
+    let archiver = client.0.clone();
+    // This callback occupies the archiver's thread.
+    let submit = move |_| {
+        for (job, sender) in jobs.into_iter().zip(senders) {
+            archiver.submit(job, Box::new(move |it| sender.send(it).unwrap())).unwrap();
+        }
+    };
+    client.0.submit(Job::Redactions { after: None }, Box::new(submit)).unwrap();
+    outcomes.iter().map(|outcome| outcome.recv().unwrap()).collect()
+}
+
+#[test]
+fn many_sessions_share_a_transaction() {
+    let place = TestArchive::new(Kind::Postgres);
+    let client = start(&place);
+    let rows: Vec<_> = (0..300).map(|number| row(&format!("chat {number}"))).collect();
+    let check = |jobs: Vec<Job>, written: &str| {
+        perform_together(&client, jobs);
+        assert_eq!(place.query(&format!("select count(*) from {written}")), "300");
+        let transactions =
+            place.query(&format!("select count(distinct xmin::text) from {written}"));
+        assert!(transactions.parse::<u32>().unwrap() <= 100, "{transactions} for {written}");
+    };
+    check(rows.iter().map(put).collect(), "sessions");
+    let append =
+        |row: &SessionRow| write(row, 1, &[event(1, &format!(r#"{{"of":"{}"}}"#, row.id))]);
+    check(rows.iter().map(append).collect(), "events where payload->>'of' = session_id");
+    let rename = |row: &SessionRow| {
+        put(&SessionRow { title: Some(row.id.as_str().into()), version: 2, ..row.clone() })
+    };
+    check(rows.iter().map(rename).collect(), "sessions where title = id");
+    let end_turn = |row| {
+        let record = Some(Box::new(RecordDocument::new(life(row), row, [1].into())));
+        Job::EndTurn { life: life(row), record }
+    };
+    check(rows.iter().map(end_turn).collect(), "sessions where 0 < strpos(record_json, id)");
+}
+
+#[test]
+fn a_refused_session_does_not_affect_its_batch() {
+    let place = TestArchive::new(Kind::Postgres);
+    let client = start(&place);
+    let ids = ["first", "second", "deleted", "differs", "invalid", "last"];
+    let archive = ids.map(|id| client.write(&row(id), 1, &events(1, 1)).0)[0];
+    client.erase(life(&row("deleted")));
+    let invalid = r#"{"seq":2,"type":"t","payload":{},"inserted_at":"then"}"#;
+    let jobs = ids.map(|id| match id {
+        "differs" => write(&row(id), 1, &[event(1, "{}")]),
+        "invalid" => write(&row(id), 2, &[invalid.into()]),
+        _ => write(&row(id), 1, &events(1, 3)),
+    });
+    for (id, outcome) in ids.into_iter().zip(perform_together(&start(&place), jobs.into())) {
+        match id {
+            "deleted" => assert_eq!(outcome, JobOutcome::Conflict { seq: Seq(0) }),
+            "differs" => assert_eq!(outcome, JobOutcome::Conflict { seq: Seq(1) }),
+            "invalid" => assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}"),
+            _ => assert_eq!(outcome, JobOutcome::Written { archive, last: Seq(3) }),
+        }
+    }
+    assert_eq!(place.query("select count(*) from events"), "11");
+}
+
+#[test]
+fn a_command_retries_a_statement_whose_connection_breaks() {
+    let place = TestArchive::new(Kind::Postgres);
+    start(&place).write(&row("chat"), 1, &events(1, 3));
+    thread::scope(|scope| {
+        let lock = place.hold("lock table events");
+        let read = scope.spawn(|| place.browse().events(&row("chat").id, Seq(1)));
+        let end = "select pg_terminate_backend(pid) from pg_stat_activity
+            where datname = current_database() and wait_event_type = 'Lock'";
+        until("the connection is ended", || !place.query(end).is_empty());
+        drop(lock);
+        check(&read.join().unwrap().unwrap(), 1, &events(1, 3));
+    });
 }
 
 #[test]

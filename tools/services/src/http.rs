@@ -67,7 +67,7 @@ fn serve(mut client: &TcpStream, respond: impl Fn(&Request) -> Response) -> io::
 }
 
 /// The next request of a connection; `None` at its end.
-fn read(reader: &mut BufReader<&TcpStream>) -> io::Result<Option<Request>> {
+pub(crate) fn read(reader: &mut BufReader<&TcpStream>) -> io::Result<Option<Request>> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let mut words = line.split(' ').map(str::to_owned);

@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod faketime;
+mod faulty_gateway;
 mod gate;
 mod http;
 mod install;
@@ -27,6 +28,7 @@ mod seaweed;
 mod temp_dir;
 
 pub use faketime::FakeClock;
+pub use faulty_gateway::{Fault, FaultyGateway};
 pub use gate::{lock, needs, released_binary, skipped};
 pub use http::publish;
 pub use install::{

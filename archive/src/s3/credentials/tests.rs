@@ -14,6 +14,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{Keys, REFUSAL_PAUSE};
 use crate::bucket::{Bucket, Only};
+use crate::retry::User;
 use crate::s3::S3Bucket;
 
 /// Has characters that a form must escape.
@@ -71,7 +72,7 @@ impl World {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let environment = variables.iter().chain(more).map(owned).collect();
         match ArchiveSettings::read(&environment).unwrap().adapter {
-            Adapter::S3(settings) => S3Bucket::new(&settings),
+            Adapter::S3(settings) => S3Bucket::new(&settings, User::Server),
             other => panic!("{other}"),
         }
     }

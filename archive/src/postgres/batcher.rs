@@ -1,0 +1,135 @@
+//! Group commit: the sessions that need the same statement at the same time share it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use objects::store::Trouble;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::yield_now;
+use tokio::time::timeout;
+use tokio_postgres::Row;
+
+use super::sessions::Fence;
+
+/// A larger part gains nothing from a shared statement, and would delay the others.
+const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// How long a batch waits for the one before it, which may be waiting for a lock.
+const TURN_WAIT: Duration = Duration::from_millis(20);
+
+/// The part of one session in a statement.
+pub(super) struct Part<T> {
+    pub(super) fence: Fence,
+    pub(super) value: T,
+    pub(super) rows: usize,
+    pub(super) bytes: usize,
+}
+
+impl<T> Part<T> {
+    /// A part of one row, whose value has so many bytes.
+    pub(super) fn new(fence: &Fence, value: T, bytes: usize) -> Part<T> {
+        let bytes = bytes + fence.exact.as_ref().map_or(0, String::len);
+        Part { fence: fence.clone(), value, rows: 1, bytes }
+    }
+}
+
+/// Collects the parts of one kind of statement while the previous statement runs. The caller that
+/// opens a batch owns it and runs it, so no part outlives its callers.
+pub(super) struct Batcher<T> {
+    rows_max: usize,
+    open: RefCell<Weak<Mutex<Batch<T>>>>,
+    turn: Semaphore,
+}
+
+struct Batch<T> {
+    /// Ordered by id, so that the statements of different nodes tend to lock rows in one order.
+    members: BTreeMap<String, Member<T>>,
+    rows: usize,
+    bytes: usize,
+}
+
+type Member<T> = (Arc<Part<T>>, oneshot::Sender<Result<Option<Row>, Trouble>>);
+
+impl<T> Batcher<T> {
+    pub(super) fn new(rows_max: usize) -> Batcher<T> {
+        Batcher { rows_max, open: RefCell::default(), turn: Semaphore::new(1) }
+    }
+
+    /// Runs a statement that begins after this call, for this part and perhaps others. `statement`
+    /// gets at most one part of each id, and returns rows that begin with an id. The result is the
+    /// row of this part.
+    pub(super) async fn run(
+        &self,
+        part: Part<T>,
+        statement: impl AsyncFn(&[&Part<T>]) -> Result<Vec<Row>, Trouble>,
+    ) -> Result<Option<Row>, Trouble> {
+        let part = Arc::new(part);
+        if part.rows < self.rows_max && part.bytes < BATCH_BYTES_MAX {
+            let (sender, outcome) = oneshot::channel();
+            if let Some(batch) = self.join((Arc::clone(&part), sender)) {
+                self.lead(batch, &statement).await;
+            }
+            if let Ok(outcome) = outcome.await {
+                return outcome;
+            }
+        }
+        // If a batch has failed, the cause may be another session. Or its leader was cancelled.
+        Ok(statement(&[&part]).await?.pop())
+    }
+
+    /// Adds a member to the open batch, or else to a new one, which the caller must lead.
+    fn join(&self, member: Member<T>) -> Option<Arc<Mutex<Batch<T>>>> {
+        let (id, rows, bytes) = (member.0.fence.id.clone(), member.0.rows, member.0.bytes);
+        if let Some(open) = self.open.borrow().upgrade() {
+            let mut open = open.lock().expect("a panic would have ended the process");
+            let fits = open.rows + rows <= self.rows_max && open.bytes + bytes <= BATCH_BYTES_MAX;
+            if fits && !open.members.contains_key(&id) {
+                open.members.insert(id, member);
+                (open.rows, open.bytes) = (open.rows + rows, open.bytes + bytes);
+                return None;
+            }
+        }
+        let batch = Arc::new(Mutex::new(Batch { members: [(id, member)].into(), rows, bytes }));
+        self.open.replace(Arc::downgrade(&batch));
+        Some(batch)
+    }
+
+    async fn lead(
+        &self,
+        batch: Arc<Mutex<Batch<T>>>,
+        statement: impl AsyncFn(&[&Part<T>]) -> Result<Vec<Row>, Trouble>,
+    ) {
+        let _turn = timeout(TURN_WAIT, self.turn.acquire()).await;
+        // The jobs that are ready to run join first.
+        yield_now().await;
+        let batch = Arc::into_inner(batch).expect("only the leader keeps a batch");
+        let mut members = batch.into_inner().expect("a panic would have ended the process").members;
+        // A cancelled caller no longer holds its session's turn.
+        members.retain(|_, (_, sender)| !sender.is_closed());
+        let parts: Vec<&Part<T>> = members.values().map(|(part, _)| &**part).collect();
+        let mut rows: Result<BTreeMap<String, Row>, Trouble> = statement(&parts)
+            .await
+            .map(|rows| rows.into_iter().map(|row| (row.get(0), row)).collect());
+        if rows.is_err() && 1 < members.len() {
+            return;
+        }
+        for (id, (_, sender)) in members {
+            let outcome = rows.as_mut().map(|rows| rows.remove(&id)).map_err(|it| it.clone());
+            // The caller may have been cancelled meanwhile.
+            let _ = sender.send(outcome);
+        }
+    }
+}
+
+impl<T> fmt::Debug for Batcher<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Batcher").finish_non_exhaustive()
+    }
+}
+
+/// One value of each part, for an array parameter.
+pub(super) fn array<'a, T, V>(parts: &[&'a T], value: impl Fn(&'a T) -> V) -> Vec<V> {
+    parts.iter().map(|part| value(part)).collect()
+}
