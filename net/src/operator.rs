@@ -8,6 +8,7 @@
 mod archive;
 mod commands;
 pub(crate) mod doubling;
+mod erasures;
 mod follow;
 mod gauges;
 pub(crate) mod health;

@@ -61,6 +61,8 @@ pub use model::claims::Scope;
 enum Source {
     /// Not at all: the server takes no tokens.
     Anonymous,
+    /// By the operator's token.
+    Operator,
     /// By a token of an issuer (JWT).
     Issuer,
     /// By a token that this server signed.
@@ -126,6 +128,13 @@ impl Caller {
         Caller { scopes: Vec::new(), ..Caller::anonymous(refusals) }
     }
 
+    /// The operator, who reaches all sessions. The tenant only appears in the events it causes.
+    fn operator(tenant_id: Box<str>, refusals: &Rc<Refusals>) -> Caller {
+        let principal = Principal { tenant_id, id: "operator".into(), ..Principal::service() };
+        let identity = Identity::new(principal);
+        Caller { identity, source: Source::Operator, ..Caller::anonymous(refusals) }
+    }
+
     /// The caller of an issuer's token.
     fn of(claims: Claims, reach: Reach, token: Digest, refusals: &Rc<Refusals>) -> Caller {
         let role = match (&*claims.principal.kind, reach) {
@@ -182,6 +191,7 @@ impl Caller {
     pub(crate) fn token_kind(&self) -> Option<&'static str> {
         match self.source {
             Source::Anonymous => None,
+            Source::Operator => Some("ops_token"),
             Source::Issuer => Some("jwt"),
             Source::Server => Some("issued_token"),
         }

@@ -21,7 +21,7 @@ use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpec
 
 use crate::operator::health::{detail, live, ready};
 use crate::operator::import::routes as import;
-use crate::operator::{self, Operator, commands, members, pages, tenants};
+use crate::operator::{self, Operator, commands, erasures, members, pages, tenants};
 
 /// The header with the operators' token.
 pub(crate) const TOKEN: &str = "x-starcite-ops-token";
@@ -49,6 +49,8 @@ sessions::routes! {
     ImportMarks GET "/ops/import/marks" Operator OpsImport "List the archive's deletion marks";
     ImportRedactions GET "/ops/import/redactions" Operator OpsImport
         "List the archive's redaction marks";
+    DeleteAny POST "/ops/delete/{id}" Operator SessionDelete "Delete a session of any tenant";
+    RedactAny POST "/ops/redact/{id}" Operator SessionRedact "Redact events of any session";
     Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
@@ -140,7 +142,7 @@ async fn asked(
 
 async fn handle(
     connection: &Connection,
-    shared: &Shared,
+    shared: &Rc<Shared>,
     operator: &Operator,
     route: &Route<Operation>,
     request: Request,
@@ -165,6 +167,12 @@ async fn handle(
         Operation::Import => import::part(connection, operator, request).await?,
         Operation::ImportBatch => import::batch(connection, operator, request).await?,
         Operation::ImportPositions => import::positions(connection, request).await?,
+        Operation::DeleteAny => {
+            erasures::delete(connection, shared, route.session()?, &request).await?
+        }
+        Operation::RedactAny => {
+            erasures::redact(connection, shared, route.session()?, &request).await?
+        }
         Operation::ImportMarks => import::marks(operator).await?,
         Operation::ImportRedactions => import::redactions(operator).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,

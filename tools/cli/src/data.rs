@@ -8,3 +8,4 @@ pub(crate) mod export_format;
 pub(crate) mod import;
 pub(crate) mod inspect;
 pub(crate) mod redactions;
+pub(crate) mod repeat;

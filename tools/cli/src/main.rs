@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! server     serve, dev, demo, doctor; `server::serve` starts a server
-//! data       inspect, backup, export, import, archive, deletions, redactions
+//! data       inspect, backup, export, import, archive, deletions, redactions, repeat
 //! operate    ops, rpc, status
 //! client     create, append, run, tail, delete, redact
 //! settings   a server's variables and flags
@@ -25,14 +25,15 @@ mod tests;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use runtime::allocator::Allocator;
 
 use crate::base::failure::Failure;
 use crate::client::{delete, redact, remote, run, tail};
-use crate::data::{archive, backup, deletions, export, import, inspect, redactions};
+use crate::data::{archive, backup, deletions, export, import, inspect, redactions, repeat};
 use crate::operate::{ops, status};
 use crate::server::{demo, doctor, serve};
+use crate::settings::env_flag;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -63,12 +64,14 @@ enum Command {
     Tail(tail::Tail),
     /// Delete sessions and all their events.
     Delete(delete::Delete),
-    /// Print the deleted sessions that a stopped node or a backup remembers, for `delete --from`.
+    /// Print the deleted sessions that a stopped node or a backup remembers, for `repeat`.
     Deletions(deletions::Deletions),
     /// Erase the content of some events of a session.
     Redact(redact::Redact),
-    /// Print the redacted events of a stopped node or a backup, for `redact --file`.
+    /// Print the redacted events of a stopped node or a backup, for `repeat`.
     Redactions(redactions::Redactions),
+    /// Repeat saved deletions and redactions after a restore, as the operator and in all tenants.
+    Repeat(repeat::Repeat),
     /// Show the state of the cluster: a line for each node, a verdict, and an exit status.
     Status(status::Status),
     /// Query and operate a running server and its cluster.
@@ -110,6 +113,7 @@ impl Command {
             Command::Deletions(deletions) => deletions.run(),
             Command::Redact(redact) => redact.run(),
             Command::Redactions(redactions) => redactions.run(),
+            Command::Repeat(repeat) => repeat.run(),
             Command::Status(status) => status.run(),
             Command::Ops(ops) => ops.run(),
             Command::Rpc(rpc) => rpc.run(),
@@ -119,15 +123,22 @@ impl Command {
             Command::Import(import) => import.run(),
             Command::Archive(archive) => archive.run(),
             Command::Doctor(doctor) => doctor.run(),
-            Command::Completions(completions) => completions.run(Arguments::command()),
-            Command::Manual(manual) => manual.run(Arguments::command()),
+            Command::Completions(completions) => completions.run(command_line()),
+            Command::Manual(manual) => manual.run(command_line()),
         }
     }
 }
 
+fn command_line() -> clap::Command {
+    env_flag::add(Arguments::command())
+}
+
 fn main() -> ExitCode {
-    let outcome = match Arguments::try_parse() {
-        Ok(arguments) => arguments.command.run(),
+    let matches = command_line().try_get_matches();
+    let outcome = match matches.and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it))) {
+        Ok((arguments, matches)) => {
+            env_flag::apply(&matches).and_then(|()| arguments.command.run())
+        }
         Err(error) => Failure::arguments(&error),
     };
     outcome.map_or_else(|failure| failure.exit_code(), |()| ExitCode::SUCCESS)

@@ -2,6 +2,7 @@
 //! the table in `model::config`.
 
 pub(crate) mod env_file;
+pub(crate) mod env_flag;
 mod own_name;
 pub(crate) mod quotes;
 
@@ -112,12 +113,18 @@ fn has_data(dir: &str) -> bool {
 pub(crate) fn data_dir(named: Option<PathBuf>) -> Result<PathBuf, Failure> {
     match named {
         Some(named) => Ok(named),
-        None => {
-            let mut environment = ServeFlags::default().over_process()?;
-            translate(&mut environment)?;
-            Ok(config::data_dir(&environment)?)
-        }
+        None => Ok(config::data_dir(&of_process()?)?),
     }
+}
+
+/// The environment as `serve` would understand it.
+///
+/// # Errors
+/// As above.
+pub(crate) fn of_process() -> Result<Environment, Failure> {
+    let mut environment = ServeFlags::default().over_process()?;
+    translate(&mut environment)?;
+    Ok(environment)
 }
 
 /// The data directory of a running server on this machine: as above, but if there is no data, that

@@ -161,6 +161,11 @@ impl Gate {
         }
     }
 
+    /// The caller of a request whose operator's token has been checked.
+    pub fn operator(&self, tenant_id: &str) -> Rc<Caller> {
+        Rc::new(Caller::operator(tenant_id.into(), &self.refusals))
+    }
+
     /// The caller with the key of the older APIs, on a server that takes tokens.
     pub(crate) fn key_holder(&self) -> Rc<Caller> {
         Rc::clone(&self.key_holder)

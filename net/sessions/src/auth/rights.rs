@@ -114,7 +114,7 @@ impl Caller {
     pub(super) fn may_issue(&self) -> Result<(), Problem> {
         let because = |code, cause: &str| Err(Problem::because(code, cause));
         match self.source {
-            Source::Anonymous => Ok(()),
+            Source::Anonymous | Source::Operator => Ok(()),
             Source::Server => {
                 Err(Challenge::Invalid("A token that was issued here issues no others".into())
                     .into())

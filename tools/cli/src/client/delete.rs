@@ -27,7 +27,7 @@ pub(crate) struct Delete {
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
     metadata: Vec<(String, String)>,
     /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as
-    /// this command prints them; `-` for standard input.
+    /// this command prints them; `-` for standard input. An operator uses `repeat` instead.
     #[arg(long, value_name = "FILE", conflicts_with = "sessions")]
     from: Option<String>,
     /// Skip sessions that the server does not have, for example after a restore. Without this flag
@@ -149,7 +149,7 @@ impl Delete {
 }
 
 /// Reads a file with one JSON value on each line.
-pub(super) fn read<T: DeserializeOwned>(file: &str, what: &str) -> Result<Vec<T>, Failure> {
+pub(crate) fn read<T: DeserializeOwned>(file: &str, what: &str) -> Result<Vec<T>, Failure> {
     let cannot = |why: &dyn std::fmt::Display| {
         Failure::new(Fatal::Configuration, format!("cannot read {file}: {why}"))
     };

@@ -3,6 +3,7 @@
 use clap::{Args, value_parser};
 use model::error::Code;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::base::failure::Failure;
 use crate::base::output;
@@ -24,24 +25,56 @@ pub(crate) struct Redact {
     forks: bool,
     /// Repeat the redactions of a file after a restore: a receipt on each line, as this command and
     /// `redactions` print them; `-` for standard input. Sessions and events that the server does
-    /// not have are skipped.
+    /// not have are skipped. An operator uses `repeat` instead.
     #[arg(long, value_name = "FILE", conflicts_with = "session")]
     file: Option<String>,
     #[command(flatten)]
     server: Server,
 }
 
+/// A line of a list of redactions.
 #[derive(Deserialize)]
-struct Receipt {
-    id: String,
-    created_at: String,
+pub(crate) struct Receipt {
+    pub(crate) id: String,
+    pub(crate) created_at: String,
     ranges: Vec<Range>,
+    /// The range that `redact --forks` has redacted in the forks.
+    in_forks: Option<Range>,
+    /// Only a server's receipt has it. `redactions` gives each fork a line of its own instead.
+    redacted_at: Option<String>,
+    #[serde(default)]
+    kept_by: Vec<String>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct Range {
-    from: u64,
-    to: u64,
+pub(crate) struct Range {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+}
+
+impl Receipt {
+    /// Calls `redact` for each range of a session that ends at `last_seq`, and tells it whether to
+    /// include the forks. Returns the last response; `None` if the server has none of the events.
+    pub(crate) fn repeat<T>(
+        &self,
+        last_seq: u64,
+        redact: impl Fn(Range, bool) -> Result<Option<T>, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        let redact_all = |ranges: &[Range], has_forks| {
+            let mut ranges = ranges.iter().filter(|range| range.from <= last_seq);
+            ranges
+                .try_fold(None, |_, it| redact(Range { to: it.to.min(last_seq), ..*it }, has_forks))
+        };
+        // If no fork showed the text when the receipt was issued, none may show it now.
+        let is_nowhere = self.redacted_at.is_some() && self.kept_by.is_empty();
+        let forks =
+            redact_all(if is_nowhere { &self.ranges } else { self.in_forks.as_slice() }, true);
+        if is_nowhere && forks.is_ok() {
+            return forks;
+        }
+        // A fork that refuses must not keep the text in the session itself.
+        forks.and(redact_all(&self.ranges, false))
+    }
 }
 
 impl Redact {
@@ -52,9 +85,15 @@ impl Redact {
             let file = self.file.as_deref().expect("the parser requires a session or a file");
             return self.repeat_all(&client, &read(file, "a receipt of redactions")?);
         };
-        let reply = self.redact(&client, id, "", Range { from, to: self.to.unwrap_or(from) })?;
-        let kept_by = reply.json()["kept_by"].take();
-        output::line(&reply.success()?)?;
+        let range = Range { from, to: self.to.unwrap_or(from) };
+        let reply = self.redact(&client, id, &format!("forks={}", self.forks), range)?;
+        let mut receipt = reply.json();
+        reply.success()?;
+        if self.forks && receipt.is_object() {
+            receipt["in_forks"] = json!(range);
+        }
+        output::line(&receipt.to_string())?;
+        let kept_by = &receipt["kept_by"];
         if !kept_by.is_null() {
             output::note(&format!("redacted text of {id} is kept by: {kept_by}"));
         }
@@ -86,18 +125,15 @@ impl Redact {
 
     /// Returns the new receipt; `None` if the server has none of the events.
     fn repeat(&self, client: &Client, receipt: &Receipt) -> Result<Option<String>, Failure> {
-        let Receipt { id, created_at, ranges } = receipt;
-        let (last_seq, mut newest) = (self.last_seq(client, id)?, None);
-        let life = format!("&created_at={}", escape(created_at));
-        for range in ranges.iter().filter(|range| range.from <= last_seq) {
-            let reply =
-                self.redact(client, id, &life, Range { to: range.to.min(last_seq), ..*range })?;
+        let (id, created_at) = (&receipt.id, escape(&receipt.created_at));
+        receipt.repeat(self.last_seq(client, id)?, |range, has_forks| {
+            let query = format!("forks={}&created_at={created_at}", has_forks || self.forks);
+            let reply = self.redact(client, id, &query, range)?;
             if reply.is(Code::SessionNotFound) || reply.is(Code::ResumeInvalidated) {
                 return Ok(None);
             }
-            newest = Some(reply.success()?);
-        }
-        Ok(newest)
+            reply.success().map(Some)
+        })
     }
 
     /// The last seq of a session, a context or a conversation. If none is found, the server decides
@@ -121,6 +157,6 @@ impl Redact {
     ) -> Result<ServerReply, Failure> {
         let url = self.server.v1(&["sessions", id, "redact"])?;
         let body = serde_json::to_string(&range).expect("numbers can be written");
-        client.post(&format!("{url}?forks={}{query}", self.forks), &body)
+        client.post(&format!("{url}?{query}"), &body)
     }
 }

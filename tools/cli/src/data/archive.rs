@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::data::export_format::GivenArchive;
-use crate::settings::ServeFlags;
+use crate::settings;
 
 #[derive(Debug, Args)]
 pub(crate) struct Archive {
@@ -77,7 +77,7 @@ pub(crate) struct ArchiveFlags {
 
 impl ArchiveFlags {
     pub(crate) fn settings(self) -> Result<ArchiveSettings, Failure> {
-        let mut environment = ServeFlags::default().over_process()?;
+        let mut environment = settings::of_process()?;
         let flags: [(Variable, Option<String>); 6] = [
             (config::ARCHIVE_ADAPTER, self.archive_adapter),
             (config::ARCHIVE_DIR, self.archive_dir),

@@ -1,4 +1,4 @@
-//! `deletions`: prints the deleted sessions that a data directory remembers, for `delete --from`.
+//! `deletions`: prints the deleted sessions that a data directory remembers, for `repeat`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `redactions`: prints the redacted events of a data directory, for `redact --file`.
+//! `redactions`: prints the redacted events of a data directory, for `repeat`.
 
 use std::path::PathBuf;
 

@@ -2,10 +2,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 
-use clap::{CommandFactory, Parser};
+use clap::Parser;
 use model::config::{Environment, ServeConfig, variables};
 
-use crate::Arguments;
+use crate::command_line;
 use crate::settings::{ServeFlags, env_file, quotes};
 
 #[derive(Debug, Parser)]
@@ -25,7 +25,7 @@ fn process(variables: &[(&str, &str)]) -> impl Iterator<Item = (OsString, OsStri
 
 #[test]
 fn the_command_line_is_sound() {
-    Arguments::command().debug_assert();
+    command_line().debug_assert();
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The rows of `docs/operating/disasters.md`. Each test causes a disaster, runs the page's commands
 //! on real nodes, and compares what is left with what the page says.
 
+mod access;
 mod chats;
 mod page;
 mod site;
@@ -10,7 +11,7 @@ use std::fs;
 use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::wait::until;
-use chats::{Chats, Client, DOOMED, History, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
+use chats::{Chats, DOOMED, History, LEAKY, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
 use page::follow;
 use site::{AFFECTED, NODES, Site};
 
@@ -34,7 +35,7 @@ fn the_disk_of_a_node() {
     chats::write(&site);
     site.kill(AFFECTED);
     flip(&site.node(AFFECTED).data().join("manifest"), 30);
-    let meanwhile = Client(site.node(OTHERS[0]).api());
+    let meanwhile = site.client_of(OTHERS[0]);
     meanwhile.go_on();
     let chats = meanwhile.chats();
 
@@ -51,12 +52,15 @@ fn the_disk_of_a_node() {
 fn two_nodes_of_three() {
     let mut site = Site::new();
     let History { chats, .. } = chats::write(&site);
+    let leaky = site.client().leak().map(|id| (id.clone(), site.client().chat(&id)));
+    site.await_archived(&leaky.into());
     // Only the survivor will know of these changes. It cannot lag, since every quorum includes it.
     site.set_archive_reachable(false);
     site.lose(&OTHERS[..1]);
     let client = site.client();
     client.go_on();
     client.delete(DOOMED[0]);
+    client.redact_leak();
     let chats = client.chats_since(&chats);
     site.lose(&OTHERS[1..]);
     site.set_archive_reachable(true);
@@ -96,16 +100,23 @@ fn all_nodes_with_the_archive() {
 #[test]
 fn all_nodes_with_backups() {
     let mut site = Site::new();
-    let History { chats, fork } = chats::write(&site);
+    let leaky = site.client().leak();
+    let History { mut chats, fork } = chats::write(&site);
     site.back_up();
     site.client().go_on();
-    site.delete_and_list(DOOMED[0]);
+    site.save_list(&["delete", DOOMED[0]], "deleted.jsonl");
+    site.save_list(&["redact", LEAKY, "1", "--forks"], "redacted.jsonl");
     site.client().delete(DOOMED[1]);
     site.lose(&ALL);
     fs::remove_dir_all(site.mounts().join("volume")).expect("the archive can be removed");
     ALL.into_iter().for_each(|node| site.change_archive(node));
 
     follow(&mut site, "All nodes, with backups").skipped(&[LONG, &fork]);
+    for id in leaky {
+        let chat = site.client().chat(&id);
+        assert!(!chat.events[0].to_string().contains("my key"), "{id} has the text again");
+        chats.insert(id, chat);
+    }
     site.client().check_restored(&without(chats, &[LONG, &fork, DOOMED[0]]));
     assert!(!site.client().has_subscription());
     check_protected(&site);
@@ -114,9 +125,11 @@ fn all_nodes_with_backups() {
 #[test]
 fn all_nodes_with_both() {
     let mut site = Site::new();
+    site.client().leak();
     chats::write(&site);
     site.back_up();
     let client = site.client();
+    client.redact_leak();
     client.go_on();
     client.delete(DOOMED[0]);
     // The backup has its fork, and needs its evicted events for that.

@@ -9,6 +9,8 @@ mod interrupted;
 mod metadata;
 mod records;
 mod redacted;
+mod repeating;
+mod retrying;
 mod runs;
 mod values;
 

@@ -10,7 +10,9 @@ use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::{Micros, SessionId};
+use model::life::Life;
 use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
+use serde_json::Value;
 
 use super::ServerArchive;
 use crate::base::failure::Failure;
@@ -185,6 +187,31 @@ impl Target {
     ) -> Result<Outcome, Failure> {
         let open = [Code::SessionImporting, Code::ClusterUpgrading, Code::InvalidParameter];
         self.judge(self.import(&command(created_at, step)), &open)
+    }
+
+    /// See [`Console::erase`]. Returns `None` if the server does not have the life.
+    pub(crate) fn erase(
+        &self,
+        verb: &str,
+        life: &Life,
+        query: &str,
+    ) -> Result<Option<Value>, Failure> {
+        match self.request(|console| console.erase(verb, life, query)) {
+            Ok(response) => Ok(Some(response)),
+            Err(trouble) if is(&trouble, &[Code::SessionNotFound, Code::ResumeInvalidated]) => {
+                Ok(None)
+            }
+            // These concern only this session.
+            Err(trouble)
+                if is(
+                    &trouble,
+                    &[Code::SessionImporting, Code::InvalidParameter, Code::InvalidSessionId],
+                ) =>
+            {
+                Err(trouble.into())
+            }
+            Err(trouble) => Err(self.failed(trouble)),
+        }
     }
 
     fn import(&self, command: &Command) -> Result<Imported, Trouble> {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use model::command::Command;
 use model::config::Secret;
+use model::life::Life;
 use net::{ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -293,6 +294,12 @@ impl Console {
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Trouble> {
         let body = serde_json::to_vec(queries).expect("text and numbers can be written");
         list(self.request("POST", "/ops/import/positions", Some(&body))?)
+    }
+
+    /// Deletes or redacts a life of a session. `query` has further parameters.
+    pub(crate) fn erase(&self, verb: &str, life: &Life, query: &str) -> Result<Value, Trouble> {
+        let (id, at) = (escape(life.session.as_str()), escape(&life.created_at.to_string()));
+        self.ask("POST", &format!("/ops/{verb}/{id}?created_at={at}{query}"))
     }
 
     /// The lives that have a deletion mark in the server's archive.

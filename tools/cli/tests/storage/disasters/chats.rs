@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::access::{TENANTS, TenantsApi};
 use super::site::Site;
 use crate::harness::answers::ai_sdk;
 use crate::harness::http::{Request, Response};
 use crate::harness::random::noise;
-use crate::harness::session::{Api, numbered};
 use crate::harness::wait::until;
 
 /// A chat whose first events are evicted.
@@ -21,6 +21,8 @@ const ANSWERING: &str = "answering";
 pub(super) const DOOMED: [&str; 2] = ["doomed", "doomed-too"];
 /// A chat that [`Client::go_on`] creates.
 pub(super) const NEWER: &str = "newer";
+/// A chat whose first event a test redacts.
+pub(super) const LEAKY: &str = "leaky";
 const SUBSCRIPTION: &str = "/v1/stream/__ds/subscriptions/mailer";
 
 /// The events of a long chat, and the bytes of each.
@@ -76,7 +78,7 @@ pub(super) fn write(site: &Site) -> History {
 
 /// A client that retries each request until its outcome is known.
 #[derive(Debug)]
-pub(super) struct Client(pub(super) Api);
+pub(super) struct Client(pub(super) TenantsApi);
 
 impl Client {
     /// Changes of every kind but deletions: new events, a new title and a new chat.
@@ -97,11 +99,24 @@ impl Client {
 
     /// Appends the `n`th event of the producer `user`, and returns the response.
     pub(super) fn say(&self, id: &str, n: u64) -> Value {
-        self.post(&format!("/v1/sessions/{id}/append"), &numbered("user", n))
+        let event =
+            json!({"type": "t", "payload": {"n": n}, "producer_id": "user", "producer_seq": n});
+        self.post(&format!("/v1/sessions/{id}/append"), &event)
     }
 
     pub(super) fn delete(&self, id: &str) {
         self.expect(&Request::new("DELETE", &format!("/v1/sessions/{id}")), &[200]);
+    }
+
+    /// Creates [`LEAKY`] and a fork of it. Returns both ids.
+    pub(super) fn leak(&self) -> [String; 2] {
+        self.create(LEAKY);
+        self.pipe(LEAKY, "", &[json!({"text": "my key"})]);
+        [LEAKY.to_owned(), self.fork(LEAKY, 1)]
+    }
+
+    pub(super) fn redact_leak(&self) {
+        self.post(&format!("/v1/sessions/{LEAKY}/redact?forks=true"), &json!({"from": 1, "to": 1}));
     }
 
     pub(super) fn has_subscription(&self) -> bool {
@@ -114,13 +129,15 @@ impl Client {
 
     /// The same without reading the known events again.
     pub(super) fn chats_since(&self, known: &Chats) -> Chats {
-        let list = self.get("/v1/sessions?archived=all&limit=1000");
+        let list = Request::get("/v1/sessions?archived=all&limit=1000");
+        let lists = TENANTS
+            .map(|it| self.expect(&list.clone().header("user-agent", it), &[200]).expect(200));
         let chat = |row: &Value| {
             let id = row["id"].as_str().expect("a session has an id");
             let events = known.get(id).map(|chat| chat.events.clone());
             (id.to_owned(), self.chat_since(id, events.unwrap_or_default()))
         };
-        list["sessions"].as_array().expect("a list of sessions").iter().map(chat).collect()
+        lists.iter().flat_map(|it| it["sessions"].as_array().expect("a list")).map(chat).collect()
     }
 
     pub(super) fn chat(&self, id: &str) -> Chat {

@@ -10,6 +10,9 @@ use std::process::Command;
 use super::site::{AFFECTED, NODES, Site};
 
 const PAGE: &str = "../../docs/operating/disasters.md";
+/// The line with which the page gives each command the node's settings.
+const SETUP: &str =
+    r#"starcite() { command starcite "$@" --env-file /etc/starcite/starcite.env; }"#;
 
 /// What the commands of a section have printed.
 #[derive(Debug, Default)]
@@ -45,6 +48,7 @@ impl Transcript {
 pub(super) fn follow(site: &mut Site, heading: &str) -> Transcript {
     let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE));
     let page = page.expect("there is such a page");
+    assert!(page.contains(SETUP));
     let mut transcript = Transcript::default();
     for (nodes, commands) in steps(&page, heading) {
         for node in nodes {
@@ -95,7 +99,7 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
     }
 }
 
-/// A shell with the node's settings, in which the page's paths lead to the test's directories.
+/// A shell without credentials, in which the page's paths lead to the test's directories.
 fn shell(site: &Site, node: usize, command: &str) -> Command {
     let server = site.node(node);
     let installed = server.directory().join("bin");
@@ -105,6 +109,7 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
     let place = |word: &str| {
         let places = [
             ("/var/lib/starcite", server.data()),
+            ("/etc/starcite", server.directory()),
             ("/usr/bin", &installed),
             ("/mnt", site.mounts()),
         ];
@@ -114,13 +119,16 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
         assert!(known.is_some() || !word.starts_with('/'), "the test has no place for {word}");
         known.unwrap_or_else(|| word.to_owned())
     };
-    let words: Vec<String> = command.split(' ').map(place).collect();
+    let words: Vec<String> = format!("{SETUP}; {command}").split(' ').map(place).collect();
     let settings = server.command();
+    let settings = settings
+        .get_envs()
+        .filter_map(|(name, value)| Some(format!("{}='{}'\n", name.display(), value?.display())));
+    fs::write(server.directory().join("starcite.env"), String::from_iter(settings))
+        .expect("a file");
     let path = std::env::var("PATH").unwrap_or_default();
     let mut shell = Command::new("bash");
     shell.args(["-o", "pipefail", "-c", &words.join(" ")]).current_dir(server.directory());
-    shell.env_clear().envs(settings.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    shell.env("PATH", format!("{}:{path}", installed.display()));
-    shell.env("STARCITE_URL", format!("http://{}", server.address()));
+    shell.env_clear().env("PATH", format!("{}:{path}", installed.display()));
     shell
 }

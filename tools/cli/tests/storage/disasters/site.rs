@@ -1,4 +1,4 @@
-//! Three nodes with an archive, and what an operator keeps beside them.
+//! Three nodes with TLS, tokens and an archive, and what an operator keeps beside them.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -8,11 +8,14 @@ use std::process::{Command, Output};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use super::access::{TenantsApi, Tokens, tunnel};
 use super::chats::{Chats, Client};
-use crate::harness::archive::CRAMPED;
-use crate::harness::cluster::Cluster;
+use crate::harness::archive::{CRAMPED, borrowed};
+use crate::harness::authority::Authority;
+use crate::harness::cluster::{Cluster, NAMES};
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
+use crate::harness::issuer::Issuer;
 use crate::harness::operator::metric;
 use crate::harness::server::Server;
 use crate::harness::wait::until;
@@ -24,9 +27,10 @@ pub(super) const AFFECTED: usize = 1;
 const DISK_MAX_SIZE: &str = "STARCITE_DISK_MAX_SIZE";
 const ARCHIVE_DIR: &str = "STARCITE_ARCHIVE_DIR";
 
-#[derive(Debug)]
 pub(super) struct Site {
     cluster: Cluster,
+    authority: Authority,
+    tokens: Tokens,
     /// The page's `/mnt`.
     mounts: Directory,
     /// The binary that a downgrade installs.
@@ -41,9 +45,16 @@ impl Site {
         let archive = mounts.path().join("archive");
         fs::create_dir(mounts.path().join("volume")).expect("a directory can be created");
         symlink("volume", &archive).expect("a link can be created");
-        for node in &mut cluster.nodes {
+        let (authority, issuer) = (Authority::new("ours"), Issuer::start());
+        let [certificate, key, trusted] = authority.issue("127.0.0.1");
+        for (node, name) in cluster.nodes.iter_mut().zip(NAMES) {
+            authority.equip(node, name);
+            node.set_ops_port(tunnel(node.address(), &trusted));
+            node.add_environment(&borrowed(&issuer.environment()));
             node.add_environment(&CRAMPED);
             node.add_environment(&[
+                ("STARCITE_TLS_CERT", certificate.to_str().expect("the path is text")),
+                ("STARCITE_TLS_KEY", key.to_str().expect("the path is text")),
                 ("STARCITE_CORES", "1"),
                 ("STARCITE_SHARDS", "1"),
                 ("STARCITE_ARCHIVE_ADAPTER", "local"),
@@ -56,7 +67,7 @@ impl Site {
         for node in &mut cluster.nodes {
             node.replace_environment(DISK_MAX_SIZE, "10GB");
         }
-        Site { cluster, mounts, release: None }
+        Site { cluster, authority, tokens: Tokens::new(&issuer), mounts, release: None }
     }
 
     pub(super) fn node(&self, node: usize) -> &Server {
@@ -68,7 +79,11 @@ impl Site {
     }
 
     pub(super) fn client(&self) -> Client {
-        Client(self.node(AFFECTED).api())
+        self.client_of(AFFECTED)
+    }
+
+    pub(super) fn client_of(&self, node: usize) -> Client {
+        Client(TenantsApi(self.node(node).ops_api(), self.tokens.clone()))
     }
 
     /// Starts a node, and returns when `systemctl` would: as soon as health checks get a response.
@@ -77,7 +92,7 @@ impl Site {
         let server = self.node(node);
         until("the node responds", || {
             assert!(!server.has_ended(), "the node has ended");
-            server.api().try_call(&Request::get("/health/live")).is_ok()
+            server.ops_api().try_call(&Request::get("/health/live")).is_ok()
         });
     }
 
@@ -136,11 +151,11 @@ impl Site {
         self.says(&["backup", backup.to_str().expect("the path is text")]);
     }
 
-    /// Deletes a session with the command that prints the list for `delete --from`.
-    pub(super) fn delete_and_list(&self, id: &str) {
-        let url = format!("http://{}", self.node(AFFECTED).address());
-        let line = self.says(&["delete", id, "--url", &url]);
-        fs::write(self.mounts().join("backups/deleted.jsonl"), line).expect("it can be written");
+    /// Runs a client's command, and keeps its output beside the backups.
+    pub(super) fn save_list(&self, words: &[&str], file: &str) {
+        let url = format!("https://{}", self.node(AFFECTED).address());
+        let lines = self.says(&[words, &["--url", &url]].concat());
+        fs::write(self.mounts().join("backups").join(file), lines).expect("it can be written");
     }
 
     /// Waits until every node has evicted this many bytes of events since its start, and among them
@@ -148,7 +163,7 @@ impl Site {
     pub(super) fn await_evicted(&self, id: &str, bytes: usize) {
         for node in &self.cluster.nodes {
             until("events leave the disk", || {
-                bytes as f64 <= metric(&node.api(), "starcite_archive_evicted_bytes_total")
+                bytes as f64 <= metric(&node.ops_api(), "starcite_archive_evicted_bytes_total")
             });
             // Until the next checkpoint, a backup or a restart still finds the events on the disk.
             until(&format!("a checkpoint has the eviction of {id}"), || {
@@ -213,6 +228,9 @@ impl Site {
     }
 
     fn run(&self, words: &[&str]) -> Output {
-        self.node(AFFECTED).command().args(words).output().expect("the binary can be started")
+        let mut command = self.node(AFFECTED).command();
+        command.env("SSL_CERT_FILE", self.authority.file("ca.pem"));
+        command.env("STARCITE_TOKEN", self.tokens.of(&words.concat()));
+        command.args(words).output().expect("the binary can be started")
     }
 }
