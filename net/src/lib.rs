@@ -30,12 +30,14 @@ mod subscriptions;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
 use contexts::Contexts;
 use http::server::Server;
 use model::config::ContextSettings;
+use model::limits::shares::Bound;
 use node::Gateway;
 use openai::ItemIndexes;
 use operator::routes::Ops;
@@ -71,8 +73,8 @@ pub struct ListenerConfig {
     pub ops_listen: Option<SocketAddr>,
     /// TLS for clients at `listen`; `None` for plain text.
     pub tls: Option<ServerTls>,
-    /// The most connections open at once on this core, not counting a few at `ops_listen`. Further
-    /// ones are answered 503.
+    /// The most connections open at once on this core, not counting the reserve for light callers
+    /// and a few at `ops_listen`. Further ones are answered 503.
     pub connections_max: usize,
     /// Idle timeout: how long a connection may stay open without a request.
     pub idle: Duration,
@@ -154,13 +156,16 @@ impl CoreListeners {
         let CoreListeners { public, ops, config } = self;
         let router = Rc::new(router(&gateway, &config));
         router.shared.gate.report_keys(gateway.stopper().status());
+        let callers = &router.shared.gate.callers;
+        callers.node.apply(&gateway.stopper().status().intent());
+        spawn_local(Rc::clone(callers).run(Rc::clone(&router.shared.server)));
         if let Some(operator) = config.operator.filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), config.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
             spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
             spawn_local(operator::follow_other_archive(gateway.clone(), operator.clone()));
-            spawn_local(operator::follow(gateway.clone(), operator));
+            spawn_local(operator::follow(gateway.clone(), operator, Arc::clone(&callers.node)));
         }
         if gateway.core() == 0 {
             spawn_local(subscriptions::drive(Rc::clone(&router.subscriptions)));
@@ -175,7 +180,11 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
         exposition.tenants().tell_apart();
     }
     let meters = http::meters::Meters::new(gateway.core(), exposition);
-    let server = Server::new(gateway.clone(), meters, config.tls.clone(), *connections_max, *idle);
+    let mut connections = Bound::above(*connections_max);
+    if !config.auth.has_principals() {
+        connections.reserve = 0;
+    }
+    let server = Server::new(gateway.clone(), meters, config.tls.clone(), connections, *idle);
     let (settings, sockets) = (config.contexts.clone(), config.context_sockets.clone());
     let api_key = settings.api_key.clone();
     let shared = Rc::new(Shared::new(server, config.auth.clone(), api_key, exposition));

@@ -4,8 +4,10 @@
 //! the state of the archive. `import` imports sessions, `tenants` moves them to other tenants,
 //! `zone` records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes
 //! are upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
+//! `callers` shows and suspends callers.
 
 mod archive;
+mod callers;
 mod commands;
 pub(crate) mod doubling;
 mod erasures;

@@ -96,6 +96,9 @@ impl Handler for Router {
             method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
         let found = find(&method, request.uri().path());
         let is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
+        // Open routes have no caller, and are not charged to the last one of their connection.
+        let is_read =
+            method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
         let mut content = Content::Any;
         let handled = if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
@@ -131,6 +134,9 @@ impl Handler for Router {
         }
         if is_stream {
             streams::complete(&mut reply);
+        }
+        if is_read && status.is_success() {
+            connection.link.transferred(reply.body().known_bytes());
         }
         if connection.must_end() {
             reply::end_connection(&mut reply);
@@ -197,7 +203,9 @@ impl Router {
             Ok(Found::Phoenix(route)) => {
                 let is_older = route.operation == phoenix::routes::Operation::OpenContextSocket;
                 match self.client(connection, &request, is_older).await {
-                    Err(_) if !is_older => Ok(phoenix::routes::refused()),
+                    Err(problem) if !is_older && problem.code() != Code::RaftUnavailable => {
+                        Ok(phoenix::routes::refused())
+                    }
                     client => {
                         phoenix::routes::serve(&client?, &route, &self.contexts.sockets, &request)
                     }

@@ -27,6 +27,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
+use sessions::auth::callers::Pool;
 use sessions::deletion::delete_session;
 use sessions::system::now;
 use sessions::{Client, Shared, unexpected};
@@ -66,6 +67,7 @@ pub(crate) fn refusal(problem: &Problem) -> Reply {
             StatusCode::SERVICE_UNAVAILABLE
         }
         Code::ForbiddenScope | Code::Forbidden => StatusCode::UNAUTHORIZED,
+        Code::CallerSuspended => StatusCode::FORBIDDEN,
         code if code.status() == 403 => StatusCode::NOT_FOUND,
         _ => reply.status(),
     };
@@ -131,6 +133,7 @@ impl Stream<'_> {
             descendants_of: Some(self.session.clone()),
             ..List::default()
         };
+        let _permit = self.client.caller.hold(Pool::Lists)?;
         // The path is taken, also by forks of other clients.
         match self.client.shared.gateway.call(Query::List(list)).await {
             api::Reply::Sessions { rows, .. } => Ok(rows.iter().any(|row| !is_over(row))),

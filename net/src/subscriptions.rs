@@ -5,13 +5,14 @@
 //! is the subscription itself, a plain state machine. `store` keeps it in a session. `driver`
 //! notifies workers, on the node that leads that session's group. `webhook` calls them, `address`
 //! says where that is allowed, and `signing` has the key. `feed` is the kind of subscription that
-//! delivers the changes themselves.
+//! delivers the changes themselves. `inventory` reads those of all tenants.
 
 mod address;
 mod driver;
 mod duty;
 mod feed;
 mod handlers;
+mod inventory;
 pub(crate) mod openapi;
 mod pattern;
 mod refusal;
@@ -41,6 +42,7 @@ use self::webhook::Guard;
 use crate::streams::offset::Offsets;
 
 pub(crate) use driver::drive;
+pub(crate) use inventory::list_all;
 
 /// Characters that a segment of a path has as they are.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

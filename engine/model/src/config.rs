@@ -10,6 +10,7 @@ mod legacy;
 mod memory;
 mod near_miss;
 mod parse;
+mod rates;
 mod s3_credentials;
 mod service_url;
 mod tls;
@@ -39,6 +40,7 @@ pub use database::{
 pub use legacy::translate;
 pub use memory::event_store_default;
 pub use parse::size;
+pub use rates::RateSettings;
 pub use s3_credentials::{
     ContainerAuthorization, ContainerCredentials, CredentialsFile, FixedKeys, S3Credentials,
     WebIdentity,
@@ -62,8 +64,6 @@ const IDLE_TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// Passes over all files that come more often would slow everything else down.
 const PASS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const SCRUB_INTERVAL_DEFAULT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// More than a node can serve.
-const TENANT_REQUESTS_PER_SECOND_MAX: u32 = 1_000_000_000;
 /// A core's number must fit the high bits of tickets and tail ids. This leaves room.
 const CORES_MAX: u32 = 1024;
 
@@ -118,8 +118,7 @@ pub struct ServeConfig {
     pub auth: AuthMode,
     /// The tokens that the server signs itself, if it does.
     pub own_tokens: Option<TokenSettings>,
-    /// Requests that each tenant may send to the node in a second; `None` for no limit.
-    pub tenant_requests_per_second: Option<u32>,
+    pub rates: RateSettings,
     /// The archive that committed events are copied to.
     pub archive: ArchiveSettings,
     /// Settings of the two older APIs.
@@ -271,11 +270,7 @@ impl ServeConfig {
             },
             auth,
             own_tokens: reader.own_tokens()?,
-            tenant_requests_per_second: reader.bounded(
-                &TENANT_REQUESTS_PER_SECOND,
-                1,
-                TENANT_REQUESTS_PER_SECOND_MAX,
-            )?,
+            rates: reader.rates()?,
             archive,
             contexts: reader.contexts()?,
             webhook_allow: reader.webhook_allow()?,

@@ -79,6 +79,7 @@ codes! {
     ForbiddenSession         "forbidden_session"          403 No      "Token is not allowed to access this session";
     ForbiddenTenant          "forbidden_tenant"           403 No      "Token tenant does not match session tenant";
     ForbiddenOrigin          "forbidden_origin"           403 No      "Only web pages served from this machine may use this server";
+    CallerSuspended          "caller_suspended"           403 No      "An operator has suspended this principal or its tenant";
     NotFound                 "not_found"                  404 No      "Nothing is served at this path, or not with this method";
     NotAcceptable            "not_acceptable"             406 No      "Responses are JSON; the accept header must allow application/json";
     RequestTimeout           "request_timeout"            408 No      "Request body arrived too slowly";
@@ -119,6 +120,7 @@ codes! {
     RateLimited              "rate_limited"               429 No      "Node has reached its limit of messages";
     TooManyRefusals          "too_many_refusals"          429 No      "The request was refused repeatedly; retry in a second";
     TenantRateLimited        "tenant_rate_limited"        429 No      "The tenant sends more requests than STARCITE_TENANT_REQUESTS_PER_SECOND allows";
+    UserRateLimited          "user_rate_limited"          429 No      "The user exceeds a rate limit";
     TooManyConnections       "too_many_connections"       429 No      "Node serves as many WebSockets of contexts and conversations as FASTPACA_STREAM_MAX_CONNECTIONS allows";
     EventStoreBackpressure   "event_store_backpressure"   429 No      "Node is backpressuring writes due to event-store capacity";
     SessionStoreBackpressure "session_store_backpressure" 429 No      "Sessions hold as much memory as STARCITE_SESSION_STORE_MAX_SIZE allows: new sessions and longer metadata are refused";

@@ -31,6 +31,9 @@ pub enum ToShard {
     },
     /// The client has closed a tail. Has no effect on a tail that has ended.
     Close { tail: TailId },
+    /// The client no longer waits for a list. The shard still replies once, so that the ticket
+    /// becomes free. Has no effect on other requests.
+    Cancel { ticket: Ticket },
 }
 
 /// From a shard to a connection.
@@ -57,7 +60,7 @@ impl ToShard {
         match self {
             ToShard::Ask { ask, .. } => ask.bytes(),
             ToShard::Open { what, .. } => what.bytes(),
-            ToShard::Credit { .. } | ToShard::Close { .. } => 0,
+            ToShard::Credit { .. } | ToShard::Close { .. } | ToShard::Cancel { .. } => 0,
         }
     }
 }

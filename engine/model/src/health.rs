@@ -73,4 +73,5 @@ causes! {
     Subscriptions       "subscriptions_fail"    Degraded;
     FeedStuck           "feed_stuck"            Degraded;
     FeedLagging         "feed_lagging"          Healthy;
+    ClientsRefused      "clients_refused"       Healthy;
 }

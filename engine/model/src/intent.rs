@@ -2,7 +2,10 @@
 //! replicated and as durable as all events, and an operator can send a command about any node to
 //! any node. The present targets are the fold over these events.
 
-use std::collections::BTreeMap;
+mod caller_name;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
@@ -12,6 +15,8 @@ use crate::config::{Host, NodeEntry};
 use crate::doubling::Doublings;
 use crate::fork::{BRIDGE_PREFIX, is_keeper};
 use crate::ids::{GroupId, Seq, SessionId};
+
+pub use caller_name::CallerName;
 
 /// The session with these events. No client can name it, and no list shows it.
 pub const INTENT_SESSION: &str = "\u{0}starcite.intent";
@@ -70,6 +75,9 @@ pub enum OperatorCommand {
     Doubled(u32),
     /// Records that all nodes speak this peer protocol. A node says this once it sees it.
     Upgraded(u16),
+    /// Has all nodes refuse a caller. Needs protocol 6, since older nodes would ignore it.
+    Suspend(CallerName),
+    Resume(CallerName),
 }
 
 impl OperatorCommand {
@@ -86,6 +94,8 @@ impl OperatorCommand {
             OperatorCommand::Double(_) => "double",
             OperatorCommand::Doubled(_) => "doubled",
             OperatorCommand::Upgraded(_) => "upgraded",
+            OperatorCommand::Suspend(_) => "suspend",
+            OperatorCommand::Resume(_) => "resume",
         }
     }
 
@@ -106,6 +116,7 @@ impl OperatorCommand {
                 json!({"groups": groups})
             }
             OperatorCommand::Upgraded(protocol) => json!({"protocol": protocol}),
+            OperatorCommand::Suspend(name) | OperatorCommand::Resume(name) => name.to_json(),
         }
     }
 
@@ -127,6 +138,8 @@ impl OperatorCommand {
             "double" => OperatorCommand::Double(number("groups")?),
             "doubled" => OperatorCommand::Doubled(number("groups")?),
             "upgraded" => OperatorCommand::Upgraded(number("protocol")?.try_into().ok()?),
+            "suspend" => OperatorCommand::Suspend(CallerName::from_json(payload)?),
+            "resume" => OperatorCommand::Resume(CallerName::from_json(payload)?),
             _ => return None,
         })
     }
@@ -149,6 +162,7 @@ pub struct Intent {
     zones: BTreeMap<NodeName, Box<str>>,
     doublings: Doublings,
     protocol: u16,
+    suspended: Arc<BTreeSet<CallerName>>,
 }
 
 impl Intent {
@@ -174,6 +188,10 @@ impl Intent {
     /// The peer protocol that all nodes are recorded to speak; 0 if there is no such record.
     pub fn protocol(&self) -> u16 {
         self.protocol
+    }
+
+    pub fn suspended(&self) -> &Arc<BTreeSet<CallerName>> {
+        &self.suspended
     }
 
     /// Whether operators have removed a node, so that it holds no data whatever is configured.
@@ -259,6 +277,12 @@ impl Intent {
             Some(OperatorCommand::Upgraded(protocol)) => {
                 self.protocol = self.protocol.max(protocol)
             }
+            Some(OperatorCommand::Suspend(name)) => {
+                Arc::make_mut(&mut self.suspended).insert(name);
+            }
+            Some(OperatorCommand::Resume(name)) => {
+                Arc::make_mut(&mut self.suspended).remove(&name);
+            }
             None => {}
         }
     }
@@ -283,7 +307,7 @@ impl Intent {
             .collect();
         let zones: Map<String, Value> =
             self.zones.iter().map(|(node, zone)| (node.as_str().to_owned(), json!(zone))).collect();
-        json!({
+        let mut line = json!({
             "seq": self.seq.0,
             "draining": draining,
             "preferred": preferred,
@@ -292,8 +316,11 @@ impl Intent {
             "zones": zones,
             "doublings": {"ordered": self.doublings.ordered, "complete": self.doublings.complete},
             "protocol": self.protocol,
-        })
-        .to_string()
+        });
+        if !self.suspended.is_empty() {
+            line["suspended"] = self.suspended.iter().map(CallerName::to_json).collect();
+        }
+        line.to_string()
     }
 
     /// Decodes such a line; `None` if it is invalid.
@@ -322,6 +349,8 @@ impl Intent {
         let count = |name| u8::try_from(value["doublings"][name].as_u64().unwrap_or(0)).ok();
         intent.doublings = Doublings { ordered: count("ordered")?, complete: count("complete")? };
         intent.protocol = value["protocol"].as_u64().unwrap_or(0).try_into().ok()?;
+        let suspended = value["suspended"].as_array().into_iter().flatten();
+        intent.suspended = Arc::new(suspended.map(CallerName::from_json).collect::<Option<_>>()?);
         Some(intent)
     }
 }

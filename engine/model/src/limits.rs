@@ -2,6 +2,8 @@
 //! `raft/src/limits.rs`, and its times in `engine/shard/src/cluster/timing.rs`. Relations between
 //! bounds are checked at compile time at the end of the file.
 
+pub mod shares;
+
 /// Largest request body, in bytes: fixed by the public API.
 pub const BODY_BYTES_MAX: usize = 8_000_000;
 /// Deepest nesting of a JSON document. Deeper ones are refused before they are parsed.
@@ -22,8 +24,14 @@ pub const TOKENS_PER_CORE: usize = 8_192;
 pub const REFUSALS_PER_CORE: usize = 16_384;
 /// Identical refusals for one token in a row before it is rate limited to one a second.
 pub const REFUSALS_IN_A_ROW: u64 = 20;
-/// Tenants whose requests are counted for rate limits, at least half of them.
-pub const TENANTS_COUNTED: usize = 65_536;
+/// Tenants and principals whose requests are counted for rate limits, at least half of them.
+pub const CALLERS_COUNTED: usize = 131_072;
+/// Tenants and principals without a connection that `ops callers` remembers, up to twice as many.
+pub const CALLERS_REMEMBERED: usize = 4_096;
+/// Suspended tenants and principals in a cluster.
+pub const SUSPENSIONS_MAX: usize = 1_000;
+/// Bytes of the name of each. All of them fit into a node's copy of the operators' commands.
+pub const SUSPENDED_NAME_BYTES_MAX: usize = 4_096;
 /// Tenants that metrics name. The others are counted together.
 pub const TENANTS_IN_METRICS: usize = 1_000;
 /// Longest tenant name that metrics show, in bytes.
@@ -414,7 +422,7 @@ pub const STREAM_POLL_SECONDS: u64 = 4;
 pub const STREAM_EVENTS_SECONDS: u64 = 60;
 /// Bytes of a stream's text that a live reader waits for because the last character is incomplete.
 pub const STREAM_HELD_BYTES_MAX: usize = 64 * 1024;
-/// Subscriptions in a cluster.
+/// Subscriptions in a cluster, without the [reserve](shares).
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Streams that clients name in one subscription.
 pub const SUBSCRIPTION_STREAMS_MAX: usize = 1_000;
@@ -511,8 +519,10 @@ pub const LEADERLESS_TAIL_MS: u64 = 5_000;
 /// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or
 /// some fifty thousand usual ones.
 pub const WATCH_WINDOW_BYTES: u64 = 2 * BODY_BYTES_MAX as u64;
-/// Tails and watches open in one shard.
-pub const TAILS_PER_SHARD: usize = 100_000;
+/// Tails that one node's clients have in one shard, without the [reserve](shares).
+pub const TAILS_ADMITTED: usize = 100_000;
+/// Tails and watches open in one shard: what seven nodes admit, and the server's own.
+pub const TAILS_PER_SHARD: usize = 8 * TAILS_ADMITTED;
 
 /// Rows on one page of a session list.
 pub const LIST_LIMIT_MAX: u32 = 1_000;
@@ -535,8 +545,10 @@ pub const LIST_SCAN_PER_TURN: usize = 256;
 pub const LIST_SCAN_BYTES_PER_TURN: usize = 256 * 1024;
 /// The divisor for these numbers while writes are in flight: they wait for the turn's end.
 pub const LIST_PARTS_BESIDE_WRITES: usize = 4;
-/// Lists in progress in one shard.
-pub const LISTS_PER_SHARD: usize = 256;
+/// Lists that one node's clients have in progress, without the [reserve](shares).
+pub const LISTS_ADMITTED: usize = 256;
+/// Lists in progress in one shard: what seven nodes admit, and the server's own.
+pub const LISTS_PER_SHARD: usize = 8 * LISTS_ADMITTED;
 /// Events on one page of a session's events.
 pub const PAGE_LIMIT_MAX: u32 = 1_000;
 /// Events on a page if the request names no limit.

@@ -147,6 +147,8 @@ metrics! {
         "Connections open, tails included; a stream of HTTP/2 counts as one.";
     ConnectionsRefused "starcite_connections_refused_total" Counter, Count, ["core"],
         "Connections refused with 503 because too many were open.";
+    CallerRefusals "starcite_caller_refusals_total" Counter, Count, ["tenant_id", "reason"],
+        "Requests refused at a shared bound, at a rate limit, or because their caller is suspended.";
     ConnectionsTimedOut "starcite_connections_timed_out_total" Counter, Count, ["reason"],
         "Connections closed for being idle or slow, by the phase that timed out: idle, head, body, write.";
     TlsHandshakesFailed "starcite_tls_handshakes_failed_total" Counter, Count, [],

@@ -51,8 +51,8 @@ impl Rejected {
             (ToShard::Open { tail, .. }, Rejected::Ended) => {
                 FromShard::Tail { tail: *tail, message: TailMessage::Elsewhere { leader: None } }
             }
-            (ToShard::Credit { .. } | ToShard::Close { .. }, _) => {
-                unreachable!("what belongs to a tail is not refused")
+            (ToShard::Credit { .. } | ToShard::Close { .. } | ToShard::Cancel { .. }, _) => {
+                unreachable!("what belongs to admitted work is not refused")
             }
         }
     }
@@ -111,7 +111,7 @@ impl Inbox {
     pub(crate) fn take(&self, asked: ToShard) -> Result<(), FromShard> {
         match asked {
             ToShard::Credit { tail, bytes } => self.credit(tail, bytes),
-            ToShard::Close { .. } => self.0.borrow_mut().close_tail(asked),
+            ToShard::Close { .. } | ToShard::Cancel { .. } => self.0.borrow_mut().end_work(asked),
             ToShard::Ask { .. } | ToShard::Open { .. } => {
                 let state = &mut *self.0.borrow_mut();
                 if let Err(rejected) = state.admit(&asked) {
@@ -352,14 +352,13 @@ impl State {
                 }
                 self.opens += 1;
             }
-            ToShard::Credit { .. } | ToShard::Close { .. } => {}
+            ToShard::Credit { .. } | ToShard::Close { .. } | ToShard::Cancel { .. } => {}
         }
         Ok(())
     }
 
-    /// Queues the close of a tail whose connection is gone. Called at most once for each tail that
-    /// was opened.
-    fn close_tail(&mut self, asked: ToShard) {
+    /// Queues the end of a tail or a list whose client is gone. Called at most once for each.
+    fn end_work(&mut self, asked: ToShard) {
         if self.stage != Stage::Closed {
             self.arrivals.push_back(asked);
             self.wake();

@@ -324,6 +324,11 @@ impl Shard {
                 self.reads.forget(Purpose::Tail(tail));
                 self.repairs.forget(Purpose::Tail(tail));
             }
+            Input::Client(ToShard::Cancel { ticket }) => {
+                if self.queries.lists.cancel(ticket) {
+                    self.refuse(ticket, Code::RequestTimeout);
+                }
+            }
             Input::Disk(completion) => self.completed(completion, now),
             Input::Peer { from, message } => self.peer(from, message, now),
             Input::Link { node, protocol } => self.link(node, protocol, now),

@@ -133,8 +133,7 @@ fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
         runtime::rt::spawn_local(serve_one(Rc::clone(handler), stream, listener, true));
         return;
     }
-    server.meters.refused.increment(1);
-    server.log_full(listener);
+    server.count_refusal(listener);
     if server.refusing.get() < REFUSING_MAX {
         server.refusing.set(server.refusing.get() + 1);
         runtime::rt::spawn_local(refuse(Rc::clone(server), stream, listener));
@@ -304,6 +303,7 @@ async fn serve_one<H: Handler>(
     let connection = Rc::new(Connection {
         server: Rc::clone(server),
         link: Rc::clone(&link),
+        carrier: None,
         listener,
         memory: Rc::default(),
         upgrade: Cell::default(),
@@ -330,6 +330,15 @@ async fn serve_one<H: Handler>(
     drop(connection);
     match upgrade {
         Some(upgrade) => upgrade(Upgraded { counted, link, socket, early }),
+        // A client that never closes its refused connections must not fill the reserve with them.
+        None if link.is_dismissed() => {
+            drop(counted);
+            if server.refusing.get() < REFUSING_MAX {
+                server.refusing.set(server.refusing.get() + 1);
+                runtime::rt::timeout(Duration::from_secs(LINGER_SECONDS), linger(&socket)).await;
+                server.refusing.set(server.refusing.get() - 1);
+            }
+        }
         None => {
             let time = Duration::from_secs(LINGER_SECONDS);
             let _ = link.until(link.now() + time, pin!(linger(&socket))).await;

@@ -218,6 +218,7 @@ pub async fn read(
         // hyper has woken the task to read a next part, and there is none. A lent body wakes the
         // task again when it is dropped, which must therefore come later.
         rt::take_own_wake();
+        link.transferred(first.len() as u64);
         return Ok(first);
     }
     Box::pin(read_rest(first, body, link, bodies, bytes_max)).await
@@ -237,6 +238,7 @@ async fn read_rest(
         if bytes_max < share.bytes + part.len() {
             return Err(too_large(bytes_max));
         }
+        link.transferred(part.len() as u64);
         share.grow(part.len())?;
         whole = whole.add(part);
         if body.is_done() {

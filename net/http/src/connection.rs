@@ -37,6 +37,8 @@ pub struct Connection {
     pub server: Rc<Server>,
     /// The connection's deadlines.
     pub link: Rc<Link>,
+    /// For a stream of HTTP/2, the link of the connection that carries it.
+    pub carrier: Option<Rc<Link>>,
     /// Where it came in.
     pub listener: Listener,
     /// See [`Connection::memory`]. All streams of a connection with HTTP/2 share it.
@@ -55,7 +57,30 @@ impl Connection {
     /// Whether the connection is to end as soon as it can: the operator's outlive the clients'.
     #[inline]
     pub fn must_end(&self) -> bool {
-        self.listener == Listener::Public && self.server.draining()
+        (self.listener == Listener::Public && self.server.draining()) || self.link.is_dismissed()
+    }
+
+    /// The core's client connections. A stream of HTTP/2 and its carrier count as one here, so that
+    /// the last connection can still send a request.
+    #[inline]
+    pub fn level(&self) -> u64 {
+        (self.server.clients() as u64).saturating_sub(self.carrier.is_some().into())
+    }
+
+    /// Whether the core has so many connections that it matters whose this one is.
+    #[inline]
+    pub fn is_in_reserve(&self) -> bool {
+        let bound = self.server.connections;
+        0 < bound.reserve && bound.common < self.level()
+    }
+
+    /// Closes the connection after the response. One with HTTP/2 stays if it has an owner.
+    pub fn dismiss(&self) {
+        self.carrier
+            .as_ref()
+            .filter(|carrier| !carrier.has_owner())
+            .unwrap_or(&self.link)
+            .dismiss();
     }
 
     /// What the handler keeps from one request of this connection to the next.
@@ -69,7 +94,11 @@ impl Connection {
 
     /// An answer that may be long, as the client wants it.
     pub fn compressed(&self, request: &Request<RequestBody>, reply: Reply) -> Reply {
-        compress::compressed(request, reply, &self.server.compressors, &self.link)
+        let bytes = reply.body().known_bytes();
+        let reply = compress::compressed(request, reply, &self.server.compressors, &self.link);
+        // The handler charges a response by its length, which a compressed one has lost.
+        self.link.transferred(bytes.saturating_sub(reply.body().known_bytes()));
+        reply
     }
 
     /// Counts a missed deadline. This comes before the client sees the connection end, so the

@@ -1,6 +1,8 @@
 //! HTTP/1.1 for one connection. hyper implements the protocol. This module drives it, applies the
 //! connection's deadlines, and passes it over while a body has the socket ([`crate::lending`]).
 
+mod probe;
+
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -9,11 +11,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use hyper::Version;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use model::limits::{HEAD_BYTES_MAX, HEADERS_MAX};
 
 use crate::connection::{Connection, Ended, Handler};
+use crate::http1::probe::Probe;
 use crate::lending::Lender;
 use crate::link::Overdue;
 use crate::reply::{Body, Reply};
@@ -41,12 +45,19 @@ pub(crate) async fn serve(
     let (lender, transport) = Lender::new(socket, &connection.link);
     let responder = Responder { handler: RefCell::new(None), reply: Cell::new(None) };
     let (lender, responder) = (&lender, &responder);
-    let service = service_fn(|request: hyper::Request<_>| {
+    // A read ends with its client. A change goes on.
+    let (is_reading, mut probe) = (&Cell::new(false), Probe::default());
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        if request.method().is_safe() && request.body().is_end_stream() {
+            is_reading.set(true);
+            connection.link.long_poll_begins();
+        }
         let takes_chunks = request.version() == Version::HTTP_11;
         let request = Box::new(request.map(|body| RequestBody::of_http1(body, lender)));
         responder.begin(handler.respond(connection, request));
         poll_fn(move |cx| {
             let mut reply = ready!(responder.poll(cx));
+            is_reading.set(false);
             if let Body::Streamed(body) = reply.body_mut() {
                 // A tail lasts for hours, and does not keep the room that its handler needed.
                 responder.handler.take();
@@ -106,6 +117,8 @@ pub(crate) async fn serve(
                 Poll::Ready(Err(_)) => return Poll::Ready(Err(Ended::Broken)),
                 Poll::Ready(Ok(())) if is_done => return Poll::Ready(Ok(())),
                 Poll::Ready(Ok(())) if socket.take_full() => {}
+                Poll::Ready(Ok(()))
+                    if is_reading.get() && link.has_finished() && probe.advance(socket, cx) => {}
                 // A response that was written in this turn carried `connection: close` and ended
                 // the protocol. So a connection that is idle here was idle before this turn.
                 Poll::Ready(Ok(())) | Poll::Pending if !told && may_leave() => {

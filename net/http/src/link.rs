@@ -3,6 +3,8 @@
 //! deadline has passed. So a request costs no timer, an idle connection no task of its own, and a
 //! timeout fires late by at most two sweeps.
 
+mod owner;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -14,6 +16,10 @@ use std::time::{Duration, Instant};
 
 use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
 use runtime::rt::{self, Priority};
+
+use self::owner::Dismissal;
+
+pub use owner::Owner;
 
 #[derive(Debug, Clone, Copy)]
 enum Phase {
@@ -71,6 +77,8 @@ pub struct Link {
     /// Whether the client has closed its sending half.
     has_finished: Cell<bool>,
     client: Cell<Option<IpAddr>>,
+    owner: RefCell<Option<Rc<dyn Owner>>>,
+    dismissal: Cell<Option<Dismissal>>,
     /// Whether a part of some long work was done in this turn of the connection's task.
     has_worked: Cell<bool>,
     poked: Cell<bool>,
@@ -324,6 +332,8 @@ impl Links {
             is_upload: Cell::new(false),
             has_finished: Cell::new(false),
             client: Cell::new(None),
+            owner: RefCell::default(),
+            dismissal: Cell::new(None),
             has_worked: Cell::new(false),
             poked: Cell::new(false),
             waker: RefCell::default(),
@@ -341,7 +351,7 @@ impl Links {
 
     pub fn close(&self, number: u64) {
         let known = self.open.borrow_mut().remove(&number);
-        assert!(known.is_some(), "a connection closes once");
+        known.expect("a connection closes once").set_owner(None);
     }
 
     /// Sets the time and wakes the connections whose deadline has passed.

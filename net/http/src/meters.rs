@@ -57,6 +57,8 @@ tail_closed! {
     Gap "gap",
     /// The client's token expired.
     Expired "expired",
+    /// An operator suspended its caller.
+    Suspended "suspended",
     /// The server stops.
     Stopping "stopping",
     /// The session was closed or deleted.

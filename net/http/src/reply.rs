@@ -63,6 +63,13 @@ impl std::fmt::Debug for dyn StreamedBody {
     }
 }
 
+impl Body {
+    /// Its length; 0 if it is streamed.
+    pub fn known_bytes(&self) -> u64 {
+        self.size_hint().lower()
+    }
+}
+
 impl Default for Body {
     fn default() -> Body {
         Body::Piece(None)

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use hyper::header::HeaderValue;
 use model::config::MAX_CONNECTIONS;
 use model::error::{Code, Refusal};
+use model::limits::shares::Bound;
 use node::Gateway;
 use tls::ServerTls;
 
@@ -49,7 +50,9 @@ pub struct Server {
     scratch: Scratch,
     /// The last `date` header, and its second.
     date: RefCell<Option<(u64, HeaderValue)>>,
-    pub connections_max: usize,
+    pub connections: Bound,
+    /// Set when a client is refused before its token is read.
+    pub has_refused: Cell<bool>,
     /// The connections in `links` that came through the operators' listener.
     pub operators: Cell<usize>,
     /// Connections that are being refused because there are too many.
@@ -67,7 +70,7 @@ impl Server {
         gateway: Gateway,
         meters: Meters,
         tls: Option<ServerTls>,
-        connections_max: usize,
+        connections: Bound,
         idle: Duration,
     ) -> Server {
         Server {
@@ -81,7 +84,8 @@ impl Server {
             date: RefCell::default(),
             outbox: Outbox::default(),
             tail_outbox: Outbox::for_tails(),
-            connections_max,
+            connections,
+            has_refused: Cell::new(false),
             operators: Cell::new(0),
             refusing: Cell::new(0),
             logged_full: Cell::new(None),
@@ -131,14 +135,14 @@ impl Server {
     /// Whether a listener has as many connections as it may have.
     pub(crate) fn is_full(&self, listener: Listener) -> bool {
         match listener {
-            Listener::Public => self.connections_max <= self.clients(),
+            Listener::Public => self.connections.capacity() <= self.clients() as u64,
             Listener::Ops => OPS_CONNECTIONS_MAX <= self.operators.get(),
         }
     }
 
     /// The refusal for connections beyond the limit. The code is that of an unreachable node:
     /// clients try another node, or retry.
-    pub(crate) fn full(listener: Listener) -> Refusal {
+    pub fn full(listener: Listener) -> Refusal {
         let message = match listener {
             Listener::Public => {
                 let setting = MAX_CONNECTIONS.name;
@@ -151,8 +155,10 @@ impl Server {
         Refusal { message: message.into(), ..Code::RaftUnavailable.into() }
     }
 
-    /// Logs that connections are refused, at most once every [`LOG_PAUSE`].
-    pub(crate) fn log_full(&self, listener: Listener) {
+    /// Counts a refused connection, and logs at most one every [`LOG_PAUSE`].
+    pub(crate) fn count_refusal(&self, listener: Listener) {
+        self.meters.refused.increment(1);
+        self.has_refused.set(self.has_refused.get() || listener == Listener::Public);
         let now = Instant::now();
         if self.logged_full.get().is_none_or(|last| last + LOG_PAUSE <= now) {
             self.logged_full.set(Some(now));

@@ -54,6 +54,8 @@ struct Inner {
     early: RefCell<Vec<u8>>,
     /// The write buffer.
     gathered: RefCell<Vec<u8>>,
+    /// Bytes of hyper's next response that were sent before hyper has written them.
+    sent_ahead: Cell<usize>,
     /// Whether hyper waits for room in the write buffer.
     is_full: Cell<bool>,
     flusher: Cell<Flusher>,
@@ -79,6 +81,7 @@ impl Socket {
             scratch,
             early: RefCell::default(),
             gathered: RefCell::default(),
+            sent_ahead: Cell::new(0),
             is_full: Cell::new(false),
             flusher: Cell::new(Flusher::Either),
             at_end: Cell::new(false),
@@ -270,6 +273,24 @@ impl Socket {
         self.0.wire.borrow().speaks_http2()
     }
 
+    /// Buffers the next byte that hyper will write.
+    pub(crate) fn send_ahead(&self, byte: u8) {
+        self.0.gathered.borrow_mut().push(byte);
+        self.0.sent_ahead.set(self.sent_ahead() + 1);
+    }
+
+    pub(crate) fn sent_ahead(&self) -> usize {
+        self.0.sent_ahead.get()
+    }
+
+    /// How many of hyper's next `bytes` were sent already; `None` if none were.
+    #[inline]
+    fn skip_sent(&self, bytes: usize) -> Option<usize> {
+        let skipped = Some(self.sent_ahead().min(bytes)).filter(|skipped| 0 < *skipped)?;
+        self.0.sent_ahead.set(self.sent_ahead() - skipped);
+        Some(skipped)
+    }
+
     /// Copies slices to the write buffer if it has room for all. Returns whether it had.
     #[inline]
     pub(crate) fn try_gather<const N: usize>(&self, pieces: [&[u8]; N]) -> bool {
@@ -311,6 +332,9 @@ impl Write for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if let Some(skipped) = self.skip_sent(bytes.len()) {
+            return Poll::Ready(Ok(skipped));
+        }
         self.gather(cx, std::iter::once(bytes))
     }
 
@@ -324,6 +348,9 @@ impl Write for Socket {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        if let Some(skipped) = self.skip_sent(bytes) {
+            return Poll::Ready(Ok(skipped));
+        }
         // Gathering would only copy them. Errors and a full socket are left to the flush.
         if GATHER_BYTES / 2 <= bytes
             && self.0.gathered.borrow().is_empty()

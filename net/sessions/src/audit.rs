@@ -54,6 +54,8 @@ pub struct Entry {
     pub group: Option<String>,
     pub from: Option<String>,
     pub to: Option<String>,
+    /// The principal that an operator suspends or resumes.
+    pub subject: Option<String>,
 }
 
 /// Who sends a request.
@@ -189,7 +191,7 @@ impl Entry {
         macro_rules! log {
             ($class:ident) => {
                 log!($class: session created_at fork_of owner deleted_with item subscription
-                    issued_to scopes sessions owners expires_at node group from to)
+                    issued_to scopes sessions owners expires_at node group from to subject)
             };
             ($class:ident: $($field:ident)*) => {
                 tracing::info!(

@@ -7,10 +7,11 @@
 //! `claims` reads its claims; `keys` holds the issuer's keys (JWKS), which `fetch` fetches and
 //! `kept_keys` keeps on disk. `principal` signs and verifies this server's own tokens. `gate`
 //! caches verified tokens. `rights` decides what a caller may do, `expiry` who may let a session
-//! expire, and `fence` restricts lists to the sessions that their caller may see. `refusals` and
-//! `rates` are rate limits.
+//! expire, and `fence` restricts lists to the sessions that their caller may see. `refusals`
+//! throttles repeated refusals, and [`callers`] limits what each caller takes.
 
 pub(crate) mod api_key;
+pub mod callers;
 mod claims;
 mod expiry;
 mod fence;
@@ -21,7 +22,6 @@ mod kept_keys;
 mod key;
 mod keys;
 mod principal;
-mod rates;
 mod recent;
 mod refusals;
 mod rights;
@@ -29,9 +29,9 @@ mod token;
 
 use std::cell::OnceCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use callers::{Account, CoreCallers, Permit, Pool, Reason};
 use claims::Claims;
 use futures_util::future::Either;
 use model::api::{Reply, TailOpen};
@@ -44,7 +44,6 @@ use model::ids::{Seq, SessionId};
 use model::life::Life;
 use node::{Gateway, Tail};
 use principal::Grant;
-use rates::{Rate, Rates};
 use refusals::{Digest, Refusals};
 use rights::{Role, contexts_need_key};
 
@@ -87,8 +86,8 @@ pub struct Caller {
     /// The token's hash.
     token: Digest,
     refusals: Rc<Refusals>,
-    /// The rate limit of the caller's tenant, if there is one.
-    rate: Option<Rate>,
+    /// What the caller takes of the node; `None` if no limit applies to it.
+    pub(crate) account: Option<Rc<Account>>,
     /// The place of the tenant's metrics in this core's table.
     pub(crate) meters_place: OnceCell<usize>,
 }
@@ -117,7 +116,7 @@ impl Caller {
             expires_at: None,
             token: Digest::default(),
             refusals: Rc::clone(refusals),
-            rate: None,
+            account: None,
             meters_place: OnceCell::new(),
         }
     }
@@ -177,14 +176,30 @@ impl Caller {
         }
     }
 
-    /// Applies the rate limit of the caller's tenant, if there is one.
-    fn bound(&mut self, rates: Option<&Arc<Rates>>) {
-        self.rate = rates.map(|rates| rates.of(&self.identity.principal.tenant_id));
+    /// Subjects the caller to the node's limits and suspensions.
+    fn bound(&mut self, callers: &Rc<CoreCallers>) {
+        self.account = Some(Rc::new(Account::new(callers, &self.identity.principal)));
     }
 
-    /// Counts a request towards the rate limit.
-    fn take_turn(&self) -> Result<(), Code> {
-        self.rate.as_ref().map_or(Ok(()), Rate::take)
+    /// Takes a tail or a list from the caller's share.
+    ///
+    /// # Errors
+    /// `EventStoreBackpressure`.
+    pub fn hold(&self, pool: Pool) -> Result<Option<Permit>, Refusal> {
+        self.account.as_ref().map(|account| account.hold(pool)).transpose()
+    }
+
+    /// Whether the caller has transferred more bytes than its rate limit allows by now.
+    #[inline]
+    pub fn exceeds_bytes(&self) -> bool {
+        self.account.as_ref().is_some_and(|account| account.exceeds_bytes())
+    }
+
+    /// Counts a refusal at a bound that is checked elsewhere.
+    pub fn refused(&self, reason: Reason) {
+        if let Some(account) = &self.account {
+            account.refused(reason);
+        }
     }
 
     /// The kind of its token, as audit lines name it; `None` without a token.
@@ -286,7 +301,11 @@ impl Caller {
         if self.fence.is_some() {
             self.refusals.check(&self.token, session.as_str().as_bytes())?;
         }
-        let tail = gateway.follow(TailOpen { session: session.clone(), cursor }).await;
+        let permit = self.hold(Pool::Tails(gateway.shard_of(session.as_str())))?;
+        let mut tail = gateway.follow(TailOpen { session: session.clone(), cursor }).await;
+        if let Ok(tail) = &mut tail {
+            tail.permit = Some(Box::new(permit));
+        }
         if let Err(refusal) = &tail
             && refusal.code != Code::SessionClosed
         {

@@ -14,6 +14,7 @@ use model::limits::ANSWER_SECONDS;
 use node::{Gateway, Tail};
 
 use crate::auth::Caller;
+use crate::auth::callers::Reason;
 use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
 
@@ -60,7 +61,12 @@ impl Client<'_> {
         }
         match answer {
             None => Err(Code::RaftTimeout.into()),
-            Some(Reply::Refused(refusal)) => Err(refusal.into()),
+            Some(Reply::Refused(refusal)) => {
+                if refusal.code == Code::SessionStoreBackpressure {
+                    self.caller.refused(Reason::SessionMemory);
+                }
+                Err(refusal.into())
+            }
             Some(Reply::NotLeader { .. }) => Err(Code::RaftUnavailable.into()),
             Some(Reply::Session(row)) if is_read && row.is_unfinished_copy() => {
                 Err(Code::SessionNotFound.into())

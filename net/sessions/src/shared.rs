@@ -51,21 +51,32 @@ impl Shared {
         }
     }
 
-    /// Authenticates a request. If the server takes tokens and has an API key, that key opens the
-    /// older APIs alone, and nothing else opens them.
+    /// Authenticates and admits a request. If the server takes tokens and has an API key, that key
+    /// opens the older APIs alone, and nothing else opens them.
     pub async fn caller(
         &self,
         connection: &Connection,
         request: &Request,
         is_older_api: bool,
     ) -> Result<Rc<Caller>, Problem> {
+        // A client without valid credentials gets no place in the reserve.
+        let dismiss = || {
+            if connection.is_in_reserve() {
+                connection.dismiss();
+            }
+        };
         if !self.gate.takes_tokens() || is_older_api {
-            api_key::check(self.api_key.as_ref(), request)?;
+            api_key::check(self.api_key.as_ref(), request).inspect_err(|_| dismiss())?;
         }
-        if self.gate.takes_tokens() && is_older_api && self.api_key.is_some() {
-            return Ok(self.gate.key_holder());
+        let caller = if self.gate.takes_tokens() && is_older_api && self.api_key.is_some() {
+            self.gate.key_holder()
+        } else {
+            self.gate.admit(connection, Head::of(request)).await.inspect_err(|_| dismiss())?
+        };
+        if let Some(account) = &caller.account {
+            account.admit(connection)?;
         }
-        self.gate.admit(connection, Head::of(request)).await
+        Ok(caller)
     }
 
     /// Whether clients need a token or the API key. Server caches must then store no response.

@@ -112,7 +112,7 @@ impl StreamedBody for EventStream {
                         let data = render::end(end, cursor);
                         sse::json(&mut out, Some("closed"), Some(cursor.0), data.as_bytes());
                     }
-                    Ending::Tail(_) | Ending::Complete | Ending::Stopping => {
+                    Ending::Tail(_) | Ending::Complete | Ending::Suspended | Ending::Stopping => {
                         return Poll::Ready(None);
                     }
                 }

@@ -271,6 +271,11 @@ impl Upload<'_> {
         };
         // A body that always has bytes waiting never reaches the deadline below.
         check_token(begun)?;
+        // A retry would send the same bytes again, so an upload waits where a request is refused.
+        while self.client.caller.exceeds_bytes() && !self.client.connection.must_end() {
+            link.until(link.now() + PAUSE, pin!(std::future::pending::<()>())).await;
+            check_token(link.now())?;
+        }
         loop {
             let must_watch = self.options.run.is_some() && watch.is_none();
             let due = if must_watch { end.min(link.now() + PAUSE) } else { end };
@@ -311,7 +316,10 @@ impl Upload<'_> {
         let part = self.body.poll_take(cx, |bytes| self.splitter.push(bytes, &mut self.pieces));
         part.map(|part| match part {
             None => Next::End,
-            Some(Ok(bytes)) => Next::Part(bytes),
+            Some(Ok(bytes)) => {
+                self.client.connection.link.transferred(bytes as u64);
+                Next::Part(bytes)
+            }
             Some(Err(error)) => Next::Broken(body::unreadable(error)),
         })
     }
@@ -333,6 +341,9 @@ impl Upload<'_> {
     async fn came(&mut self, watch: &mut Option<Tail>) -> Next {
         let shared = self.client.shared;
         poll_fn(|cx| {
+            if self.client.connection.link.is_suspended() {
+                return Poll::Ready(Next::Broken(Code::CallerSuspended.into()));
+            }
             if let Poll::Ready(next) = self.poll_body(cx) {
                 return Poll::Ready(next);
             }

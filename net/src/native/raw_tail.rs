@@ -59,6 +59,7 @@ fn end(ending: Ending) -> End {
         Ending::Tail(TailEnd::SessionClosed) | Ending::Complete => CLOSED,
         Ending::Tail(TailEnd::SessionDeleted) => DELETED,
         Ending::Expired => EXPIRED,
+        Ending::Suspended => return End::SUSPENDED,
         Ending::Tail(TailEnd::Lost) | Ending::Stopping => return End::RESTART,
     };
     End { why: ending.why(), close_reason }

@@ -11,6 +11,7 @@ use model::ending::Close;
 use model::expiry::{Expiry, PatchExpiry};
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
+use sessions::auth::callers::Pool;
 use sessions::meters::Operation;
 use sessions::system::now;
 use sessions::{Client, audit, render, session, unexpected};
@@ -89,6 +90,7 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     let list = session::list(&params)?;
     let includes_event = session::includes_last_event(&params, list.limit)?;
     let order = list.order.clone();
+    let _permit = client.caller.hold(Pool::Lists)?;
     let listed = pin!(client.ask(Query::List(list)));
     match client.shared.list_turns.take(listed).await? {
         api::Reply::Sessions { rows, more, .. } => {

@@ -3,6 +3,7 @@
 //! heartbeats, so a node asks others only when there is something new, and otherwise once in a long
 //! while.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
@@ -14,6 +15,7 @@ use model::intent::{self, Intent};
 use model::limits::FORWARD_SECONDS;
 use node::{Gateway, NodeStatus};
 use runtime::rt;
+use sessions::auth::callers::Callers;
 
 use super::Operator;
 
@@ -40,12 +42,12 @@ enum Ended {
 }
 
 /// Tails operators' commands until the node stops.
-pub(crate) async fn follow(gateway: Gateway, operator: Operator) {
+pub(crate) async fn follow(gateway: Gateway, operator: Operator, callers: Arc<Callers>) {
     let mut intent = gateway.stopper().status().intent();
     let without_end = async {
         let mut timeout = TIMEOUTS[0];
         loop {
-            let ended = listen(&gateway, &operator, &mut intent, timeout).await;
+            let ended = listen(&gateway, &operator, &callers, &mut intent, timeout).await;
             timeout = match ended {
                 Ended::Unanswered => (2 * timeout).min(TIMEOUTS[1]),
                 Ended::Silence | Ended::Broken => TIMEOUTS[0],
@@ -71,6 +73,7 @@ async fn rest(status: &NodeStatus, ended: Ended) {
 async fn listen(
     gateway: &Gateway,
     operator: &Operator,
+    callers: &Callers,
     intent: &mut Intent,
     timeout: Duration,
 ) -> Ended {
@@ -78,6 +81,7 @@ async fn listen(
     let status = stopper.status();
     let report = |intent: &Intent, complete| {
         let write = intent.data_nodes(&operator.config.cluster.write);
+        callers.apply(intent);
         status.set_intent(intent, write, complete);
     };
     let asked = gateway.call(Query::Session(intent::session()));

@@ -21,7 +21,8 @@ use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpec
 
 use crate::operator::health::{detail, live, ready};
 use crate::operator::import::routes as import;
-use crate::operator::{self, Operator, commands, erasures, members, pages, tenants};
+use crate::operator::{self, Operator, callers, commands, erasures, members, pages, tenants};
+use crate::subscriptions;
 
 /// The header with the operators' token.
 pub(crate) const TOKEN: &str = "x-starcite-ops-token";
@@ -51,6 +52,10 @@ sessions::routes! {
         "List the archive's redaction marks";
     DeleteAny POST "/ops/delete/{id}" Operator SessionDelete "Delete a session of any tenant";
     RedactAny POST "/ops/redact/{id}" Operator SessionRedact "Redact events of any session";
+    Callers GET "/ops/callers" Operator OpsStatus "List the node's heaviest callers";
+    Feeds GET "/ops/feeds" Operator OpsStatus "List the subscriptions of all tenants";
+    Suspend POST "/ops/suspend" Operator OpsSuspend "Suspend a tenant or a principal";
+    Resume POST "/ops/resume" Operator OpsResume "End a suspension";
     Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
@@ -163,6 +168,11 @@ async fn handle(
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
         Operation::Overview => operator::overview(operator, &shared.gateway).await,
+        Operation::Callers => callers::list(shared, operator, &input::query(&request)?)?,
+        Operation::Feeds => subscriptions::list_all(shared).await?,
+        Operation::Suspend | Operation::Resume => {
+            callers::change(connection, shared, route.action, &input::query(&request)?).await?
+        }
         Operation::Members => members::members(operator, &shared.gateway).await,
         Operation::Import => import::part(connection, operator, request).await?,
         Operation::ImportBatch => import::batch(connection, operator, request).await?,
@@ -178,7 +188,7 @@ async fn handle(
         _ => command(connection, operator, route, &input::query(&request)?).await?,
     };
     let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
-    if route.operation == Operation::Overview {
+    if matches!(route.operation, Operation::Overview | Operation::Callers | Operation::Feeds) {
         reply::end_connection(&mut reply);
     }
     Ok(reply)

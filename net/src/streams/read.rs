@@ -187,7 +187,8 @@ impl Stream<'_> {
         let link = &self.client.connection.link;
         let Some(mut tail) = self.follow(life, from).await? else { return Ok(true) };
         let deadline = link.now() + Duration::from_secs(STREAM_POLL_SECONDS);
-        Ok(link.until(deadline, pin!(tail.next())).await.is_some())
+        let has_news = link.until(deadline, pin!(tail.next())).await.is_some();
+        if link.is_suspended() { Err(Code::CallerSuspended.into()) } else { Ok(has_news) }
     }
 
     /// Follows the stream; `None` if it is closed, and has nothing after the offset.

@@ -21,7 +21,7 @@ use http::Problem;
 use metrics::gauge;
 use model::api::SessionChange;
 use model::doubling::HashRange;
-use model::intent::is_private;
+use model::intent::{CallerName, is_private};
 use model::metric::Metric;
 use runtime::rt;
 use sessions::Shared;
@@ -32,7 +32,7 @@ use super::Subscriptions;
 use super::duty::Driven;
 use super::feed::backlog::Backlog;
 use super::feed::cleanup::remove_orphans;
-use super::store::{self, Store};
+use super::store::{self, Record, Store};
 use super::webhook::WebhookClient;
 
 /// Between looks for subscriptions that this node does not know of.
@@ -121,7 +121,11 @@ impl Driver {
         let (mut listed_at, mut needed_at) = (Instant::now(), Instant::now());
         let mut listened_at = None::<Instant>;
         let mut read_at = Instant::now();
+        let (callers, mut revision) = (&self.shared.gate.callers.node, 0);
         loop {
+            if std::mem::replace(&mut revision, callers.revision()) != revision {
+                self.has_others.set(true);
+            }
             if READ_AGAIN <= read_at.elapsed() {
                 self.has_others.set(true);
                 self.may_have_orphans.set(true);
@@ -177,6 +181,11 @@ impl Driver {
         self.is_cleaning.set(false);
     }
 
+    /// Whether an operator has suspended the subscription's creator or tenant.
+    pub(super) fn is_suspended(&self, record: &Record) -> bool {
+        self.shared.gate.callers.node.is_suspended(&CallerName::of(&record.creator))
+    }
+
     pub(super) fn drives(&self, driven: &Driven) -> bool {
         let all = self.driven.borrow();
         all.get(&driven.record.borrow().id).is_some_and(|known| std::ptr::eq(&**known, driven))
@@ -202,7 +211,8 @@ impl Driver {
         if listed.is_err() {
             self.has_others.set(has_some);
         }
-        let (records, groups) = listed?;
+        let (mut records, groups) = listed?;
+        records.retain(|record| !self.is_suspended(record));
         *led = groups;
         let gate = &self.shared.gate;
         let (records, suspended): (Vec<_>, Vec<_>) =

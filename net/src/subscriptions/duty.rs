@@ -253,6 +253,9 @@ impl Driver {
     async fn try_work(&self, driven: &Driven) -> Result<(), Problem> {
         let is_due = || driven.due.get().is_some_and(|due| due <= now().0);
         while driven.has_news.take() || is_due() {
+            if self.is_suspended(&driven.record.borrow()) {
+                return Err(Code::CallerSuspended.into());
+            }
             driven.due.set(None);
             if let Some(tracker) = driven.tracker() {
                 // A feed can have steps for hours, while another node has taken it over.

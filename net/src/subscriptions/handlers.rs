@@ -19,6 +19,7 @@ use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS
 use model::stream::{JSON, StreamSettings};
 use serde_json::{Map, Value, json};
 use sessions::audit::{Action, Actor, Entry};
+use sessions::auth::callers::{Pool, Reason};
 use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::system::now;
 use sessions::{Client, Scope, audit};
@@ -31,7 +32,7 @@ use super::state::{
     self, Delivery, Effect, Event, Link, SETTLED_MICROS, Settings, Subscription, WakeName,
 };
 use super::store::{self, Record, Store, session, tail};
-use super::{Subscriptions, link_type, offset, woken};
+use super::{Subscriptions, inventory, link_type, offset, woken};
 use crate::streams::offset::{Offset, Position, parse};
 use crate::streams::{ROOTS, origin};
 
@@ -148,11 +149,14 @@ impl<'a> Control<'a> {
         if let Some(confirmed) = self.confirm(client, id, &settings).await? {
             return Ok(confirmed);
         }
-        if SUBSCRIPTIONS_MAX <= self.store.count().await? {
+        let permit = client.caller.hold(Pool::Lists).map_err(Problem::from)?;
+        if !inventory::has_room(&self.store, &client.caller.identity.principal).await? {
+            client.caller.refused(Reason::Feeds);
             let message =
                 format!("The cluster has {SUBSCRIPTIONS_MAX} subscriptions, and takes no more");
             return Err(Refusal::new(409, "TOO_MANY_SUBSCRIPTIONS", message));
         }
+        drop(permit);
         self.create_key(client).await?;
         let subscription = self.beginning(settings.clone(), tenant).await?;
         match self.create_hidden(client, &session(id), store::encode(&subscription)).await {

@@ -37,6 +37,8 @@ const ATTEMPTS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(2);
 /// Streams that are asked about at the same time.
 const STREAMS_AT_ONCE: usize = 64;
+/// Subscriptions that are parsed before other tasks run.
+const ROWS_PER_TURN: usize = 16;
 
 /// A subscription as it was read.
 #[derive(Debug, Clone)]
@@ -139,18 +141,24 @@ impl Store {
         Some(record)
     }
 
-    /// How many subscriptions the cluster has.
-    pub(super) async fn count(&self) -> Result<usize, Problem> {
-        let (mut list, mut count) = (all(), 0);
+    /// Maps the session of each subscription in the cluster.
+    pub(super) async fn map_all<T>(
+        &self,
+        map: impl Fn(&SessionRow) -> Option<T>,
+    ) -> Result<Vec<T>, Problem> {
+        let (mut list, mut mapped) = (all(), Vec::new());
         loop {
             let Reply::Sessions { rows, more, .. } = self.ask(Query::List(list.clone())).await?
             else {
                 return Err(unexpected());
             };
-            count += rows.len();
+            for part in rows.chunks(ROWS_PER_TURN) {
+                mapped.extend(part.iter().filter_map(&map));
+                rt::yield_now().await;
+            }
             list.cursor = rows.last().map(|row| row.id.as_str().into());
             if !more || list.cursor.is_none() {
-                return Ok(count);
+                return Ok(mapped);
             }
         }
     }

@@ -94,7 +94,7 @@ impl Server {
                 listen: anywhere,
                 ops_listen: special.has_ops_listener.then_some(anywhere),
                 connections_max: special.connections_max,
-                auth: Auth::start(&special.auth, None, None, &data_dir).unwrap(),
+                auth: Auth::start(&special.auth, None, Default::default(), &data_dir).unwrap(),
                 drain: TIMEOUT,
                 contexts: ContextSettings {
                     contexts: Estimator::Chars4(1_000),

@@ -168,7 +168,7 @@ settings! {
     SCRUB_INTERVAL "STARCITE_SCRUB_INTERVAL" "scrub-interval" Text, "`7days`"
         "Interval at which a node checks each stored block of events, such as `30days`, or `off`.";
     MAX_CONNECTIONS "STARCITE_MAX_CONNECTIONS" "max-connections" Integer, "`65536`"
-        "Maximum number of open connections; lowered to fit the limit of open files.";
+        "Maximum number of open connections; lowered to nine tenths of the available open files. With tokens, a ninth more is reserved for callers that hold few.";
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"
         "Milliseconds a connection may stay open without a request; should exceed the idle timeout of a proxy in front of the server.";
     SHUTDOWN_DRAIN_TIMEOUT_MS "STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS" "shutdown-drain-timeout-ms" Integer, "`30000`"
@@ -225,6 +225,10 @@ settings! {
         "Salt of the key that signs issued tokens; must be the same on every node. Changing the salt invalidates all issued tokens.";
     TENANT_REQUESTS_PER_SECOND "STARCITE_TENANT_REQUESTS_PER_SECOND" "" Integer, "none"
         "Requests that each tenant may send to this node in a second; the excess gets status 429.";
+    USER_REQUESTS_PER_SECOND "STARCITE_USER_REQUESTS_PER_SECOND" "" Integer, "none"
+        "Requests that each user or agent may send to this node in a second; the excess gets status 429.";
+    USER_BYTES_PER_SECOND "STARCITE_USER_BYTES_PER_SECOND" "" Integer, "none"
+        "Bytes that each user or agent may send to or read from this node in a second, without live events; further requests get status 429.";
     WEBHOOK_ALLOW "STARCITE_WEBHOOK_ALLOW" "webhook-allow" Text, "none"
         "Hosts and networks that webhooks may call in addition to public `https` addresses, as in `127.0.0.1,10.1.0.0/16,worker.internal`. Webhooks may use `http` for the listed targets.";
     NODE_NAME "NODE_NAME" "node-name" Text, "the value of `RELEASE_NODE`"

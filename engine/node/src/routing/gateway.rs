@@ -1,6 +1,7 @@
 //! Connections send their requests here. The gateway routes each one to the shard that hosts its
 //! session, on any core of any node, and returns the reply or a tail.
 
+use std::any::Any;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use model::api::{Follow, Reply, TailMessage};
 use model::ask::{Ask, Query, RetrySafety, What};
-use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS, PROTOCOL_6};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
@@ -62,6 +63,11 @@ impl Gateway {
         self.0.core
     }
 
+    /// The shard of this node for a session's group.
+    pub fn shard_of(&self, session: &str) -> ShardId {
+        self.0.placement.shard_of(session)
+    }
+
     /// The number of the node's cores.
     pub fn cores(&self) -> usize {
         self.0.outboxes().len()
@@ -69,7 +75,7 @@ impl Gateway {
 
     /// Sends a request to a member of its session's group, a command to the leader, and waits for
     /// the answer. An overloaded shard or core refuses at once with `EventStoreBackpressure`.
-    /// Dropping the future does not cancel the request.
+    /// Dropping the future cancels a list, and no other request.
     pub async fn call(&self, ask: impl Into<Ask>) -> Reply {
         self.start(ask.into()).await
     }
@@ -234,13 +240,17 @@ impl Gateway {
         }
         let timeout = timeout_for(&ask);
         let clients = &self.0.clients;
-        let call = Away { clients, number: clients.begin_call(member) };
+        let mut call = Away { clients, number: clients.begin_call(member), cancels: None };
         let ticket = Ticket(hub::label(self.0.core, call.number));
+        if matches!(ask.what, What::See(Query::List(_))) && PROTOCOL_6 <= self.protocol() {
+            call.cancels = Some((member, ticket));
+        }
         let message = ClientMessage::ToShard(ToShard::Ask { ticket, ask });
         if !clients.push(member, message) {
             return Err(StepOutcome::Unreached);
         }
         let answer = rt::timeout(timeout, clients.answer(call.number)).await;
+        call.cancels.take_if(|_| answer.is_some());
         answer.flatten().ok_or(StepOutcome::Unknown)
     }
 
@@ -347,7 +357,7 @@ impl Gateway {
         let cursor = cursor_of(&what);
         let uncredited = matches!(what, Follow::Events(_)).then_some(0);
         hub.ask(shard, ToShard::Open { tail: id, what });
-        Tail { hub, id, home: Home::Shard(shard), cursor, uncredited, queue }
+        Tail { hub, id, home: Home::Shard(shard), cursor, uncredited, queue, permit: None }
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
@@ -366,6 +376,7 @@ impl Gateway {
             cursor: cursor_of(&what),
             uncredited: None,
             queue,
+            permit: None,
         };
         let asked = ToShard::Open { tail: id, what };
         if tail.hub.clients.push(member, ClientMessage::ToShard(asked)) {
@@ -427,6 +438,7 @@ impl Gateway {
                 self.0.credit_served(from, tail.0, bytes);
             }
             ClientMessage::ToShard(ToShard::Close { tail }) => self.0.close_served(from, tail.0),
+            ClientMessage::ToShard(ToShard::Cancel { ticket }) => self.cancel_served(from, ticket),
             ClientMessage::FromShard(answer) => self.0.answer_from_node(answer),
         }
     }
@@ -495,11 +507,17 @@ impl Future for Started<'_> {
 struct Away<'a> {
     clients: &'a ClientQueues,
     number: u64,
+    /// The list that the other node may still work on.
+    cancels: Option<(MemberId, Ticket)>,
 }
 
 impl Drop for Away<'_> {
     fn drop(&mut self) {
         self.clients.end_call(self.number);
+        if let Some((member, ticket)) = self.cancels {
+            // If the queue is full, the list runs to its end.
+            self.clients.push(member, ClientMessage::ToShard(ToShard::Cancel { ticket }));
+        }
     }
 }
 
@@ -545,6 +563,8 @@ pub struct Tail {
     /// once: a watch does, and so may another node, which can run an earlier release.
     uncredited: Option<u64>,
     pub(crate) queue: Rc<TailQueue>,
+    /// Its place in its caller's share of tails, which is freed with it.
+    pub permit: Option<Box<dyn Any>>,
 }
 
 impl Tail {

@@ -212,7 +212,7 @@ impl Gateway {
     /// The parts of a list that this node's shards have.
     pub(crate) async fn parts_here(&self, list: &List) -> Result<Parts, Reply> {
         let shards = 0..self.hub().placement.shards();
-        let ask = |shard| self.hub().start(ShardId(shard), Query::List(list.clone()));
+        let ask = |shard| self.hub().start_list(ShardId(shard), list.clone());
         let calls: Vec<Call> = shards.map(ask).collect();
         let mut parts = Parts::new(self.hub().placement, list.limit, list.order.clone());
         for call in calls {

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::SystemTime;
 
 use foldhash::fast::FixedState;
-use model::api::Reply;
-use model::ask::Ask;
+use model::api::{List, Reply};
+use model::ask::{Ask, Query};
 use model::cluster::{DataNode, MemberId, NameTag, replicas};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, SessionId, ShardId};
@@ -55,6 +55,8 @@ pub(crate) struct Hub {
     remote_tails: RefCell<BTreeMap<TailId, MemberId>>,
     /// Tails that this core serves for other nodes, by the id that the other node gave them.
     pub(crate) served: RefCell<BTreeMap<(MemberId, u64), Served>>,
+    /// Lists in progress for other nodes, each with its task. Removing one cancels it.
+    pub(crate) served_lists: RefCell<BTreeMap<(MemberId, Ticket), Waker>>,
     next_tail: Cell<u64>,
     /// The nodes that should hold data.
     write: RefCell<Vec<DataNode>>,
@@ -112,6 +114,7 @@ impl Hub {
             tails: RefCell::default(),
             remote_tails: RefCell::default(),
             served: RefCell::default(),
+            served_lists: RefCell::default(),
             next_tail: Cell::new(first_number()),
             write: RefCell::new(homes.cluster.write.clone()),
             doublings: Cell::default(),
@@ -285,7 +288,14 @@ impl Hub {
         let slot = self.pending.reserve();
         let ticket = Ticket(label(self.core, u64::from(slot)));
         self.ask(shard, ToShard::Ask { ticket, ask: ask.into() });
-        Call { hub: Rc::clone(self), slot, done: false }
+        Call { hub: Rc::clone(self), slot, done: false, cancels_at: None }
+    }
+
+    /// Sends a list to a shard. Dropping the call ends the list.
+    pub(crate) fn start_list(self: &Rc<Hub>, shard: ShardId, list: List) -> Call {
+        let mut call = self.start(shard, Query::List(list));
+        call.cancels_at = Some(shard);
+        call
     }
 
     pub(crate) fn route(&self, shard: ShardId) -> ShardPlace<'_> {
@@ -391,6 +401,7 @@ pub(crate) struct Call {
     hub: Rc<Hub>,
     slot: u32,
     done: bool,
+    cancels_at: Option<ShardId>,
 }
 
 impl Future for Call {
@@ -407,6 +418,11 @@ impl Future for Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if !self.done {
+            // Messages to a shard keep their order, so this precedes the ticket's next request.
+            if let Some(shard) = self.cancels_at {
+                let ticket = Ticket(label(self.hub.core, u64::from(self.slot)));
+                self.hub.ask(shard, ToShard::Cancel { ticket });
+            }
             self.hub.pending.abandon(self.slot);
         }
     }

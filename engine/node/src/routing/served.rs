@@ -1,10 +1,13 @@
 //! Serves other nodes' clients: answers the requests that those nodes forward, and serves their
 //! tails.
 
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::{Poll, Waker};
 
+use futures_lite::future::or;
 use model::api::{Follow, Reply, TailMessage};
-use model::ask::Ask;
+use model::ask::{Ask, Query, What};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
@@ -126,6 +129,11 @@ impl Gateway {
         // A request is lost with a way back that closes later. The responses to a node that has
         // died would otherwise use up the quota of its first requests after the restart.
         let (gateway, is_early) = (self.clone(), !hub.clients.is_open(from));
+        let is_list = matches!(ask.what, What::See(Query::List(_)));
+        if is_list {
+            // Registered at once, since the next message may cancel it.
+            hub.served_lists.borrow_mut().insert((from, ticket), Waker::noop().clone());
+        }
         rt::spawn_local(async move {
             let is_read = ask.is_read();
             let found = match gateway.report_for(&ask) {
@@ -133,6 +141,7 @@ impl Gateway {
                 None if !is_read && hub.stopper.status().is_divided() => {
                     Refusal::from(Code::RaftUnavailable).into()
                 }
+                None if is_list => Box::pin(gateway.serve_list(from, ticket, ask)).await,
                 None => gateway.call_here(ask).await,
             };
             let reply = answer.settle(found, is_read).unwrap_or_else(|code| {
@@ -144,6 +153,27 @@ impl Gateway {
             }
             hub.clients.send(from, reply_message(ticket, reply)).await;
         });
+    }
+
+    /// Runs another node's list until it is complete or cancelled.
+    async fn serve_list(&self, from: MemberId, ticket: Ticket, ask: Ask) -> Reply {
+        let lists = &self.hub().served_lists;
+        let cancelled = poll_fn(|cx| match lists.borrow_mut().get_mut(&(from, ticket)) {
+            Some(task) => {
+                task.clone_from(cx.waker());
+                Poll::Pending
+            }
+            None => Poll::Ready(Refusal::from(Code::RequestTimeout).into()),
+        });
+        let reply = or(cancelled, self.call_here(ask)).await;
+        lists.borrow_mut().remove(&(from, ticket));
+        reply
+    }
+
+    pub(crate) fn cancel_served(&self, from: MemberId, ticket: Ticket) {
+        if let Some(task) = self.hub().served_lists.borrow_mut().remove(&(from, ticket)) {
+            task.wake();
+        }
     }
 
     /// Opens a tail for another node's client.

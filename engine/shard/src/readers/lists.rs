@@ -169,6 +169,14 @@ impl Lists {
         None
     }
 
+    /// Ends a list. Returns whether it was in progress.
+    pub(crate) fn cancel(&mut self, ticket: Ticket) -> bool {
+        let before = self.scans.len() + self.waiting.len();
+        self.scans.retain(|scan| scan.ticket != ticket);
+        self.waiting.retain(|scan| scan.ticket != ticket);
+        self.scans.len() + self.waiting.len() < before
+    }
+
     /// Has the lists of a group's sessions go on with both of its halves.
     pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
         for Scan { groups, .. } in self.scans.iter_mut().chain(&mut self.waiting) {

@@ -162,8 +162,9 @@ impl Machine {
         self.by_group.remove(session.group, slot);
         self.hot_bytes.release(&session);
         self.context_bytes -= session.context().map_or(0, Context::bytes);
-        self.session_bytes -= fixed_bytes(id.as_str());
-        self.session_bytes -= session.counted_bytes;
+        let bytes = fixed_bytes(id.as_str()) + session.counted_bytes;
+        self.session_bytes -= bytes;
+        self.owners.remove(session.holder, bytes);
     }
 
     /// The sessions of a group, with the lives of their ids.

@@ -18,6 +18,7 @@ use model::history::ImportWith;
 use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::json;
 use model::limits::BODY_BYTES_MAX;
+use model::limits::shares::{Holder, Ledger};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use raft::{Index, Term};
@@ -57,6 +58,8 @@ pub(crate) struct Machine {
     pub(crate) context_bytes: u64,
     /// Bytes that sessions hold beside their events; see `session_budget`.
     pub(crate) session_bytes: u64,
+    /// The same bytes by owner.
+    pub(crate) owners: Ledger,
     /// Sessions that a running flush must capture before they change.
     pub(crate) capture: Capture,
     /// Events that an archive lacks. Set once an archiver has asked.
@@ -336,11 +339,13 @@ impl Machine {
     }
 
     /// Adds a session to memory.
-    pub(crate) fn admit(&mut self, id: SessionId, session: Session, keys: Keys) -> Slot {
+    pub(crate) fn admit(&mut self, id: SessionId, mut session: Session, keys: Keys) -> Slot {
         self.unerased.note_session(&id, session.life);
         let group = session.group;
         self.context_bytes += session.context().map_or(0, Context::bytes);
         self.session_bytes += fixed_bytes(id.as_str());
+        session.holder = session.creator.as_deref().map(Holder::of).unwrap_or_default();
+        self.owners.add(session.holder, fixed_bytes(id.as_str()));
         let slot = self.sessions.insert(id, session, keys);
         self.pending_texts.add(slot, self.sessions.get(slot));
         self.index_sharing(slot);
@@ -380,6 +385,7 @@ impl Machine {
         assert!(known.group == session.group, "a group takes its range before its sessions");
         session.tails = std::mem::take(&mut known.tails);
         (session.counted_bytes, session.born) = (known.counted_bytes, known.born);
+        session.holder = known.holder;
         self.hot_bytes.release(known);
         self.context_bytes -= known.context().map_or(0, Context::bytes);
         self.context_bytes += session.context().map_or(0, Context::bytes);

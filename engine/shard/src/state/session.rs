@@ -14,6 +14,7 @@ use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
 use model::fork::ForkOrigin;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::limits::shares::Holder;
 use model::limits::{
     IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
 };
@@ -82,6 +83,8 @@ pub struct Session {
     pub(crate) born: u64,
     /// Bytes counted for it in the budget for sessions, without its fixed part.
     pub(crate) counted_bytes: u64,
+    /// To whom its bytes are charged: its creator when it entered memory.
+    pub(crate) holder: Holder,
     /// Fields that few sessions need.
     pub(crate) extras: Option<Box<Extras>>,
 }
@@ -188,6 +191,7 @@ impl Session {
             is_filed_unarchived: false,
             born: 0,
             counted_bytes: 0,
+            holder: Holder::default(),
             extras: None,
         }
     }

@@ -74,6 +74,10 @@ impl Machine {
         let session = self.sessions.get_mut(slot);
         let bytes = (session.state_bytes() + key_bytes) as u64;
         let before = std::mem::replace(&mut session.counted_bytes, bytes);
-        self.session_bytes = self.session_bytes - before + bytes;
+        if before != bytes {
+            self.session_bytes = self.session_bytes - before + bytes;
+            self.owners.add(session.holder, bytes);
+            self.owners.remove(session.holder, before);
+        }
     }
 }

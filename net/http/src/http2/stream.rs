@@ -61,8 +61,7 @@ pub(super) fn begin(
         return refuse(reply, is_head, respond);
     }
     if 0 < open.get() && server.is_full(*listener) {
-        server.meters.refused.increment(1);
-        server.log_full(*listener);
+        server.count_refusal(*listener);
         let problem = Server::full(*listener).into();
         let wants_events = request.method() == Method::GET && sse::is_wanted(request.headers());
         let mut reply =
@@ -76,6 +75,7 @@ pub(super) fn begin(
     let connection = Connection {
         server: Rc::clone(server),
         link: own,
+        carrier: Some(Rc::clone(link)),
         listener: *listener,
         memory: Rc::clone(memory),
         upgrade: Default::default(),

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use model::error::Code;
 use model::limits::{
     LINGER_SECONDS, PING_SECONDS, TAIL_IDLE_SECONDS, TAIL_OUT_BYTES, TAIL_WRITE_SECONDS,
 };
@@ -32,6 +33,7 @@ const READS_PER_TURN: usize = 4;
 const IDLE_OUT_BYTES: usize = 4 * 1024;
 
 const RESTART: CloseReason = CloseReason { code: 1012, reason: "service_restart" };
+const SUSPENDED: CloseReason = CloseReason { code: 4003, reason: Code::CallerSuspended.name() };
 const IDLE: CloseReason = CloseReason { code: 1001, reason: "idle_timeout" };
 
 /// Why a WebSocket ends: for the metrics, and for the client.
@@ -46,6 +48,7 @@ pub struct End {
 impl End {
     /// The service behind it has stopped; the client reconnects and reaches another one.
     pub const RESTART: End = End { why: TailClosed::Stopping, close_reason: RESTART };
+    pub const SUSPENDED: End = End { why: TailClosed::Suspended, close_reason: SUSPENDED };
 }
 
 /// The service behind a WebSocket.
@@ -156,6 +159,8 @@ impl<S: Service> Life<S> {
         }
         if self.server.draining() {
             self.close(End::RESTART);
+        } else if self.link.is_suspended() {
+            self.close(End::SUSPENDED);
         }
         if let Some(why) = self.look_at_clock() {
             return Poll::Ready(why);

@@ -118,6 +118,15 @@ fn another_node_s_requests_are_answered() {
 }
 
 #[test]
+fn another_node_cancels_its_list() {
+    let node = Node::start();
+    let mut both = Both::new(&node);
+    let cancel = |ticket| ClientMessage::ToShard(ToShard::Cancel { ticket: Ticket(ticket) });
+    both.say(&[cancel(8), asked(9, Query::List(List::default()).into()), cancel(9)]);
+    assert_eq!(both.receive(), replied(9, Refusal::from(Code::RequestTimeout).into()));
+}
+
+#[test]
 fn a_node_that_asks_too_much_is_refused_the_rest() {
     const BEYOND: usize = 100;
     let node = Node::start();

@@ -87,6 +87,10 @@ enum WireMessage<'a> {
         created_at: Option<Micros>,
         command: Box<[u8]>,
     },
+    /// Protocol 6.
+    Cancel {
+        ticket: u64,
+    },
 }
 
 /// Appends messages to a vector, as one archive.
@@ -137,7 +141,8 @@ fn is_sound(message: &ClientMessage) -> bool {
             (1..=CREDIT_BYTES_MAX).contains(bytes)
         }
         // Replies are checked as they are read.
-        ClientMessage::ToShard(ToShard::Close { .. }) | ClientMessage::FromShard(_) => true,
+        ClientMessage::ToShard(ToShard::Close { .. } | ToShard::Cancel { .. })
+        | ClientMessage::FromShard(_) => true,
     }
 }
 
@@ -163,6 +168,9 @@ impl<'a> WireMessage<'a> {
                 WireMessage::Credit { tail: tail.0, bytes: *bytes }
             }
             ClientMessage::ToShard(ToShard::Close { tail }) => WireMessage::Close { tail: tail.0 },
+            ClientMessage::ToShard(ToShard::Cancel { ticket }) => {
+                WireMessage::Cancel { ticket: ticket.0 }
+            }
             ClientMessage::FromShard(FromShard::Reply { ticket, reply }) => {
                 WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(reply) }
             }
@@ -188,6 +196,9 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
         W::Open { tail, what } => opened(tail.to_native(), owned(what)),
         W::Credit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),
         W::Close { tail } => closed(tail.to_native()),
+        W::Cancel { ticket } => {
+            ClientMessage::ToShard(ToShard::Cancel { ticket: Ticket(ticket.to_native()) })
+        }
         W::Reply { ticket, reply } => replied(ticket.to_native(), replies::reply(reply)?),
         W::Tail { tail, message } => delivered(tail.to_native(), replies::tail_message(message)?),
     })

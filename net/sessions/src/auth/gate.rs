@@ -12,18 +12,18 @@ use constant_time_eq::constant_time_eq;
 use http::{Challenge, Connection, Excerpt, Problem};
 use model::claims::Reach;
 use model::command::Principal;
-use model::config::{AuthMode, JwtSettings, TokenSettings};
+use model::config::{AuthMode, JwtSettings, RateSettings, TokenSettings};
 use model::error::{Code, Refusal};
 use model::limits::TOKENS_PER_CORE;
 use node::NodeStatus;
 use serde_json::Value;
 
 use super::Caller;
+use super::callers::{Account, Callers, CoreCallers};
 use super::claims::{Claims, Flaw};
 use super::head::Head;
 use super::keys::{Found, KeySet, Lack};
 use super::principal::Signer;
-use super::rates::Rates;
 use super::recent::Recent;
 use super::refusals::{Digest, Refusals};
 use super::token::Jwt;
@@ -37,8 +37,7 @@ pub struct Auth {
     tokens: Option<Tokens>,
     /// Signs this server's own tokens, if a secret for that is configured.
     signer: Option<Arc<Signer>>,
-    /// The rate limits of tenants, if there are any.
-    rates: Option<Arc<Rates>>,
+    pub callers: Arc<Callers>,
 }
 
 #[derive(Clone)]
@@ -68,7 +67,7 @@ impl Auth {
     pub fn start(
         mode: &AuthMode,
         own_tokens: Option<&TokenSettings>,
-        tenant_requests_per_second: Option<u32>,
+        rates: RateSettings,
         data_dir: &Path,
     ) -> io::Result<Auth> {
         let tokens = match mode {
@@ -79,7 +78,12 @@ impl Auth {
             }
         };
         let signer = own_tokens.map(|own| Arc::new(Signer::new(own, mode.name())));
-        Ok(Auth { tokens, signer, rates: tenant_requests_per_second.map(Rates::new) })
+        Ok(Auth { tokens, signer, callers: Arc::new(Callers::new(rates)) })
+    }
+
+    /// Whether requests can come from more than one principal.
+    pub fn has_principals(&self) -> bool {
+        self.tokens.is_some()
     }
 
     /// Warnings for operators about the issuer's keys and the reach of its tokens.
@@ -93,6 +97,7 @@ impl Auth {
 #[derive(Debug)]
 pub struct Gate {
     auth: Auth,
+    pub callers: Rc<CoreCallers>,
     anonymous: Rc<Caller>,
     key_holder: Rc<Caller>,
     known: RefCell<Recent<Digest, Known>>,
@@ -135,10 +140,12 @@ impl Gate {
     pub fn new(auth: Auth) -> Gate {
         let refusals = Rc::new(Refusals::new());
         let mut anonymous = Caller::anonymous(&refusals);
-        anonymous.bound(auth.rates.as_ref());
-        let key_holder = Rc::new(Caller::with_key(&refusals));
+        let callers = CoreCallers::new(Arc::clone(&auth.callers));
+        anonymous.bound(&callers);
+        let account = Some(Rc::new(Account::without_rate(&callers, &Principal::service())));
+        let key_holder = Rc::new(Caller { account, ..Caller::with_key(&refusals) });
         let (anonymous, known) = (Rc::new(anonymous), RefCell::new(Recent::new(TOKENS_PER_CORE)));
-        Gate { auth, anonymous, key_holder, known, refusals }
+        Gate { auth, callers, anonymous, key_holder, known, refusals }
     }
 
     /// Whether callers need a token.
@@ -175,7 +182,7 @@ impl Gate {
     ///
     /// # Errors
     /// `Unauthorized`, with what is wrong with the token; `TooManyRefusals` if that was answered
-    /// too often; `IssuerUnavailable` if the token cannot be verified now; `TenantRateLimited`.
+    /// too often; `IssuerUnavailable` if the token cannot be verified now.
     pub async fn admit(
         &self,
         connection: &Connection,
@@ -195,7 +202,6 @@ impl Gate {
                 }
             }
         };
-        caller.take_turn()?;
         Ok(caller)
     }
 
@@ -260,7 +266,7 @@ impl Gate {
             let expires_at = claims.expires_at;
             (Caller::of(claims, tokens.reach(), hash, &self.refusals), Some(revision), expires_at)
         };
-        caller.bound(self.auth.rates.as_ref());
+        caller.bound(&self.callers);
         Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })
     }
 

@@ -31,6 +31,8 @@ pub enum Ending {
     /// The reader has the last event that it requested.
     Complete,
     Expired,
+    /// An operator has suspended the caller.
+    Suspended,
     Stopping,
 }
 
@@ -43,6 +45,7 @@ impl Ending {
             Ending::Tail(TailEnd::SessionClosed | TailEnd::SessionDeleted) => TailClosed::Ended,
             Ending::Complete => TailClosed::Ended,
             Ending::Expired => TailClosed::Expired,
+            Ending::Suspended => TailClosed::Suspended,
             Ending::Tail(TailEnd::Lost) | Ending::Stopping => TailClosed::Stopping,
         }
     }
@@ -95,6 +98,9 @@ impl Deadlines {
     pub fn ending(&self) -> Option<Ending> {
         if self.shared.server.draining() {
             return Some(Ending::Stopping);
+        }
+        if self.link.is_suspended() {
+            return Some(Ending::Suspended);
         }
         self.expires_at.is_some_and(|end| end <= self.link.now()).then_some(Ending::Expired)
     }

@@ -52,6 +52,8 @@ actions! {
     OpsUndrain "ops.undrain";
     OpsTransfer "ops.transfer";
     OpsRelease "ops.release";
+    OpsSuspend "ops.suspend";
+    OpsResume "ops.resume";
     OpsMoveSessions "ops.move_sessions";
     OpsDoubleGroups "ops.double_groups";
     OpsAddMember "ops.add_member";

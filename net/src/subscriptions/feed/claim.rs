@@ -7,6 +7,7 @@ use futures_lite::future::or;
 use http::{Problem, Reply, reply};
 use hyper::StatusCode;
 use model::api::{TailMessage, Watch};
+use model::error::Code;
 use model::ids::SessionId;
 use model::limits::FEED_WAIT_MS_MAX;
 use node::{Gateway, Tail};
@@ -71,6 +72,9 @@ impl Control<'_> {
             // A claim for a worker that has died would hold the batch for a whole lease.
             if !waiter.changed(pause).await || self.connection.link.has_finished() {
                 return outcome;
+            }
+            if self.connection.link.is_suspended() {
+                return Err(Problem::from(Code::CallerSuspended).into());
             }
         };
         let wake = record.subscription.wake_name().expect("it was just claimed");

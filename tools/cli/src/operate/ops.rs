@@ -1,6 +1,7 @@
 //! The operator's commands for a running server: with plain output, and as the expressions that
 //! runbooks of the reference implementation send to its remote console.
 
+mod callers;
 mod console;
 mod elixir;
 mod expression;
@@ -95,6 +96,25 @@ enum Action {
         #[arg(long, value_name = "ID", conflicts_with = "from")]
         session: Option<String>,
     },
+    /// Print this node's heaviest tenants and principals with their refusals, and all suspensions.
+    Callers {
+        /// How many tenants and principals to print, from 1 to 1000.
+        #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+        limit: u16,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Block a tenant or a principal on all nodes, including its open streams and webhooks.
+    Suspend(callers::Subject),
+    /// End a suspension.
+    Resume(callers::Subject),
+    /// Print the feeds and other subscriptions of all tenants.
+    Feeds {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Print the nodes that hold data, or change them online.
     Members {
         #[command(subcommand)]
@@ -183,6 +203,16 @@ impl Ops {
                 };
                 let moved = console.move_sessions(what, &to)?;
                 format!("{moved} sessions moved to {to}")
+            }
+            Action::Callers { limit, json } => {
+                let report = console.ask("GET", &format!("/ops/callers?limit={limit}"))?;
+                if json { report.to_string() } else { callers::text(&report) }
+            }
+            Action::Suspend(subject) => subject.send(&console, "suspend")?,
+            Action::Resume(subject) => subject.send(&console, "resume")?,
+            Action::Feeds { json } => {
+                let report = console.ask("GET", "/ops/feeds")?;
+                if json { report.to_string() } else { callers::feeds_text(&report) }
             }
             Action::Members { action } => members(&console, action.unwrap_or(MembersAction::List))?,
             Action::Groups { action: None } => format!("groups={}", console.groups()?),

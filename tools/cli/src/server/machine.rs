@@ -5,6 +5,7 @@ use std::path::Path;
 
 use model::config::{IO, LogSync, PIN, ServeConfig};
 use model::error::Fatal;
+use model::limits::shares::Bound;
 use model::metric::Metric;
 use node::cores::{check_sync, core_count};
 use runtime::io_path;
@@ -80,7 +81,7 @@ pub(crate) fn connections_max(wanted: u32) -> Result<u32, Failure> {
         Ok(()) => limit.maximum,
         Err(_) => limit.current,
     };
-    let room = files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED));
+    let room = files.map_or(u64::MAX, connections_within);
     let fits =
         u32::try_from(room.min(u64::from(wanted))).expect("no more than a number of 32 bits");
     if fits == 0 {
@@ -96,4 +97,9 @@ pub(crate) fn connections_max(wanted: u32) -> Result<u32, Failure> {
         );
     }
     Ok(fits)
+}
+
+/// The connections that a limit of open files allows, without the reserve for light callers.
+pub(crate) fn connections_within(files: u64) -> u64 {
+    Bound::within(files.saturating_sub(FILES_RESERVED)).common
 }

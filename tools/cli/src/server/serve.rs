@@ -192,7 +192,7 @@ fn serve_configured(
     });
     let backlog = archiving.as_ref().map(|archiving| Backlog::new(&archiving.archiver, cores));
     let notices = certificates::watch(&config).map_err(Failure::failed)?;
-    let (own_tokens, rate) = (config.own_tokens.as_ref(), config.tenant_requests_per_second);
+    let (own_tokens, rate) = (config.own_tokens.as_ref(), config.rates);
     let auth = Auth::start(&config.auth, own_tokens, rate, data_dir.path());
     let auth = auth.map_err(Failure::failed)?;
     let webhooks = Webhooks::new(config.webhook_allow.clone());
@@ -208,6 +208,7 @@ fn serve_configured(
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DiskOverBound, disk_notices)
         .with_notices(Cause::IssuerKeys, auth.notices())
+        .with_notices(Cause::ClientsRefused, auth.callers.notices())
         .with_notices(Cause::FeedStuck, webhooks.stuck_feeds())
         .with_notices(Cause::FeedLagging, webhooks.lagging_feeds())
         .with_notices(Cause::Subscriptions, webhooks.notices());

@@ -64,7 +64,7 @@ fn rings() {
 fn files() {
     check(&open_files(None), Is::Good, "no limit");
     check(&open_files(Some(1_048_576)), Is::Good, "1048576");
-    check(&open_files(Some(4_096)), Is::Poor, "room for 3584 connections");
+    check(&open_files(Some(4_096)), Is::Poor, "room for 3226 connections");
     check(&open_files(Some(512)), Is::Bad, "LimitNOFILE");
 }
 

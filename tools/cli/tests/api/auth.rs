@@ -1,5 +1,6 @@
 //! Tokens: which are accepted, and what each of them allows, on one node and on three.
 
+mod callers;
 mod connections;
 mod expiry;
 mod issue;

@@ -3,6 +3,7 @@
 
 mod feed;
 mod feed_progress;
+mod suspension;
 mod worker;
 
 use std::io::{Read, Write};

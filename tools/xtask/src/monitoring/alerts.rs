@@ -104,6 +104,8 @@ fn alert(cause: Cause) -> Alert {
             "A feed's worker keeps failing at one change; `starcite status` names the session."),
         Cause::FeedLagging => ("StarciteFeedLagging", WARNING, "15m",
             "A feed is five minutes behind; `starcite status` names it. Check its worker."),
+        Cause::ClientsRefused => ("StarciteClientsRefused", WARNING, "15m",
+            "A caller is at a limit; `starcite ops callers` names it."),
     }
 }
 

@@ -90,8 +90,10 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "net/src/",
         &[
-            &["contexts", "openai", "operator", "streams"],
-            &["native", "phoenix", "subscriptions"],
+            &["contexts", "openai", "streams"],
+            &["subscriptions"],
+            &["operator"],
+            &["native", "phoenix"],
             &["router"],
         ],
     ),

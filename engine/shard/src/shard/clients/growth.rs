@@ -3,9 +3,11 @@
 //! have different budgets, but must agree on what an entry does. Appends and runs continue. They
 //! may add a producer or a run, but a session remembers a bounded number of each.
 
-use model::command::{Command, Patch, TitleChange};
+use model::command::{Command, Patch, Principal, TitleChange};
+use model::creation::Start;
 use model::error::Code;
 use model::json;
+use model::limits::shares::{Bound, Holder};
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
@@ -19,15 +21,38 @@ impl Shard {
 
     /// Bytes by which a command may make sessions grow; `None` if there is no room for that.
     pub(crate) fn growth(&self, command: &Command) -> Option<u64> {
-        let room = self.options.session_bytes_max;
-        let room = room.saturating_sub(self.machine.budgeted_bytes() + self.proposals.growth);
+        let fits = |growth| growth == 0 || self.has_room_to_grow(command, growth);
         let mut growth = self.growth_at_most(command);
-        if room < growth
+        if !fits(growth)
             && let Some(patch) = command.patch()
         {
             growth = self.growth_by_patch(patch, command.removed_keys());
         }
-        (growth == 0 || growth <= room).then_some(growth)
+        fits(growth).then_some(growth)
+    }
+
+    fn has_room_to_grow(&self, command: &Command, growth: u64) -> bool {
+        // Proposals count as this owner's. Otherwise many requests at once would all look small.
+        let more = self.proposals.growth + growth;
+        let level = self.machine.budgeted_bytes() + more;
+        let bound = Bound::within(self.options.session_bytes_max);
+        if level <= bound.common {
+            return true;
+        }
+        let owner = self.owner(command);
+        let share = self.machine.owners.share(owner, more);
+        // A server without tokens has no other callers, and needs no reserve.
+        let is_only_caller = owner == Holder::default() && share.principal == share.all;
+        level <= if is_only_caller { bound.capacity() } else { bound.ceiling(share) }
+    }
+
+    /// The owner of the session that a command changes or creates.
+    fn owner(&self, command: &Command) -> Holder {
+        let sessions = &self.machine.sessions;
+        match sessions.find(command.session().as_str()) {
+            Some(slot) => sessions.get(slot).holder,
+            None => creator(command).map(Holder::of).unwrap_or_default(),
+        }
     }
 
     fn growth_at_most(&self, command: &Command) -> u64 {
@@ -67,4 +92,22 @@ impl Shard {
         self.facts.session_backpressure += 1;
         self.refuse(ticket, Code::SessionStoreBackpressure);
     }
+}
+
+/// The creator of a command's new session. A context has none.
+fn creator(command: &Command) -> Option<&Principal> {
+    let part = match command {
+        Command::Create(create) => return Some(&create.creator),
+        Command::CreateExpiring(expiring) => return Some(&expiring.create.creator),
+        Command::Fork(fork) => return Some(&fork.create.creator),
+        Command::CreateSession(creation) => match &creation.start {
+            Start::Empty(create) => return Some(&create.creator),
+            Start::Part(part, _) => part,
+        },
+        Command::Import(part) => part,
+        Command::ImportWith(with) => &with.part,
+        Command::Restore(restore) => &restore.part()?.part,
+        _ => return None,
+    };
+    part.made.as_ref().map(|made| &made.creator)
 }

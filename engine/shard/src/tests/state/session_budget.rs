@@ -1,7 +1,7 @@
 //! Sessions that hold as much memory as they may.
 
 use model::api::Reply;
-use model::command::{Command, Create, Patch, TitleChange};
+use model::command::{Command, Create, Patch, Principal, TitleChange};
 use model::error::Code;
 use model::limits::RUN_LOST_BYTES_SMALL;
 use model::run::{RunChange, RunReply, StartRun};
@@ -101,6 +101,25 @@ fn requests_under_way_count() {
     let made = tickets.iter().filter(|ticket| refusal(&world.clients.replies[ticket]).is_none());
     assert_eq!(made.count(), 9);
     assert!(!world.shard.sessions_exceed_budget());
+}
+
+#[test]
+fn one_owner_gets_nine_tenths() {
+    let of = |tenant: &str, user: &str, n: usize| {
+        let Command::Create(create) = large(&format!("{user}{n}"), 100) else { unreachable!() };
+        let creator = Principal { tenant_id: tenant.into(), id: user.into(), kind: "user".into() };
+        Command::Create(Create { creator, ..create })
+    };
+    let mut world = World::new(4, 1 << 30);
+    world.shard.options.session_cache_bytes = Some(1 << 30);
+    leave(&mut world, 100_000);
+    assert_eq!((0..200).find_map(|n| refusal(&world.answer(of("acme", "ann", n)))), FULL);
+    let held = world.shard.gauges().session_bytes;
+    assert!((88_000..91_000).contains(&held), "{held}");
+    assert_eq!(refusal(&world.answer(note("ann0", &"x".repeat(2_000)))), FULL);
+    assert_eq!(refusal(&world.answer(of("acme", "bob", 0))), None);
+    assert_eq!(refusal(&world.answer(of("other", "cy", 0))), None);
+    assert_eq!(refusal(&world.answer(note("cy0", &"x".repeat(2_000)))), None);
 }
 
 #[test]

@@ -311,7 +311,7 @@ impl Console {
         list(self.ask("GET", "/ops/import/redactions")?)
     }
 
-    fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {
+    pub(super) fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {
         self.request(method, target, None)
     }
 

@@ -9,7 +9,7 @@ use runtime::io_path::{self, IoPath, Obstacle};
 use rustix::process::{Resource, getrlimit};
 
 use super::{Finding, memory};
-use crate::server::machine::FILES_RESERVED;
+use crate::server::machine::{FILES_RESERVED, connections_within};
 
 /// The oldest supported kernel.
 const KERNEL_MIN: (u32, u32) = (5, 11);
@@ -92,13 +92,12 @@ pub(crate) fn io_uring(chosen: Result<IoPath, Obstacle>, disabled: &str, seccomp
 pub(crate) fn open_files(hard: Option<u64>) -> Finding {
     const WHAT: &str = "open files";
     const FIX: &str = "LimitNOFILE=1048576 in the unit, or ulimit -Hn 1048576";
-    let wanted = u64::from(CONNECTIONS_DEFAULT) + FILES_RESERVED;
     match hard {
         Some(hard) if hard <= FILES_RESERVED => {
             Finding::bad(WHAT, format!("{hard} at most: no room for connections"), FIX)
         }
-        Some(hard) if hard < wanted => {
-            let connections = hard - FILES_RESERVED;
+        Some(hard) if connections_within(hard) < CONNECTIONS_DEFAULT.into() => {
+            let connections = connections_within(hard);
             let found = format!("{hard} at most: room for {connections} connections");
             Finding::poor(WHAT, found, FIX)
         }

@@ -62,7 +62,8 @@ fn a_tenants_requests_are_bounded_where_that_is_wanted() {
             taken += count;
         }
     }
-    let most = 50 * (began.elapsed().as_secs() + 2);
+    // The burst is one second, and the reserve another.
+    let most = 50 * (began.elapsed().as_secs() + 3);
     assert!((100..=most).contains(&u64::from(taken)), "{taken} requests of one tenant");
     server.api().call(&with(&issuer.token("other", &json!({})), list)).expect(200);
 }

@@ -10,8 +10,8 @@ use crate::harness::server::{Server, alone};
 use crate::harness::session::numbered;
 
 const CONNECTIONS: u64 = 10_000;
-/// Open files apart from the connections: logs, rings, sockets between threads, other tests.
-const OTHER_FILES: u64 = 1_000;
+/// Open files apart from the connections: their reserve, logs, rings, other tests.
+const OTHER_FILES: u64 = 2_200;
 /// The most memory of an idle connection, in bytes.
 const CONNECTION_BYTES_MAX: u64 = 32 * 1024;
 

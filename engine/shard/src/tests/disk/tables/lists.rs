@@ -3,6 +3,7 @@
 use model::api::{List, ListOrder, RecentPlace, Reply};
 use model::ask::Query;
 use model::command::{Command, Create};
+use model::exchange::ToShard;
 
 use super::{chat, titled};
 use crate::effect::{Input, NoPeers, perform};
@@ -36,6 +37,19 @@ fn only_a_first_page_loads_its_sessions() {
     world.list(ListOrder::ById);
     assert_eq!(world.shard.gauges().sessions_resident, CHATS as u64);
     assert_eq!(world.answer(Query::List(after_first(1_000))), later);
+}
+
+#[test]
+fn a_cancelled_list_reads_nothing_more() {
+    let mut world = cold();
+    let reads = world.shard.facts().table_reads;
+    let ticket = world.ask(Query::List(after_first(1_000)));
+    for _ in 0..2 {
+        world.shard.step(Input::Client(ToShard::Cancel { ticket }), world.now);
+    }
+    world.run();
+    assert!(matches!(world.clients.replies[&ticket], Reply::Refused(_)));
+    assert_eq!(world.shard.facts().table_reads, reads);
 }
 
 #[test]

@@ -1,0 +1,79 @@
+//! The caller to whom a connection is charged: the sender of its last authenticated request.
+
+use std::fmt::Debug;
+use std::rc::Rc;
+
+use super::{Link, Links};
+
+pub trait Owner: Debug {
+    /// One of its connections has closed, or has another owner.
+    fn release(self: Rc<Self>);
+
+    /// Counts bytes of a body.
+    fn transferred(self: Rc<Self>, bytes: u64);
+
+    fn is_suspended(&self) -> bool;
+}
+
+/// Why a connection closes after its present response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dismissal {
+    Refused,
+    Suspended,
+}
+
+impl Link {
+    pub fn has_owner(&self) -> bool {
+        self.owner.borrow().is_some()
+    }
+
+    #[inline]
+    pub fn is_owned_by(&self, owner: &impl Owner) -> bool {
+        self.owner.borrow().as_ref().is_some_and(|it| std::ptr::addr_eq(Rc::as_ptr(it), owner))
+    }
+
+    pub fn set_owner(&self, owner: Option<Rc<dyn Owner>>) {
+        if let Some(former) = self.owner.replace(owner) {
+            // The users of a proxy share its connections, and must not inherit a suspension.
+            self.dismissal.set(None);
+            former.release();
+        }
+    }
+
+    /// Charges bytes of a body to the owner.
+    #[inline]
+    pub fn transferred(&self, bytes: u64) {
+        if let Some(owner) = &*self.owner.borrow() {
+            Rc::clone(owner).transferred(bytes);
+        }
+    }
+
+    /// Closes the connection after its present response, even if the client keeps it open.
+    pub(crate) fn dismiss(&self) {
+        self.dismissal.set(Some(Dismissal::Refused));
+        self.poke();
+    }
+
+    #[inline]
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.dismissal.get().is_some()
+    }
+
+    /// Whether its owner was suspended, so that a stream must end.
+    #[inline]
+    pub fn is_suspended(&self) -> bool {
+        self.dismissal.get() == Some(Dismissal::Suspended)
+    }
+}
+
+impl Links {
+    /// Ends the streams and connections of suspended owners.
+    pub fn dismiss_suspended(&self) {
+        for link in self.open.borrow().values() {
+            if link.owner.borrow().as_ref().is_some_and(|owner| owner.is_suspended()) {
+                link.dismissal.set(Some(Dismissal::Suspended));
+                link.poke();
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The subscriptions of all tenants: their shared bound, and the operator's list.
+
+use http::Problem;
+use model::command::Principal;
+use model::intent::CallerName;
+use model::limits::SUBSCRIPTIONS_MAX;
+use model::limits::shares::{Bound, Holder, Ledger};
+use serde_json::{Value, json};
+use sessions::Shared;
+use sessions::system::now;
+
+use super::state::Delivery;
+use super::store::{Record, Store};
+
+/// Whether a principal may create another subscription.
+pub(super) async fn has_room(store: &Store, creator: &Principal) -> Result<bool, Problem> {
+    let (bound, mut ledger) = (Bound::above(SUBSCRIPTIONS_MAX), Ledger::default());
+    // Concurrent requests can exceed a caller's share. The excess takes nothing from the reserve.
+    for holder in store.map_all(|row| Some(Holder::of(&row.creator))).await? {
+        ledger.try_add(holder, bound);
+    }
+    Ok(ledger.try_add(Holder::of(creator), bound))
+}
+
+pub(crate) async fn list_all(shared: &Shared) -> Result<Value, Problem> {
+    let store = Store::of(shared);
+    let feeds = store.map_all(|row| Some(summary(shared, &store.record(row)?))).await?;
+    Ok(json!({"feeds": feeds}))
+}
+
+/// Omits a webhook's URL, which can contain a secret.
+fn summary(
+    shared: &Shared,
+    Record { id, subscription, creator, created_at, .. }: &Record,
+) -> Value {
+    let (names, feed) = (CallerName::of(creator), subscription.feed.as_ref());
+    let kind = match (feed, &subscription.settings.delivery) {
+        (Some(_), _) | (None, Delivery::Poll) => "feed",
+        (None, Delivery::Webhook(_)) => "webhook",
+        (None, Delivery::Pull(_)) => "pull-wake",
+    };
+    let gate = &shared.gate;
+    let is_suspended =
+        gate.callers.node.is_suspended(&names) || !gate.allows_subscription_of(creator);
+    json!({
+        "id": id,
+        "tenant_id": creator.tenant_id,
+        "creator": names[0].principal,
+        "type": kind,
+        "pattern": subscription.settings.pattern,
+        "created_at": created_at.to_string(),
+        "suspended": is_suspended,
+        "failure": subscription.failure,
+        "lag_seconds": feed.map(|feed| feed.deliveries.lag_seconds(now().0)),
+        "has_pending": feed.map(|feed| feed.has_work()),
+        "deliveries": feed.map(|feed| feed.deliveries.count),
+        "stuck": feed.map(|feed| feed.deliveries.is_stuck()),
+    })
+}

@@ -1,0 +1,95 @@
+//! The commands about callers and their feeds.
+
+use clap::Args;
+use model::intent::CallerName;
+use serde_json::Value;
+
+use super::{Console, Trouble};
+use crate::client::remote::escape;
+
+/// Each column's heading and field.
+const CALLER_COLUMNS: &[(&str, &str)] = &[
+    ("TENANT", "tenant_id"),
+    ("PRINCIPAL", "principal"),
+    ("REQ/S", "requests_per_second"),
+    ("REQUESTS", "requests"),
+    ("BYTES", "bytes"),
+    ("CONNECTIONS", "connections"),
+    ("TAILS", "tails"),
+    ("LISTS", "lists"),
+    ("REFUSALS", "refusals"),
+];
+const FEED_COLUMNS: &[(&str, &str)] = &[
+    ("ID", "id"),
+    ("TENANT", "tenant_id"),
+    ("CREATOR", "creator"),
+    ("TYPE", "type"),
+    ("LAG_SECONDS", "lag_seconds"),
+    ("STUCK", "stuck"),
+    ("SUSPENDED", "suspended"),
+    ("FAILURE", "failure"),
+];
+
+#[derive(Debug, Args)]
+pub(super) struct Subject {
+    /// The tenant.
+    #[arg(long)]
+    tenant: String,
+    /// Only this principal of the tenant: `user:ID`, `agent:ID` or `service:ID`.
+    #[arg(long, value_name = "TYPE:ID")]
+    principal: Option<String>,
+}
+
+impl Subject {
+    /// Sends a command. Returns all suspensions, which reveals a misspelt name in `resume`.
+    pub(super) fn send(&self, console: &Console, command: &str) -> Result<String, Trouble> {
+        let principal = self.principal.as_ref().map(|it| format!("&principal={}", escape(it)));
+        let query = format!("tenant={}{}", escape(&self.tenant), principal.unwrap_or_default());
+        Ok(suspensions(&console.ask("POST", &format!("/ops/{command}?{query}"))?))
+    }
+}
+
+pub(super) fn text(report: &Value) -> String {
+    let callers = items(&report["tenants"]).chain(items(&report["principals"]));
+    format!("{}\n\n{}", table(CALLER_COLUMNS, callers), suspensions(report))
+}
+
+pub(super) fn feeds_text(report: &Value) -> String {
+    table(FEED_COLUMNS, items(&report["feeds"]))
+}
+
+fn suspensions(report: &Value) -> String {
+    let names = items(&report["suspended"]).filter_map(CallerName::from_json);
+    let lines: Vec<String> = names.map(|name| format!("suspended: {name}")).collect();
+    if lines.is_empty() { "no caller is suspended".to_owned() } else { lines.join("\n") }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn table<'a>(columns: &[(&str, &str)], rows: impl Iterator<Item = &'a Value>) -> String {
+    /// A longer cell shifts only its own line.
+    const WIDTH_MAX: usize = 60;
+    let mut lines: Vec<Vec<String>> = vec![columns.iter().map(|it| it.0.to_owned()).collect()];
+    lines.extend(rows.map(|row| columns.iter().map(|(_, field)| cell(&row[field])).collect()));
+    for column in 0..columns.len() - 1 {
+        let widest = lines.iter().map(|line| line[column].chars().count()).max();
+        let width = widest.unwrap_or(0).min(WIDTH_MAX);
+        lines.iter_mut().for_each(|line| line[column] = format!("{:width$}", line[column]));
+    }
+    lines.iter().map(|line| line.join("  ")).collect::<Vec<String>>().join("\n")
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        // Users choose their names, which must not control the operator's terminal.
+        Value::String(text) => text.escape_debug().to_string(),
+        Value::Object(counts) if !counts.is_empty() => {
+            let counts = counts.iter().map(|(name, count)| format!("{name}={count}"));
+            counts.collect::<Vec<String>>().join(",")
+        }
+        Value::Null | Value::Object(_) => "-".to_owned(),
+        other => other.to_string(),
+    }
+}
