@@ -2,8 +2,8 @@
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
-//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`] and [`upgrade`]
-//! are the scenarios, and [`smoke`] runs all but the last three briefly.
+//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`], [`callers`] and
+//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -20,8 +20,8 @@ use clap::{CommandFactory, Parser};
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, archive_cost, chats, cores, create, disk, footprint, idle_chats, log,
-    pipe, restart, smoke, tail, topics, upgrade,
+    answers, append, archive, archive_cost, callers, chats, cores, create, disk, footprint,
+    idle_chats, log, pipe, restart, smoke, tail, topics, upgrade,
 };
 
 mod address;
@@ -87,6 +87,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Append(options) => append::run(options, common),
         Scenario::Tail(options) => tail::run(options, common),
         Scenario::Topics(options) => topics::run(options, common),
+        Scenario::Callers(options) => callers::run(options, common),
         Scenario::Pipe(options) => pipe::run(options, common),
         Scenario::Chats(options) => chats::run(options, common),
         Scenario::Footprint(options) => footprint::run(options, common),

@@ -50,6 +50,8 @@ pub(crate) enum Scenario {
     Tail(Tail),
     /// Measure the memory for each idle topic of a client's sockets.
     Topics(Topics),
+    /// Measure a quiet tenant, alone and beside each kind of careless caller.
+    Callers(Callers),
     /// Measure events that are piped in as bodies that go on, beside single appends.
     Pipe(Pipe),
     /// Measure lists of a user's chats, the end of a long chat, its forks, and deletions.
@@ -284,6 +286,32 @@ pub(crate) struct Tail {
     /// The number of events of the replayed session; 0 for no replay.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) replay: u32,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Callers {
+    /// How long the quiet tenant is measured in each case.
+    #[arg(long, default_value = "5")]
+    pub(crate) seconds: f64,
+    /// Measure only these kinds of careless caller.
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) only: Vec<Careless>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Careless {
+    /// Opens connections, and closes none.
+    Connections,
+    /// Joins topics, and leaves none.
+    Tails,
+    /// Has hundreds of slow lists in progress, and aborts them.
+    Lists,
+    /// Creates temporary chats with large metadata.
+    Memory,
+    /// Creates feeds, and deletes none.
+    Feeds,
+    /// Reads a chat in a loop.
+    Rate,
 }
 
 #[derive(Debug, Clone, Args)]

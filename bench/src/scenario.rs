@@ -4,6 +4,7 @@ pub(crate) mod answers;
 pub(crate) mod append;
 pub(crate) mod archive;
 pub(crate) mod archive_cost;
+pub(crate) mod callers;
 pub(crate) mod chats;
 mod contender;
 pub(crate) mod cores;

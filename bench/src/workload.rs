@@ -208,7 +208,7 @@ pub(crate) fn delete_sessions(target: &Target, sessions: usize) -> Result<(), St
     once_each(target, sessions, &request)
 }
 
-fn once_each(
+pub(crate) fn once_each(
     target: &Target,
     sessions: usize,
     request: &(dyn Fn(usize) -> Vec<u8> + Sync),

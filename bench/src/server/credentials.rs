@@ -21,6 +21,7 @@ use crate::server::Server;
 pub(crate) const HOST: &str = "localhost";
 const ISSUER: &str = "https://issuer.example";
 const AUDIENCE: &str = "bench";
+const TENANT: &str = "acme";
 const KEY_ID: &str = "1";
 /// Longer than any measurement.
 const JWT_SECONDS: u64 = 24 * 60 * 60;
@@ -73,33 +74,48 @@ impl Credentials {
         let environment = [
             (config::TLS_CERT.name, certificate.display().to_string()),
             (config::TLS_KEY.name, key.display().to_string()),
-            (config::AUTH_MODE.name, "jwt".to_owned()),
-            (config::AUTH_JWT_ISSUER.name, ISSUER.to_owned()),
-            (config::AUTH_JWT_AUDIENCE.name, AUDIENCE.to_owned()),
-            (config::AUTH_JWKS_URL.name, self.jwks_url.clone()),
         ];
+        let environment = [&environment[..], &self.issuer_settings()].concat();
         let trusted = ClientTls::with_certificate(certificate);
         let address = Address::secured(services::free_address(), trusted, HOST);
         Ok((Server::start_at(program, dir, address, &environment)?, address))
     }
 
+    /// The settings of a server that requires these JWTs.
+    pub(crate) fn issuer_settings(&self) -> [(&'static str, String); 4] {
+        [
+            (config::AUTH_MODE.name, "jwt".to_owned()),
+            (config::AUTH_JWT_ISSUER.name, ISSUER.to_owned()),
+            (config::AUTH_JWT_AUDIENCE.name, AUDIENCE.to_owned()),
+            (config::AUTH_JWKS_URL.name, self.jwks_url.clone()),
+        ]
+    }
+
+    /// The JWT of a principal that may create, read and append.
+    pub(crate) fn jwt(&self, tenant: &str, subject: &str) -> String {
+        self.sign(
+            tenant,
+            json!({"sub": subject, "scope": "session:create session:read session:append"}),
+        )
+    }
+
     /// The JWT of the backend, which creates all sessions and writes to them.
     pub(crate) fn backend_jwt(&self) -> String {
-        self.sign(json!({"sub": "svc:backend", "scope": "session:create session:append"}))
+        self.sign(TENANT, json!({"sub": "svc:backend", "scope": "session:create session:append"}))
     }
 
     /// The JWT of a user who may read one session.
     pub(crate) fn reader_jwt(&self, session: &str) -> String {
         let user = format!("user:{session}");
-        self.sign(json!({"sub": user, "scope": "session:read", "session_id": session}))
+        self.sign(TENANT, json!({"sub": user, "scope": "session:read", "session_id": session}))
     }
 
-    fn sign(&self, mut claims: Value) -> String {
+    fn sign(&self, tenant: &str, mut claims: Value) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         claims["iss"] = ISSUER.into();
         claims["aud"] = AUDIENCE.into();
         claims["exp"] = (now + JWT_SECONDS).into();
-        claims["tenant_id"] = "acme".into();
+        claims["tenant_id"] = tenant.into();
         let parts = [json!({"alg": "EdDSA", "kid": KEY_ID}), claims];
         let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(self.issuer_key.sign(signed.as_bytes())))

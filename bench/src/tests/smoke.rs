@@ -2,11 +2,13 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use crate::options::{
-    Answers, Append, ArchiveCost, Common, Footprint, IdleChats, Layout, ObjectStore, Store,
-    Upgrade, Way, Writes,
+    Answers, Append, ArchiveCost, Callers, Careless, Common, Footprint, IdleChats, Layout,
+    ObjectStore, Store, Upgrade, Way, Writes,
 };
 use crate::report::Report;
-use crate::scenario::{answers, append, archive_cost, footprint, idle_chats, smoke, upgrade};
+use crate::scenario::{
+    answers, append, archive_cost, callers, footprint, idle_chats, smoke, upgrade,
+};
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
@@ -30,6 +32,14 @@ fn has(report: &Report, case: &str, figures: &[&str]) {
     for figure in figures {
         assert!(report.median(case, figure).is_some(), "no {figure} in\n{}", report.table());
     }
+}
+
+#[test]
+fn a_quiet_tenant_is_measured_beside_a_careless_caller() {
+    let Some(server) = server() else { return };
+    let options = Callers { seconds: 0.0, only: vec![Careless::Connections] };
+    let report = callers::run(&options, &common(Some(server))).unwrap();
+    has(&report, "quiet, beside connections", &["append p99", "append p99, alone"]);
 }
 
 #[test]
