@@ -165,8 +165,8 @@ fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
     assert_eq!((status(&old), status(&new)), (200, 401));
     // A new key is fetched for the first token that names it.
     issuer.serve(Serve::Document(issuer.document(&[0, 1])));
-    thread::sleep(Duration::from_millis(400));
-    assert_eq!((status(&new), status(&old)), (200, 200));
+    until("the new key is known", || status(&new) == 200);
+    assert_eq!(status(&old), 200);
     // Tokens of a withdrawn key are refused, even if they were cached.
     issuer.serve(Serve::Document(issuer.document(&[1])));
     until("the withdrawn key is forgotten", || status(&old) == 401);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -48,21 +48,21 @@ fn an_append_gets_a_response_though_its_leader_died() {
     let dying = leader(&cluster, "s");
     let others = (0..3).filter(|node| *node != dying);
     let others: Vec<SocketAddr> = others.map(|node| cluster.nodes[node].address()).collect();
-    let barrier = Barrier::new(CLIENTS + 1);
+    let (responses, has_died) = (&AtomicUsize::new(0), &AtomicBool::new(false));
     let answers: Vec<(String, u16, Duration)> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
-                let (barrier, api) = (&barrier, Api::new(others[client % others.len()]));
+                let api = Api::new(others[client % others.len()]);
                 scope.spawn(move || {
-                    barrier.wait();
                     let mut answers = Vec::new();
-                    let began = Instant::now();
                     for n in 0.. {
+                        let is_last = has_died.load(Ordering::Relaxed);
                         let (text, sent) = (format!("{client}-{n}"), Instant::now());
                         let request = Request::post("/v1/sessions/s/append").json(&loose(&text));
                         let answer = api.try_call(&request).expect("these nodes live");
                         answers.push((text, answer.status, sent.elapsed()));
-                        if Duration::from_secs(3) < began.elapsed() {
+                        responses.fetch_add(1, Ordering::Relaxed);
+                        if is_last {
                             break;
                         }
                     }
@@ -70,9 +70,9 @@ fn an_append_gets_a_response_though_its_leader_died() {
                 })
             })
             .collect();
-        barrier.wait();
-        thread::sleep(Duration::from_millis(700));
+        until("the load runs", || 10 * CLIENTS < responses.load(Ordering::Relaxed));
         cluster.kill(dying);
+        has_died.store(true, Ordering::Relaxed);
         clients.into_iter().flat_map(|client| client.join().expect("it ends")).collect()
     });
     // The outcome is reported as unknown when the request's timeout ends, not when the connection

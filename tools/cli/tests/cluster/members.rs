@@ -154,7 +154,7 @@ fn a_group_is_led_where_operators_want_it() {
 fn routers_that_were_found_have_names() {
     let (port, mut nodes) = (free_port().to_string(), Vec::new());
     for address in ["127.0.0.2", "127.0.0.1"] {
-        let directory = Arc::new(Directory::new());
+        let directory = Arc::new(Directory::for_server());
         let data = directory.path().join("data");
         let mut server = Server::stopped(directory, data);
         server.set_environment(&[

@@ -26,6 +26,9 @@ fn copied(client: &str) -> (Directory, PathBuf) {
 fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).current_dir(folder).env("STARCITE", env!("CARGO_BIN_EXE_starcite"));
+    // The clients' tests keep their servers' data there.
+    let temporary = Directory::for_server();
+    command.env("TMPDIR", temporary.path());
     if let Some(packages) = packages {
         command.env("PYTHONPATH", packages);
     }

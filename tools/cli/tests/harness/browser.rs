@@ -54,7 +54,7 @@ impl Browser {
 
     fn start(url: &str, flags: &[&str]) -> Browser {
         Browser::install();
-        let folder = Directory::new();
+        let folder = Directory::for_server();
         let profile = folder.path().join("profile");
         // Chromium's sandbox does not work as root.
         let sandbox =

@@ -1,6 +1,7 @@
 //! Deletes sessions, redacts events, and searches files for what is left of them.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -65,7 +66,26 @@ fn has_text_below(directory: &Path, text: &str) -> bool {
         if entry.path().is_dir() {
             return has_text_below(&entry.path(), text);
         }
-        let bytes = fs::read(entry.path()).unwrap_or_default();
+        let bytes = read_used(&entry.path()).unwrap_or_default();
         histories::stored_text::find(&bytes, text).is_some()
     })
+}
+
+/// Reads a file, but shortens its long runs of zeros, which are most of each log segment.
+fn read_used(path: &Path) -> io::Result<Vec<u8>> {
+    // A zstd block is shorter, so no frame loses a byte.
+    static ZEROS: [u8; 256 * 1024] = [0; _];
+    let (mut file, mut piece, mut bytes) = (File::open(path)?, ZEROS.to_vec(), Vec::new());
+    let mut follows_zeros = false;
+    loop {
+        let count = file.read(&mut piece)?;
+        if count == 0 {
+            return Ok(bytes);
+        }
+        let is_zeros = piece[..count] == ZEROS;
+        if !(is_zeros && follows_zeros) {
+            bytes.extend_from_slice(&piece[..count]);
+        }
+        follows_zeros = is_zeros;
+    }
 }

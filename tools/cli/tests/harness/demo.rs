@@ -27,7 +27,7 @@ impl Drop for Demo {
 impl Demo {
     /// Starts it with `demo` or `dev`.
     pub(crate) fn start(command: &str) -> Demo {
-        let (directory, port) = (Directory::new(), free_port());
+        let (directory, port) = (Directory::for_server(), free_port());
         let mut process = starcite()
             .args([command, "--log-level", "error", "--port", &port.to_string(), "--data-dir"])
             .arg(directory.path().join("data"))

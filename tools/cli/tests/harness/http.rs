@@ -260,8 +260,9 @@ impl Connection {
 
     fn line(&mut self) -> io::Result<String> {
         loop {
-            if let Some(end) = self.pending.windows(2).position(|two| two == b"\r\n") {
-                let line: Vec<u8> = self.pending.drain(..end + 2).take(end).collect();
+            if let Some(end) = memchr::memmem::find(&self.pending, b"\r\n") {
+                let mut line = self.take(end + 2)?;
+                line.truncate(end);
                 return String::from_utf8(line).map_err(|_| malformed("bytes"));
             }
             self.more()?;
@@ -272,7 +273,9 @@ impl Connection {
         while self.pending.len() < count {
             self.more()?;
         }
-        Ok(self.pending.drain(..count).collect())
+        // An iterator would move each byte separately in an unoptimized build.
+        let rest = self.pending.split_off(count);
+        Ok(std::mem::replace(&mut self.pending, rest))
     }
 
     fn more(&mut self) -> io::Result<()> {

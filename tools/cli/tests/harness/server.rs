@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -208,15 +209,29 @@ impl Server {
 
     /// Starts the server without waiting.
     pub(crate) fn spawn(&mut self) {
+        self.spawn_logging_to(Stdio::piped());
+    }
+
+    /// The same with another destination for its log.
+    pub(crate) fn spawn_logging_to(&mut self, log: Stdio) {
+        self.spawn_as(self.command(), log);
+    }
+
+    /// The same through another program, which gets the binary as an argument and executes it.
+    pub(crate) fn spawn_within(&mut self, mut wrapper: Command) {
+        let command = self.command();
+        let settings = command.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        wrapper.arg(&self.binary).env_clear().envs(settings).stdin(Stdio::null());
+        self.spawn_as(wrapper, Stdio::piped());
+    }
+
+    fn spawn_as(&mut self, mut command: Command, log: Stdio) {
         assert!(self.child.is_none(), "it runs already");
-        let mut command = self.command();
-        command.arg("serve").stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.arg("serve").stdout(Stdio::piped()).stderr(log);
         let mut child = command.spawn().expect("the binary can be started");
-        let outputs: [Box<dyn Read + Send>; 2] = [
-            Box::new(child.stdout.take().expect("it is piped")),
-            Box::new(child.stderr.take().expect("it is piped")),
-        ];
-        for output in outputs {
+        let outputs =
+            [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
+        for output in outputs.into_iter().flatten().map(File::from) {
             let log = Arc::clone(&self.log);
             self.readers.push(thread::spawn(move || collect(output, &log)));
         }

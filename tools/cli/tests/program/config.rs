@@ -95,7 +95,7 @@ fn b35_values_in_every_allowed_spelling_start() {
     let flags = ["1", "true", "YES", "on", "0", "False", "no", "OFF"];
     let fractions = ["0.01", "0.25", "0.99", "0.5"];
     for round in 0..sizes.len() {
-        let mut server = stopped();
+        let mut server = Server::unstarted();
         server.set_environment(&[
             ("STARCITE_AUTH_MODE", [" none ", "NONE", "None"][round % 3]),
             ("STARCITE_EVENT_STORE_MAX_SIZE", sizes[round]),

@@ -7,7 +7,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -16,6 +15,7 @@ use crate::harness::TIMEOUT;
 use crate::harness::http::{Connection, Request, is_closed};
 use crate::harness::server::{Server, alone};
 use crate::harness::session::{Api, numbered};
+use crate::harness::wait::until;
 use crate::harness::ws::Frame;
 
 #[test]
@@ -50,13 +50,12 @@ fn a_stop_under_load_completes_accepted_requests_and_loses_nothing() {
                 }
             });
         }
-        thread::sleep(Duration::from_millis(500));
+        until("the load runs", || 200 < acknowledged.lock().expect("no panic").len());
         server.terminate()
     });
     assert_eq!(status.code(), Some(0), "a requested stop succeeds");
     let acknowledged = acknowledged.into_inner().expect("no panic");
     println!("{} appends acknowledged", acknowledged.len());
-    assert!(!acknowledged.is_empty(), "the load ran");
     let last = *acknowledged.keys().next_back().expect("one at least");
     // The tail has received a prefix and the code to reconnect.
     let mut next = 1;
@@ -171,14 +170,14 @@ fn stops_under_load_reset_no_connection() {
                     }
                 });
             }
-            thread::sleep(Duration::from_millis(500));
+            let before = answered.load(Ordering::Relaxed);
+            until("the load runs", || before + 200 < answered.load(Ordering::Relaxed));
             assert_eq!(server.terminate().code(), Some(0));
         });
         server.run();
     }
     let (answered, lost) = (answered.into_inner(), lost.into_inner());
     println!("{answered} connections answered, {lost} lost in {STOPS} stops");
-    assert!(STOPS * 100 < answered, "the load ran");
     assert_eq!(lost, 0, "a connection that the kernel took was not answered");
 }
 

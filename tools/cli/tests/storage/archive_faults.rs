@@ -15,7 +15,7 @@ use crate::harness::archive::{CRAMPED, borrowed, evicted, fill, local, s3};
 use crate::harness::directory::Directory;
 use crate::harness::operator::metric;
 use crate::harness::server::{Server, starcite};
-use crate::harness::wait::until;
+use crate::harness::wait::{throughout, until};
 
 /// How a relay treats connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -298,9 +298,10 @@ fn refuses(wrong: &[(&str, &str)], right: &[(&str, &str)]) {
     let id = server.api().session("credentials");
     server.api().append_numbered(&id, "p", 1, 300);
     until("it is noticed", || server.log().contains("archive is unavailable"));
-    thread::sleep(Duration::from_secs(3));
+    throughout(Duration::from_secs(3), "it is logged once", || {
+        server.log().matches("archive is unavailable").count() == 1
+    });
     let log = server.log();
-    assert_eq!(log.matches("archive is unavailable").count(), 1, "logged once: {log}");
     assert!(!log.contains("wrong-one"), "no secret is logged: {log}");
     assert_eq!(metric(&server.api(), "starcite_archive_up"), 0.0);
     server.kill();

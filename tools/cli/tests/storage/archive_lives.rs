@@ -57,7 +57,7 @@ fn await_conflicts(server: &Server, count: f64) {
 
 #[test]
 fn a_restored_backup_shows_no_events_of_a_later_session() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let (mut server, id, _) = evicted(&[&borrowed(&local(&archive))[..], &[AT_ONCE]].concat());
     let backup = server.directory().join("backup");
     let (status, said) = run(&server, &["backup", backup.to_str().unwrap()]);
@@ -80,7 +80,7 @@ fn a_restored_backup_shows_no_events_of_a_later_session() {
 
 #[test]
 fn a_deleted_session_is_archived_again_after_an_import() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let mut server = start(&archive, &[OFTEN, AT_ONCE]);
     create(&server, &json!({"id": "chat"}));
     say(&server, "chat", "twice archived");
@@ -99,7 +99,7 @@ fn a_deleted_session_is_archived_again_after_an_import() {
 
 #[test]
 fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let ids = ["deleted", "expired"];
     let mut other = start(&archive, &[OFTEN]);
     ids.iter().for_each(|id| create(&other, &json!({"id": id})));
@@ -126,7 +126,7 @@ fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
 
 #[test]
 fn commands_show_half_a_surrogate_pair() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let half = r#"{"text":"a\ud83d"}"#;
     let session = format!(r#"{{"id":"s","metadata":{half},"created_at":"2026-01-01T00:00:00Z"}}"#);
     let event =

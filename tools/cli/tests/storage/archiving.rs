@@ -49,7 +49,7 @@ fn archived(directory: &Path, texts: &mut Vec<Value>) {
 
 #[test]
 fn events_are_archived_through_a_crash_once_and_in_order() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let path = archive.path().to_str().unwrap().to_owned();
     let mut server = Server::start_with(&[
         ("STARCITE_ARCHIVE_ADAPTER", "local"),
@@ -164,7 +164,7 @@ fn restore(environment: &[(&str, &str)], sessions: usize) -> Server {
 
 #[test]
 fn contexts_and_conversations_come_back_as_they_were() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let environment = [
         ("STARCITE_ARCHIVE_ADAPTER", "local"),
         ("STARCITE_ARCHIVE_DIR", archive.path().to_str().unwrap()),
@@ -264,7 +264,7 @@ fn texts(directory: &Path) -> String {
 /// What a session has beside title, metadata and events comes back with it.
 #[test]
 fn restored_sessions_are_closed_and_expire_as_they_did() {
-    let archive = Directory::new();
+    let archive = Directory::for_server();
     let environment = [
         ("STARCITE_ARCHIVE_ADAPTER", "local"),
         ("STARCITE_ARCHIVE_DIR", archive.path().to_str().unwrap()),

@@ -10,7 +10,6 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
@@ -57,11 +56,7 @@ fn a_copy_made_under_load_is_complete() {
             let (api, stop) = (server.api(), &stop);
             scope.spawn(move || write(&api, name, count, stop));
         }
-        let began = Instant::now();
-        while counts.iter().any(|count| count.load(Ordering::Relaxed) < 500) {
-            assert!(began.elapsed() < TIMEOUT, "appends are slow");
-            thread::sleep(Duration::from_millis(10));
-        }
+        until("the load runs", || counts.iter().all(|count| 500 <= count.load(Ordering::Relaxed)));
         for n in 0..4 {
             let before = counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
             let mut command = starcite();
@@ -71,7 +66,8 @@ fn a_copy_made_under_load_is_complete() {
             assert_eq!(output.status.code(), Some(0), "{errors}");
             copies.push((place(n), before));
         }
-        thread::sleep(Duration::from_millis(300));
+        let copied = counts[0].load(Ordering::Relaxed);
+        until("the original grows", || copied + 50 < counts[0].load(Ordering::Relaxed));
         stop.store(true, Ordering::Relaxed);
     });
     server.kill();

@@ -234,8 +234,7 @@ fn find(directory: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
             found.extend(find(&path, wanted));
         } else {
             let bytes = head(&path).unwrap_or_default();
-            let mut windows = bytes.windows(wanted.len());
-            found.extend(windows.position(|window| window == wanted).map(|at| (path, at)));
+            found.extend(memchr::memmem::find(&bytes, wanted).map(|at| (path, at)));
         }
     }
     found

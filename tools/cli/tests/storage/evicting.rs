@@ -13,11 +13,11 @@ use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
-use crate::harness::wait::until;
+use crate::harness::wait::{throughout, until};
 
 #[test]
 fn b09_b10_a_session_replays_from_a_directory_through_a_crash() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let (mut server, id, mut events) = evicted(&borrowed(&local(&directory)));
     replay(&server, &id, &events);
     until("it was read from the archive", || {
@@ -121,8 +121,7 @@ fn without_archive(server: &Server, id: &str, events: &[Value]) {
     fill(&api, &other, 1, 600);
     // Events that the archive confirmed just before it failed have left by now.
     let evicted = evicted_bytes(server);
-    std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(evicted_bytes(server), evicted, "nothing leaves");
+    throughout(Duration::from_secs(3), "nothing leaves", || evicted_bytes(server) == evicted);
     assert_eq!(api.events(&other).len(), 600);
 }
 
@@ -155,7 +154,7 @@ fn a_node_that_stays_above_its_bound_is_degraded_and_says_why() {
 
 #[test]
 fn another_archive_than_the_one_with_the_events_is_said() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let (mut server, id, events) = evicted(&borrowed(&local(&directory)));
     server.kill();
     let other = directory.path().join("other");
@@ -180,7 +179,7 @@ fn another_archive_than_the_one_with_the_events_is_said() {
 
 #[test]
 fn nothing_leaves_for_the_archive_of_another_cluster() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let environment = local(&directory);
     let environment = [&borrowed(&environment)[..], &CRAMPED].concat();
     let mut theirs = Server::start_with(&environment);
@@ -196,8 +195,7 @@ fn nothing_leaves_for_the_archive_of_another_cluster() {
     fill(&api, id, 1, 700);
     let events = api.events(id);
     until("the conflict is reported", || 0.0 < metric(&api, "starcite_archive_conflicts"));
-    std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), 0.0);
+    throughout(Duration::from_secs(3), "nothing leaves", || evicted_bytes(&ours) == 0.0);
     assert!(api.events(id) == events);
     theirs.run();
     assert_eq!(theirs.api().events(id).len(), 600);
@@ -205,7 +203,7 @@ fn nothing_leaves_for_the_archive_of_another_cluster() {
 
 #[test]
 fn a_new_cluster_gets_its_sessions_back_from_an_archive() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let environment = local(&directory);
     let (mut server, id, events) = evicted(&borrowed(&environment));
     let api = server.api();
@@ -248,7 +246,7 @@ fn a_new_cluster_gets_its_sessions_back_from_an_archive() {
 
 #[test]
 fn a_damaged_session_keeps_no_other_from_being_restored() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let environment = local(&directory);
     let server = Server::start_with(&[&borrowed(&environment)[..], &CRAMPED].concat());
     let api = server.api();
@@ -290,7 +288,7 @@ fn messages(api: &Api, target: &str) -> Vec<Value> {
 
 #[test]
 fn a_context_larger_than_its_disk_is_whole_after_a_crash() {
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let mut server = Server::start_with(&[&borrowed(&local(&directory))[..], &CRAMPED].concat());
     let (api, target) = (server.api(), "/v1/contexts/long");
     let policy = json!({"strategy": "last_n", "config": {"limit": 400}});

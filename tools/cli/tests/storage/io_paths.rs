@@ -49,10 +49,8 @@ fn black_box_tests_pass_where_io_uring_is_not_permitted() {
 
 #[test]
 fn black_box_tests_pass_where_io_uring_does_not_exist() {
-    pass_confined(
-        "enosys",
-        &["storage::drill::killed_at_random", "cluster::nodes::what_was_acknowledged"],
-    );
+    // The server takes the same path as without the permission, so the kill drill is not repeated.
+    pass_confined("enosys", &["cluster::nodes::what_was_acknowledged"]);
 }
 
 #[test]

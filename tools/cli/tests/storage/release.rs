@@ -23,7 +23,7 @@ const SESSIONS: usize = 6;
 
 /// Unpacks the directory of a version; returns a stopped server on it.
 fn unpacked(version: &str) -> Server {
-    let directory = Arc::new(Directory::new());
+    let directory = Arc::new(Directory::for_server());
     let archive = format!("{}/tests/storage/release/{version}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
     tar.args(["--no-same-owner", "-xzf", &archive, "-C"]).arg(directory.path());

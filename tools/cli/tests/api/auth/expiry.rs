@@ -9,6 +9,7 @@ use crate::harness::issuer::{Issuer, now};
 use crate::harness::phoenix::Phoenix;
 use crate::harness::sse::Stream;
 use crate::harness::tokens::{start, with};
+use crate::harness::wait::until;
 use crate::harness::ws::Tail;
 
 #[test]
@@ -46,11 +47,10 @@ fn b13_every_kind_of_tail_ends_with_its_token() {
         assert_eq!(refused["response"], reason, "joining again needs a new token: {refused}");
     }
     assert!(began.elapsed() < most, "in time: {:?}", began.elapsed());
-    // The issuer's clock may be off by a second.
-    std::thread::sleep(Duration::from_millis(2_100));
     for token in [&of_issuer, &own] {
-        let answer = api.call(&with(token, Request::get("/v1/sessions/s")));
-        let refusal: Value = answer.refused(401, "unauthorized");
+        let read = || api.call(&with(token, Request::get("/v1/sessions/s")));
+        until("the leeway for the issuer's clock is over", || read().status != 200);
+        let refusal: Value = read().refused(401, "unauthorized");
         assert_eq!(refusal["message"], "The token has expired");
     }
 }
