@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cargo::cargo_with;
+use crate::cargo::{self, cargo_with};
 use crate::released::{self, Profile};
 
 /// The options, the variables that the drills read, and the defaults.
@@ -60,9 +60,13 @@ pub(crate) fn old_binary<'a>(words: &[&'a str]) -> Result<(Option<PathBuf>, Vec<
 
 /// The released server, optimized as the drills' other nodes are.
 fn released(root: &Path) -> Result<PathBuf, String> {
-    let binary = released::binary(root, Profile::Release)?;
-    binary
-        .ok_or_else(|| format!("{} cannot be built; name its binary with --old", released::COMMIT))
+    let Some(released) = released::prepare(root, Profile::Release)? else {
+        return Err(format!("{} cannot be built; name its binary with --old", released::COMMIT));
+    };
+    if let Some(mut build) = released.build {
+        cargo::run(&mut build)?;
+    }
+    Ok(released.binary)
 }
 
 /// Variables with their values, and names.

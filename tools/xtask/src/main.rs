@@ -1,12 +1,14 @@
 //! The gate. `cargo xtask ci` and `cargo xtask full` run all checks that a change must pass; only
 //! `cargo xtask fix` and `cargo xtask docs` change files.
 //!
-//! In reading order: [`tier`] chooses the tests, [`suites`] builds and lists them, [`runner`] runs
-//! them, [`report`] and [`record`] keep the results, [`released`] and [`sabotage`] build what
-//! `full` needs. [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code
-//! rules, [`source`] separates code from strings and comments, [`manifest`] reads the dependencies
-//! between crates, [`tree`] reads the files, [`documents`] generates documents from tables,
-//! [`drill`] runs long drills, [`soak`] tries fresh seeds, [`package`] builds the packages.
+//! In reading order: [`tier`] and [`slow`] choose the tests, [`suites`] builds and lists them,
+//! [`runner`] runs them, [`report`] and [`record`] keep the results, [`released`] and [`sabotage`]
+//! build what `full` needs.
+//!
+//! [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code rules, [`source`]
+//! separates code from strings and comments, [`manifest`] reads the dependencies between crates,
+//! [`tree`] reads the files, [`documents`] generates documents from tables, [`drill`] runs long
+//! drills, [`soak`] tries fresh seeds, [`package`] builds the packages.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -28,6 +30,7 @@ mod released;
 mod report;
 mod runner;
 mod sabotage;
+mod slow;
 mod soak;
 mod source;
 mod suites;
@@ -46,8 +49,8 @@ use crate::tier::Tier;
 
 const USAGE: &str = "\
 cargo xtask check       format, clippy, tidy and the quick tests, while you work
-cargo xtask ci          the same, documentation, and all tests that need only Rust; installs nothing
-cargo xtask full        the tests that `ci` has not run on these files: browsers, other languages,
+cargo xtask ci          the same, and the tests that need only Rust and are not slow; installs nothing
+cargo xtask full        the tests that `ci` has not run on these files: slow ones, browsers, clients,
                         PostgreSQL, S3, drills, upgrades and sabotage; --install lets it install
                         system packages, --old BINARY names the released server
                         All three take --seed N, --jobs N, and parts of the names of tests.

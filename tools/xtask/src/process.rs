@@ -1,7 +1,20 @@
-//! Ends a child process together with its descendants.
+//! Ends or measures a child process together with its descendants.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// The unit of CPU times in `/proc`.
+const TICK: Duration = Duration::from_millis(10);
+
+/// The CPU time of a child and of the descendants that it has waited for; `None` while it runs. The
+/// kernel forgets the time when the caller waits for the child.
+pub(crate) fn final_cpu_time(child: &Child) -> Option<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    let fields = stat.rsplit_once(") ")?.1.strip_prefix("Z ")?.split(' ');
+    let ticks: u32 = fields.skip(10).take(4).flat_map(str::parse::<u32>).sum();
+    Some(ticks * TICK)
+}
 
 /// Kills a child and all its descendants. They have no process group of their own, so that Ctrl-C
 /// reaches them.

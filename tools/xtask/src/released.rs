@@ -20,11 +20,19 @@ pub(crate) enum Profile {
     Release,
 }
 
-/// The server, which is built once; `None` if this clone lacks the commit.
+/// The server, which is built once.
+#[derive(Debug)]
+pub(crate) struct Released {
+    pub(crate) binary: PathBuf,
+    /// The command that creates the binary, unless it exists.
+    pub(crate) build: Option<Command>,
+}
+
+/// Unpacks the server's sources if it must be built; `None` if this clone lacks the commit.
 ///
 /// # Errors
-/// If it cannot be built.
-pub(crate) fn binary(root: &Path, profile: Profile) -> Result<Option<PathBuf>, String> {
+/// If they cannot be unpacked.
+pub(crate) fn prepare(root: &Path, profile: Profile) -> Result<Option<Released>, String> {
     let place = cargo::target(root).join(format!("released-{COMMIT}"));
     let (directory, flags) = match profile {
         Profile::Debug => ("debug", &UNOPTIMIZED[..]),
@@ -32,7 +40,7 @@ pub(crate) fn binary(root: &Path, profile: Profile) -> Result<Option<PathBuf>, S
     };
     let binary = place.join(directory).join("starcite");
     if binary.is_file() {
-        return Ok(Some(binary));
+        return Ok(Some(Released { binary, build: None }));
     }
     if !succeeds(Command::new("git").current_dir(root).args(["cat-file", "-e", COMMIT])) {
         println!("this clone lacks the commit {COMMIT} of the last release");
@@ -49,8 +57,8 @@ pub(crate) fn binary(root: &Path, profile: Profile) -> Result<Option<PathBuf>, S
     // A wrapper is part of the names of compiled crates. This one changes nothing else, and keeps
     // the release's crates apart from today's even if both have the same version.
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
-    cargo::run(build.current_dir(&source).arg("--locked").args(flags))?;
-    Ok(Some(binary))
+    build.current_dir(&source).arg("--locked").args(flags);
+    Ok(Some(Released { binary, build: Some(build) }))
 }
 
 fn succeeds(command: &mut Command) -> bool {

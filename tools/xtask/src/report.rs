@@ -54,7 +54,8 @@ impl Report {
             Outcome::Passed => {
                 self.passed += 1;
                 if SLOW <= ended.time {
-                    println!("ok {seconds:7.1} s  {name}");
+                    let cpu_seconds = ended.cpu_time.as_secs_f64();
+                    println!("ok {seconds:7.1} s, CPU {cpu_seconds:5.1} s  {name}");
                 }
             }
             Outcome::Failed(cause) => {

@@ -3,7 +3,7 @@
 //! A test talks to the runner through a file of notes (`tools/services/src/gate.rs`): `needs WHAT`
 //! moves it to the tier `full`, and between `waits` and `runs` it waits for a lock.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
-use crate::process::kill_tree;
+use crate::process::{final_cpu_time, kill_tree};
 
 /// How often running tests are checked.
 const POLL: Duration = Duration::from_millis(15);
@@ -26,6 +26,17 @@ const FOREIGN_PROGRAMS: &str = "apt-get chromium curl dpkg go ip java javac jq m
 /// It finds the notes by its own path, since tests clear the environment except for `PATH`.
 const STUB: &str = "#!/bin/sh\necho \"needs ${0##*/}\" >> \"${0%/bin/*}/notes\"\nexit 127\n";
 
+/// Runs a command with a `/dev/shm` of its own that has huge pages. Each server allocates 256 MiB
+/// there for its log, and with small pages that is most of the CPU time of a short test.
+const OWN_MEMORY_DISK: [&str; 6] = [
+    "unshare",
+    "--mount",
+    "sh",
+    "-c",
+    r#"mount -t tmpfs -o huge=within_size tmpfs /dev/shm && exec "$@""#,
+    "sh",
+];
+
 #[derive(Debug)]
 pub(crate) struct Test {
     pub(crate) name: String,
@@ -33,6 +44,8 @@ pub(crate) struct Test {
     pub(crate) lane: Lane,
     /// Whether the command is Rust's test harness, which must report one passed test.
     pub(crate) has_harness: bool,
+    /// The build that must end first, if it is among the tests.
+    pub(crate) after: Option<&'static str>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +73,8 @@ pub(crate) struct Ended {
     pub(crate) outcome: Outcome,
     /// Without its waits for locks.
     pub(crate) time: Duration,
+    /// With that of the programs that it has started and waited for. Zero if it was killed.
+    pub(crate) cpu_time: Duration,
     /// The file with its output.
     pub(crate) output: PathBuf,
 }
@@ -101,7 +116,7 @@ struct Running {
 impl Test {
     /// A test that passes if a command succeeds.
     pub(crate) fn of_command(name: &str, command: Command, lane: Lane) -> Test {
-        Test { name: name.to_owned(), command, lane, has_harness: false }
+        Test { name: name.to_owned(), command, lane, has_harness: false, after: None }
     }
 }
 
@@ -116,23 +131,30 @@ impl Runner {
         mut report: impl FnMut(Ended),
     ) -> Result<(), String> {
         self.prepare().map_err(|error| format!("{}: {error}", self.directory.display()))?;
-        let (normal, idle): (VecDeque<_>, VecDeque<_>) =
+        let mut unfinished: BTreeSet<String> = tests.iter().map(|test| test.name.clone()).collect();
+        let (normal, idle): (Vec<_>, Vec<_>) =
             tests.into_iter().enumerate().partition(|(_, test)| test.lane == Lane::Normal);
         let mut queues = [(Lane::Normal, normal), (Lane::Idle, idle)];
+        let wrapper = self.wrapper();
         let mut running: Vec<Running> = Vec::new();
         while !running.is_empty() || queues.iter().any(|(_, queue)| !queue.is_empty()) {
             for (lane, queue) in &mut queues {
                 let is_busy = |other: &&Running| other.test.lane == *lane && !other.is_waiting;
                 let busy = running.iter().filter(is_busy).count();
-                let free = self.limits(*lane).at_once.saturating_sub(busy).min(queue.len());
-                for (number, test) in queue.drain(..free) {
+                let free = self.limits(*lane).at_once.saturating_sub(busy);
+                let ready = queue.extract_if(.., |(_, test)| {
+                    test.after.is_none_or(|build| !unfinished.contains(build))
+                });
+                for (number, test) in ready.take(free).collect::<Vec<_>>() {
                     let (name, directory) = (test.name.clone(), self.place(number));
-                    match self.start(test, &directory) {
+                    match self.start(test, &directory, wrapper) {
                         Ok(started) => running.push(started),
                         Err(error) => {
                             let outcome = Outcome::Failed(format!("it does not start: {error}"));
                             let output = directory.join("output");
-                            report(Ended { name, outcome, time: Duration::ZERO, output });
+                            let (time, cpu_time) = (Duration::ZERO, Duration::ZERO);
+                            unfinished.remove(&name);
+                            report(Ended { name, outcome, time, cpu_time, output });
                         }
                     }
                 }
@@ -141,6 +163,7 @@ impl Runner {
             running.retain_mut(|test| {
                 let Some(ended) = test.check(self.limits(test.test.lane).time) else { return true };
                 self.remove_scratch(test.child.id());
+                unfinished.remove(&ended.name);
                 report(ended);
                 false
             });
@@ -173,11 +196,20 @@ impl Runner {
         Ok(())
     }
 
-    fn start(&self, test: Test, directory: &Path) -> io::Result<Running> {
+    /// The words before each test's command. Only root may mount, and the mount must hide no
+    /// directory that tests need.
+    fn wrapper(&self) -> &'static [&'static str] {
+        let mut probe = Command::new("ls");
+        probe.arg(&self.directory).args(env::current_dir()).arg(env::temp_dir());
+        let output = wrapped(&probe, "0", &OWN_MEMORY_DISK).output();
+        if output.is_ok_and(|output| output.status.success()) { &OWN_MEMORY_DISK } else { &[] }
+    }
+
+    fn start(&self, test: Test, directory: &Path, wrapper: &[&str]) -> io::Result<Running> {
         fs::create_dir(directory)?;
         let output = File::options().create(true).append(true).open(directory.join("output"))?;
         let niceness = if test.lane == Lane::Idle { "19" } else { "0" };
-        let mut command = niced(&test.command, niceness);
+        let mut command = wrapped(&test.command, niceness, wrapper);
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         command.env("TEST_NOTES", directory.join("notes"));
         if self.hides_programs && test.has_harness {
@@ -215,7 +247,8 @@ impl Runner {
 impl Running {
     /// Its result, once it has ended. Kills it when its time is over.
     fn check(&mut self, time_max: Duration) -> Option<Ended> {
-        let status = self.child.try_wait().ok().flatten();
+        let cpu_time = final_cpu_time(&self.child);
+        let status = cpu_time.and_then(|_| self.child.try_wait().ok().flatten());
         if !self.is_waiting {
             self.time += self.checked.elapsed();
         }
@@ -234,7 +267,8 @@ impl Running {
             (None, Some(status)) => self.judge(status, &output),
             (None, None) => Outcome::Failed(format!("no end within {} s", time_max.as_secs())),
         };
-        Some(Ended { name: self.test.name.clone(), outcome, time: self.time, output })
+        let cpu_time = cpu_time.unwrap_or_default();
+        Some(Ended { name: self.test.name.clone(), outcome, time: self.time, cpu_time, output })
     }
 
     fn read_notes(&mut self) {
@@ -262,10 +296,10 @@ impl Running {
     }
 }
 
-/// The same command under `nice`, which keeps its process id.
-fn niced(command: &Command, niceness: &str) -> Command {
+/// The same command under `nice` and a wrapper, which keep its process id.
+fn wrapped(command: &Command, niceness: &str, wrapper: &[&str]) -> Command {
     let mut niced = Command::new("nice");
-    niced.args(["-n", niceness]).arg(command.get_program()).args(command.get_args());
+    niced.args(["-n", niceness]).args(wrapper).arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => niced.env(name, value),

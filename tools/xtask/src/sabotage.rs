@@ -6,6 +6,8 @@ use std::process::Command;
 use crate::cargo;
 use crate::runner::{Lane, Test};
 
+/// The name of [`build`] among the tests.
+pub(crate) const BUILD: &str = "build::sabotage";
 /// The beginning of these tests' names.
 pub(crate) const PREFIX: &str = "sabotage::";
 /// The bugs that most seeds reveal. `cargo sabotage all` also looks for the rare ones, which take
@@ -25,23 +27,22 @@ const BUGS: [&str; 10] = [
 /// A search ends at the first seed that reveals its bug.
 const SEEDS: &str = "0..100";
 
-/// A test for each bug. They run once [`build`] has succeeded.
+/// A test for each bug. They run after [`build`].
 pub(crate) fn tests(root: &Path) -> Vec<Test> {
     let test = |bug: &&str| {
         let mut command = Command::new(place(root).join("debug/starcite-sim"));
         command.args(["--sabotage", bug, "--seeds", SEEDS]).current_dir(root);
-        Test::of_command(&format!("{PREFIX}{bug}"), command, Lane::Idle)
+        let test = Test::of_command(&format!("{PREFIX}{bug}"), command, Lane::Idle);
+        Test { after: Some(BUILD), ..test }
     };
     BUGS.iter().map(test).collect()
 }
 
 /// Builds the simulator with the feature `sabotage`.
-///
-/// # Errors
-/// If the build fails.
-pub(crate) fn build(root: &Path) -> Result<(), String> {
+pub(crate) fn build(root: &Path) -> Test {
     let mut build = cargo::variant_command(root, "starcite-sim", &place(root));
-    cargo::run(build.args(["--features", "starcite-sim/sabotage"]))
+    build.args(["--features", "starcite-sim/sabotage"]);
+    Test::of_command(BUILD, build, Lane::Normal)
 }
 
 fn place(root: &Path) -> PathBuf {

@@ -7,6 +7,19 @@ use std::process::Command;
 use crate::cargo;
 use crate::runner::{Lane, Test};
 
+/// The test of the documentation's examples and links.
+pub(crate) const DOCUMENTATION: &str = "doc::examples_and_links";
+/// All test binaries but those of the bench and the drills. Excluding a package instead would give
+/// the dependencies other features, and `full` would compile them again.
+pub(crate) const CI_TARGETS: &[&str] = &[
+    "--lib",
+    "--bin=starcite",
+    "--bin=starcite-sim",
+    "--bin=starcite-xtask",
+    "--test=it",
+    "--test=stores",
+];
+
 /// A test binary.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Suite {
@@ -17,31 +30,31 @@ pub(crate) struct Suite {
     pub(crate) package: PathBuf,
 }
 
-/// Builds and lints everything; returns all tests.
+/// Builds and lints these targets of cargo, or all if none is named; returns their tests.
 ///
 /// # Errors
 /// If the build fails.
-pub(crate) fn all_tests(root: &Path) -> Result<Vec<Test>, String> {
+pub(crate) fn tests(root: &Path, targets: &[&str]) -> Result<Vec<Test>, String> {
     let mut tests = Vec::new();
-    for suite in build(root)? {
+    for suite in build(root, targets)? {
         let lane = if suite.name == "sim" { Lane::Idle } else { Lane::Normal };
         tests.extend(suite.names()?.iter().map(|name| suite.test(name, lane)));
     }
     let mut documentation = cargo::test_command(root, &["--doc"]);
     documentation.env("RUSTDOC", root.join("tools/xtask/rustdoc"));
     documentation.env("DOC_DIR", cargo::target(root).join("doc"));
-    tests.push(Test::of_command("doc::examples_and_links", documentation, Lane::Idle));
+    tests.push(Test::of_command(DOCUMENTATION, documentation, Lane::Idle));
     Ok(tests)
 }
 
-fn build(root: &Path) -> Result<Vec<Suite>, String> {
+fn build(root: &Path, targets: &[&str]) -> Result<Vec<Suite>, String> {
     let directory = cargo::target(root).join("gate");
     let path = directory.join("build.json");
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let messages = fs::create_dir_all(directory).and_then(|()| File::create(&path));
     let words = ["--no-run", "--quiet", "--message-format=json-render-diagnostics"];
     let mut command = cargo::test_command(root, &words);
-    cargo::run(command.stdout(messages.map_err(explain)?))?;
+    cargo::run(command.args(targets).stdout(messages.map_err(explain)?))?;
     let messages = fs::read_to_string(&path).map_err(explain)?;
     let suites: Vec<Suite> = messages.lines().filter_map(Suite::of_message).collect();
     if suites.is_empty() {
@@ -86,7 +99,13 @@ impl Suite {
         // With one thread the harness would leave its line open for the test's first one.
         command.args(["--exact", name, "--nocapture", "--test-threads=2"]);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
-        Test { name: format!("{}::{name}", self.name), command, lane, has_harness: true }
+        Test {
+            name: format!("{}::{name}", self.name),
+            command,
+            lane,
+            has_harness: true,
+            after: None,
+        }
     }
 }
 

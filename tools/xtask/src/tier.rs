@@ -11,11 +11,11 @@ use std::{env, thread};
 use crate::record::Record;
 use crate::released::{self, Profile};
 use crate::report::Report;
-use crate::runner::{Ended, Limits, Outcome, Runner, Test};
-use crate::{cargo, drill, gate, sabotage, suites, tree};
+use crate::runner::{Ended, Lane, Limits, Outcome, Runner, Test};
+use crate::{cargo, drill, gate, sabotage, slow, suites, tree};
 
 /// The suites that `check` leaves out, except for the tests in [`CHECKED`].
-const UNCHECKED: [&str; 6] = ["it::", "faults::", "stores::", "sim::", "bench::", "doc::"];
+const UNCHECKED: [&str; 4] = ["it::", "stores::", "sim::", "doc::"];
 const CHECKED: [&str; 6] = [
     "it::api::rest::",
     "it::api::tail::",
@@ -36,6 +36,9 @@ const SKIPS_ALLOWED: [(&str, &str); 4] = [
     ("faults::sick::", "of version 1"),
     ("faults::upkeep::a_slow_disk", "of version 1"),
 ];
+
+/// The name of the released server's build among the tests.
+const RELEASED_BUILD: &str = "build::released";
 
 /// The default seed of drills and property tests. It is fixed, so that only a change of the code
 /// changes a result.
@@ -143,16 +146,25 @@ impl Plan {
                 report.stage(stage.name, |_| stage.run(root));
             }
         }
-        let Some(mut tests) = report.stage("build", |_| suites::all_tests(root)) else { return };
+        let builds_all = self.tier == Tier::Full || !self.names.is_empty();
+        let targets = if builds_all { &[] } else { suites::CI_TARGETS };
+        let Some(mut tests) = report.stage("build", |_| suites::tests(root, targets)) else {
+            return;
+        };
         tests.extend(sabotage::tests(root));
         let file = cargo::target(root).join("gate/times.tsv");
         let mut record = Record::read(&file);
-        let existing: BTreeSet<&str> = tests.iter().map(|test| test.name.as_str()).collect();
-        record.retain(|name| existing.contains(name));
+        if self.tier == Tier::Full {
+            let existing: BTreeSet<&str> = tests.iter().map(|test| test.name.as_str()).collect();
+            record.retain(|name| existing.contains(name));
+            for prefix in slow::unmatched(&existing) {
+                report.fail(prefix, "tools/xtask/src/slow.rs lists it, but no test begins with it");
+            }
+        }
         let mut tests = self.select(tests, &record, state, report);
         let mut runner = self.runner(root);
         if self.tier == Tier::Full {
-            self.build_variants(root, &mut tests, &mut runner, report);
+            self.add_builds(root, &mut tests, &mut runner, report);
         }
         report.stage("tests", |report| {
             println!(
@@ -191,7 +203,7 @@ impl Plan {
         if self.tier == Tier::Full && self.names.is_empty() {
             println!("`ci` has run {} of {all} tests on these files already", all - tests.len());
         }
-        let time = |name: &str| record.time(name).unwrap_or_else(|| estimate(name));
+        let time = |name: &str| record.time(name).unwrap_or_else(|| slow::estimate(name));
         tests.sort_by_key(|test| Reverse(time(&test.name)));
         tests
     }
@@ -204,6 +216,10 @@ impl Plan {
         let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| test.starts_with(prefix));
         match self.tier {
             Tier::Check if is_in(&UNCHECKED) && !is_in(&CHECKED) => false,
+            Tier::Check | Tier::Ci if slow::is_left_to_full(test) => {
+                report.leave("they are slow; `cargo xtask full` runs them".to_owned());
+                false
+            }
             Tier::Check if record.time(test).is_some_and(|time| CHECK_TIME_MAX < time) => {
                 let seconds = CHECK_TIME_MAX.as_secs();
                 report.leave(format!("they took over {seconds} s; `cargo xtask ci` runs them"));
@@ -220,24 +236,39 @@ impl Plan {
         }
     }
 
-    /// Builds the released server and the sabotaged simulator, if the tests need them.
-    fn build_variants(
+    /// Adds the builds of the released server and the sabotaged simulator, if the tests need them.
+    /// Other tests run meanwhile, since a build cannot keep all cores busy.
+    fn add_builds(
         &self,
         root: &Path,
         tests: &mut Vec<Test>,
         runner: &mut Runner,
         report: &mut Report,
     ) {
+        if tests.iter().any(|test| test.after == Some(sabotage::BUILD)) {
+            // Cargo runs one build at a time, and drills in series wait for the other one.
+            tests.insert(0, Test { after: Some(RELEASED_BUILD), ..sabotage::build(root) });
+        }
+        let is_upgrade = |test: &Test| test.has_harness && test.name.contains("upgrade");
         let mut old = self.old.clone();
-        if old.is_none() && tests.iter().any(|test| test.name.contains("upgrade")) {
-            old = report.stage("released", |_| released::binary(root, Profile::Debug)).flatten();
+        if old.is_none()
+            && tests.iter().any(is_upgrade)
+            && let Some(Some(released)) =
+                report.stage("released", |_| released::prepare(root, Profile::Debug))
+        {
+            old = Some(released.binary);
+            if let Some(build) = released.build {
+                tests.insert(0, Test::of_command(RELEASED_BUILD, build, Lane::Normal));
+            }
         }
         runner.variables.extend(old.map(|old| ("DRILL_OLD_BINARY", old.display().to_string())));
-        let is_sabotage = |test: &Test| test.name.starts_with(sabotage::PREFIX);
-        if tests.iter().any(is_sabotage)
-            && report.stage("sabotage", |_| sabotage::build(root)).is_none()
-        {
-            tests.retain(|test| !is_sabotage(test));
+        for test in tests {
+            if is_upgrade(test) {
+                test.after = Some(RELEASED_BUILD);
+            } else if test.name == suites::DOCUMENTATION {
+                // It needs cargo too, and must not hold cargo's lock at the lowest priority.
+                test.after = Some(sabotage::BUILD);
+            }
         }
     }
 
@@ -249,8 +280,8 @@ impl Plan {
             variables.push(("TEST_INSTALL", "1".to_owned()));
         }
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        // Tests wait for their servers much of the time. Those of `full` start heavier programs.
-        let usual = if self.tier == Tier::Full { cores + 1 } else { cores + 2 };
+        // Tests wait for their servers much of the time.
+        let usual = cores + 2;
         let target = cargo::target(root);
         Runner {
             directory: target.join("gate").join(self.tier.name()),
@@ -261,15 +292,6 @@ impl Plan {
             idle: Limits { at_once: cores, time: IDLE_TIME_MAX },
         }
     }
-}
-
-/// The time of a test that has not run yet. Drills run one after another, so they must begin first.
-fn estimate(test: &str) -> Duration {
-    Duration::from_secs(match test.split("::").next() {
-        Some("faults") => 60,
-        Some("it" | "bench") => 5,
-        Some(_) | None => 0,
-    })
 }
 
 /// A hash of all files of the working tree. Tests read documents and clients too, not only code.

@@ -28,7 +28,7 @@ fn runner(directory: &TempDir) -> Runner {
 fn script(directory: &TempDir, text: &str) -> Test {
     let mut command = Command::new("sh");
     command.args(["-c", text]).current_dir(directory.path());
-    Test { name: text.to_owned(), command, lane: Lane::Normal, has_harness: true }
+    Test { name: text.to_owned(), command, lane: Lane::Normal, has_harness: true, after: None }
 }
 
 fn outcomes(runner: &Runner, tests: Vec<Test>) -> Vec<Outcome> {
@@ -95,6 +95,29 @@ fn a_test_that_waits_for_a_lock_lets_the_next_one_run() {
     let second = format!("touch second; {PASSED}");
     let tests = vec![script(&directory, &first), script(&directory, &second)];
     assert_eq!(outcomes(&runner(&directory), tests), [Outcome::Passed, Outcome::Passed]);
+}
+
+#[test]
+fn a_test_starts_after_its_build() {
+    let directory = TempDir::in_memory();
+    let test = script(&directory, &format!("test -e built && {PASSED}"));
+    let build = script(&directory, &format!("touch built; {PASSED}"));
+    let tests = vec![
+        Test { after: Some("build"), ..test },
+        Test { name: "build".to_owned(), after: Some("not needed"), ..build },
+    ];
+    assert_eq!(outcomes(&runner(&directory), tests), [Outcome::Passed, Outcome::Passed]);
+}
+
+#[test]
+fn the_cpu_time_of_a_test_includes_its_children() {
+    let directory = TempDir::in_memory();
+    // The child runs until the kernel has counted ten ticks of user time for it.
+    let child = "until read s < /proc/$$/stat; set -- $s; test 10 -le ${14}; do :; done";
+    let tests = vec![script(&directory, &format!("sh -c '{child}'; {PASSED}"))];
+    let mut cpu_time = Duration::ZERO;
+    runner(&directory).run(tests, |ended| cpu_time = ended.cpu_time).expect("it has a directory");
+    assert!((100..10_000).contains(&cpu_time.as_millis()), "{cpu_time:?}");
 }
 
 #[test]

@@ -9,13 +9,14 @@ use services::TempDir;
 use crate::record::Record;
 use crate::report::Report;
 use crate::runner::{Ended, Lane, Outcome, Test};
+use crate::slow;
 use crate::tier::{Plan, Tier};
 
 const STATE: u64 = 5;
 
 fn ended(name: &str, outcome: Outcome, seconds: u64) -> Ended {
     let time = Duration::from_secs(seconds);
-    Ended { name: name.to_owned(), outcome, time, output: PathBuf::new() }
+    Ended { name: name.to_owned(), outcome, time, cpu_time: time / 2, output: PathBuf::new() }
 }
 
 fn skipped(reasons: &[&str]) -> Outcome {
@@ -27,7 +28,7 @@ fn selected(tier: Tier, words: &[&str], state: u64) -> (Vec<String>, String) {
     let results = [
         ended("net::quick", Outcome::Passed, 1),
         ended("shard::slow", Outcome::Passed, 9),
-        ended("it::storage::drill::kills", Outcome::Failed("lost".to_owned()), 20),
+        ended("it::storage::kills", Outcome::Failed("lost".to_owned()), 20),
         ended("it::harness::browser", Outcome::Needs("chromium".to_owned()), 0),
         ended("it::storage::disk", skipped(&["no root"]), 2),
     ];
@@ -35,6 +36,7 @@ fn selected(tier: Tier, words: &[&str], state: u64) -> (Vec<String>, String) {
     results.iter().for_each(|ended| record.add(ended, &Tier::Ci.run_name(STATE)));
     let file = directory.path().join("times.tsv");
     record.write(&file).expect("it can be written");
+    assert_eq!(Record::read(&file), record);
     let names = results.iter().map(|ended| ended.name.as_str()).chain(["sabotage::Bug"]);
     let tests = names.map(|name| Test::of_command(name, Command::new("true"), Lane::Normal));
     let (plan, mut report) = (Plan::parse(tier, words).expect("it is sound"), Report::default());
@@ -60,13 +62,28 @@ fn ci_runs_the_longest_test_first() {
     assert_eq!(
         tests,
         [
-            "it::storage::drill::kills",
+            "it::storage::kills",
             "shard::slow",
             "it::harness::browser",
             "it::storage::disk",
             "net::quick"
         ]
     );
+}
+
+#[test]
+fn a_slow_test_runs_only_in_full_or_by_name() {
+    let (module, name) = ("it::storage::layouts::", "it::storage::layouts::any");
+    for (tier, words, count) in
+        [(Tier::Ci, &[][..], 0), (Tier::Ci, &["any"], 1), (Tier::Full, &[], 1)]
+    {
+        let tests = vec![Test::of_command(name, Command::new("true"), Lane::Normal)];
+        let (plan, mut report) = (Plan::parse(tier, words).unwrap(), Report::default());
+        assert_eq!(plan.select(tests, &Record::default(), STATE, &mut report).len(), count);
+        assert_eq!(report.counts(), format!("0 passed, 0 failed, {} skipped", 1 - count));
+    }
+    assert!(!slow::unmatched(&[name].into()).contains(&module));
+    assert!(slow::unmatched(&["it::renamed"].into()).contains(&module));
 }
 
 #[test]
