@@ -19,8 +19,13 @@ impl Directory {
 
     /// Creates one for a server: in memory, unless the test is about its files or about a crash.
     pub(crate) fn for_server() -> Directory {
-        const ON_DISK: [&str; 4] =
-            ["storage::backup::", "storage::disk::", "storage::drill::", "program::commands::"];
+        const ON_DISK: [&str; 5] = [
+            "storage::backup::",
+            "storage::disk::",
+            "storage::drill::",
+            "storage::release::the_chunks",
+            "program::commands::",
+        ];
         let test = thread::current();
         if test.name().is_some_and(|name| ON_DISK.iter().any(|it| name.starts_with(it))) {
             return Directory::new();

@@ -81,7 +81,7 @@ pub(crate) fn export(directory: &Path) -> Vec<String> {
     let mut sessions: Vec<String> = Vec::new();
     for line in text.lines() {
         match sessions.last_mut().filter(|_| line.starts_with("{\"seq\":")) {
-            Some(session) => *session = format!("{session}\n{line}"),
+            Some(session) => session.extend(["\n", line]),
             None => sessions.push(line.to_owned()),
         }
     }
