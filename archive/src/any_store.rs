@@ -9,10 +9,13 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
+use objects::archiver::Backend;
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
 use objects::ownership::OwnerNote;
+use objects::packed::jobs::{PackedJob, PackedOutcome};
+use objects::packed::packs::PackWatch;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
@@ -82,15 +85,39 @@ macro_rules! with_objects {
 }
 pub(crate) use with_objects;
 
-impl AnyStore {
-    /// Advice to the operator about a working archive.
-    pub(crate) fn advice(&self) -> Option<String> {
+impl Backend for AnyStore {
+    async fn run_packed(
+        &self,
+        job: &PackedJob,
+        is_forgotten: impl Fn(&NumberedLife) -> bool,
+        redacted: impl Fn(&NumberedLife) -> Redactions,
+    ) -> Result<PackedOutcome, Trouble> {
+        let no_layout = || Err(Trouble::Broken("a database has no packs".to_owned()));
+        with_objects!(self, it => it.run_packed(job, is_forgotten, redacted).await, else no_layout())
+    }
+
+    async fn are_packs_gone(
+        &self,
+        packs: &mut PackWatch,
+        moment: Duration,
+        pause: Duration,
+    ) -> Result<bool, Trouble> {
+        with_objects!(self, it => it.are_packs_gone(packs, moment, pause).await, else Ok(true))
+    }
+
+    async fn switch_layout(&self) -> Result<(), Trouble> {
+        with_objects!(self, it => it.switch_layout().await, else Ok(()))
+    }
+
+    fn advice(&self) -> Option<String> {
         match self {
             AnyStore::Local(_) | AnyStore::S3(..) => None,
             AnyStore::Postgres(store) => store.advice(),
         }
     }
+}
 
+impl AnyStore {
     /// The credentials of an S3 archive.
     pub(crate) fn credentials(&self) -> Option<Credentials> {
         match self {

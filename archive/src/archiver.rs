@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, thread};
 
-use model::config::{Adapter, ArchiveSettings};
-use model::ending::NumberedLife;
+use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
+use model::metric::Metric;
+use objects::archiver::{Done, Job, Rejected, Status, StatusBoard, Worker, WorkerSettings};
+use objects::ownership::CHECK_MAX;
 use rustix::process::nice;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
@@ -15,9 +17,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::any_store::AnyStore;
-use crate::job::{Done, Job, JobOutcome, Rejected};
-use crate::status::{Status, StatusBoard};
-use crate::worker::Worker;
+use crate::clock::SystemClock;
+use crate::s3::Credentials;
 
 /// How much lower the priority of the archiver's threads is. When the server's threads use the
 /// whole CPU, the archiver still gets a tenth of it, so that a busy server is archived too.
@@ -34,6 +35,8 @@ pub struct Archiver {
     board: Arc<StatusBoard>,
     /// Makes the thread check the archive at once.
     check: Arc<Notify>,
+    /// Those of an S3 archive.
+    credentials: Option<Credentials>,
 }
 
 struct Work {
@@ -61,7 +64,8 @@ impl Archiver {
         }
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot start the archiver: {error}"))?;
-        let board = Arc::new(StatusBoard::new(&settings.adapter, store.credentials()));
+        let board =
+            Arc::new(StatusBoard::new(settings.adapter.name(), settings.adapter.to_string()));
         let (queue, received) = unbounded_channel();
         let load = Arc::new(Mutex::new(Load::default()));
         let check = Arc::new(Notify::new());
@@ -70,16 +74,26 @@ impl Archiver {
             load: Arc::clone(&load),
             board: Arc::clone(&board),
             check: Arc::clone(&check),
+            credentials: store.credentials(),
         };
-        let settings = settings.clone();
+        let interval = Duration::from_millis(settings.flush_interval_ms);
+        let settings = WorkerSettings {
+            wants_packed: settings.layout == ArchiveLayout::Packed
+                && !matches!(store, AnyStore::Postgres(_)),
+            check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
+            identity_age_max: store.recheck(),
+            read_cache: settings.read_cache,
+        };
         let work = move || {
             // Appends have priority, also over the threads that this one starts.
             if let Err(error) = nice(NICENESS) {
                 tracing::warn!(%error, "cannot lower the archiver's priority");
             }
-            let cleanup = Duration::from_millis(settings.read_cache.cleanup_interval_ms);
-            let worker = Rc::new(Worker::new(store, &settings, board));
-            run(&runtime, received, &load, worker, (cleanup, check));
+            if let Some(credentials) = store.credentials() {
+                runtime.spawn(measure_renewal(credentials, settings.check_pause));
+            }
+            let worker = Rc::new(Worker::new(store, SystemClock, settings, board));
+            run(&runtime, received, &load, worker, check);
         };
         let thread = thread::Builder::new().name("archiver".to_owned()).spawn(work);
         thread.map_err(|error| format!("cannot start the archiver's thread: {error}"))?;
@@ -116,17 +130,13 @@ impl Archiver {
     }
 
     pub fn status(&self) -> Status {
-        self.board.status()
+        let status = self.board.status();
+        let renewal = self.credentials.as_ref().and_then(Credentials::failure);
+        Status { advice: renewal.or(status.advice), ..status }
     }
 
-    /// The sessions that the archive conflicts with or rejects.
-    pub fn troubled(&self) -> Vec<NumberedLife> {
-        self.board.troubled()
-    }
-
-    /// Removes a session that has ended from the status.
-    pub fn dismiss(&self, life: &NumberedLife) {
-        self.board.dismiss(life);
+    pub fn board(&self) -> &StatusBoard {
+        &self.board
     }
 }
 
@@ -140,38 +150,39 @@ fn run(
     runtime: &Runtime,
     mut received: UnboundedReceiver<Work>,
     load: &Arc<Mutex<Load>>,
-    worker: Rc<Worker>,
-    (cleanup, check): (Duration, Arc<Notify>),
+    worker: Rc<Worker<AnyStore, SystemClock>>,
+    check: Arc<Notify>,
 ) {
     LocalSet::new().block_on(runtime, async {
-        let (watcher, cleaner) = (Rc::clone(&worker), Rc::clone(&worker));
-        tokio::task::spawn_local(async move { watcher.watch(&check).await });
-        tokio::task::spawn_local(async move { cleaner.clean(cleanup).await });
+        let watcher = Rc::clone(&worker);
+        tokio::task::spawn_local(
+            async move { watcher.maintain(async || check.notified().await).await },
+        );
         let mut under_way = JoinSet::new();
         while let Some(Work { job, done }) = received.recv().await {
             while under_way.try_join_next().is_some() {}
             let (worker, load) = (Rc::clone(&worker), Arc::clone(load));
             under_way.spawn_local(async move {
                 let bytes = job.bytes();
-                let ahead = match &job {
-                    Job::Read { life, stored, last, ahead, .. } if last < ahead => {
-                        Some((life.clone(), *stored, *last, *ahead))
-                    }
-                    _ => None,
-                };
-                let outcome: JobOutcome = worker.perform(job).await;
-                let ahead = ahead.filter(|_| matches!(outcome, JobOutcome::Events(_)));
-                {
+                let done = |outcome| {
                     let mut load = load.lock().expect("a panic would have ended the process");
                     load.jobs -= 1;
                     load.bytes -= bytes;
-                }
-                done(outcome);
-                if let Some((life, stored, last, ahead)) = ahead {
-                    worker.read_ahead((&life, stored), last, ahead).await;
-                }
+                    drop(load);
+                    done(outcome);
+                };
+                worker.run(job, done).await;
             });
         }
         while under_way.join_next().await.is_some() {}
     });
+}
+
+/// Updates the metric that says whether S3 credentials can be renewed.
+async fn measure_renewal(credentials: Credentials, pause: Duration) {
+    loop {
+        let is_failing = credentials.failure().is_some();
+        metrics::gauge!(Metric::ArchiveRenewalFailing.name()).set(u8::from(is_failing));
+        tokio::time::sleep(pause).await;
+    }
 }

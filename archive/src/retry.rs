@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-const WAIT_MAX: Duration = Duration::from_secs(10);
-const WAIT_FIRST: Duration = Duration::from_millis(50);
+use objects::archiver::clock::backoff;
+
 /// Attempts of a request that cannot wait long, and the time in which they must begin.
 const QUICK_TRIES: u32 = 3;
 const QUICK_TIME: Duration = Duration::from_secs(2);
@@ -77,11 +77,9 @@ impl Retries {
     }
 }
 
-/// How long to wait after `failed` attempts: half of a time that doubles, plus a random part of up
-/// to the same length.
+/// How long to wait after `failed` attempts.
 pub(crate) fn wait(failed: u32) -> Duration {
-    let doubled = WAIT_FIRST.saturating_mul(2_u32.saturating_pow(failed)).min(WAIT_MAX);
-    doubled.mul_f64(0.5 + 0.5 * chance())
+    backoff(failed, random())
 }
 
 /// Waits before the next attempt.
@@ -93,11 +91,6 @@ pub(crate) async fn pause(failed: u32) {
 pub(crate) fn clock() -> Duration {
     static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
     BEGAN.elapsed()
-}
-
-/// A random number in [0, 1).
-fn chance() -> f64 {
-    f64::from(u32::try_from(random() >> 32).expect("half of the bits")) / 2_f64.powi(32)
 }
 
 pub(crate) fn random() -> u64 {

@@ -178,6 +178,7 @@ impl Lingering {
         now: Duration,
     ) -> Vec<UnarchivedRow> {
         if linger.is_zero() {
+            self.since.clear();
             return rows;
         }
         // Sessions that are not on a partial page follow on later pages.

@@ -9,8 +9,10 @@
 //! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and
 //! [`ownership`] says which cluster may do that. [`redacting`] replaces single events and leaves a
 //! [`redaction`] mark. [`comparing`] precedes an eviction. [`digest`] and `sealed` detect damage.
+//! [`archiver`] is the part of a node that uses all of these.
 #![forbid(unsafe_code)]
 
+pub mod archiver;
 pub mod bucket;
 pub mod chunk;
 pub mod comparing;

@@ -289,7 +289,8 @@ impl Copier {
                 Some(PackedOutcome::Stored(name)) => (base, written) = (name.end, Some(name.end)),
                 Some(_) | None => break,
             }
-            if is_last {
+            // The other sessions' marks and later objects wait for this turn.
+            if is_last || began + self.pace.interval <= ends.now().0 {
                 break;
             }
         }

@@ -1,9 +1,7 @@
 //! Reads events from the archive for shards that no longer have them.
 
-use archive::{Archiver, Job, JobOutcome, Rejected, object_start};
+use archive::{Archiver, Job, JobOutcome, Rejected};
 use model::api::Event;
-use model::ids::Seq;
-use model::limits::ARCHIVE_OBJECT_EVENTS;
 use node::storage::archive::{Archive, OnAnswer};
 use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared};
 
@@ -12,21 +10,9 @@ pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
     fn read(&self, ask: ArchiveRead, answer: OnAnswer<Result<Vec<Event>, String>>) {
-        let ArchiveRead { archive, life, stored, first, last: ahead, .. } = ask;
-        // One object at a time: the following ones are read ahead while the client receives this
-        // one.
-        let last = ahead.min(Seq(object_start(first).0 + ARCHIVE_OBJECT_EVENTS - 1));
-        let job = Job::Read { archive: Some(archive), life, stored, first, last, ahead };
-        self.ask(job, |outcome| {
-            answer(match outcome {
-                JobOutcome::Events(events) => Ok(events),
-                JobOutcome::Unavailable(why) => Err(why),
-                JobOutcome::Conflict { .. } => {
-                    Err("the archive holds another life of the id".to_owned())
-                }
-                other => Err(format!("unexpected result of a read: {other:?}")),
-            });
-        });
+        let ArchiveRead { archive, life, stored, first, last, .. } = ask;
+        let job = Job::read(archive, life, stored, (first, last));
+        self.ask(job, |outcome| answer(outcome.into_events()));
     }
 
     fn compare(&self, ask: ArchiveCompare, answer: OnAnswer<Compared>) {

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use archive::{Archiver, Ownership};
+use archive::{Archiver, Clock, Ownership, SystemClock};
 use model::api::Unarchived;
 use net::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
 use node::{Gateway, ListenerTask};
@@ -51,7 +51,7 @@ impl Backlog {
             },
             error: status.error,
             advice: status.advice,
-            lasts: status.since.elapsed().unwrap_or_default(),
+            lasts: SystemClock.now() - status.since,
             takes_whole_objects: status.conditional == Some(false),
             pending: self.sum(),
             refused: status.conflicts,

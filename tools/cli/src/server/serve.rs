@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use archive::Archiver;
+use archive::packed::copier::Pace;
+use archive::tasks::Schedule;
 use clap::Args;
 use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
 use model::doubling::groups_default;
@@ -300,14 +302,17 @@ fn start_archiver(
         return Ok(None);
     }
     let archiver = Archiver::start(settings).map_err(Failure::failed)?;
-    Ok(Some(Archiving {
-        archiver,
-        interval: Duration::from_millis(settings.flush_interval_ms),
+    archiver.upgrade(cluster);
+    let schedule = Schedule {
+        pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),
         linger: Duration::from_millis(settings.linger_ms),
         wants_packed: settings.layout == config::ArchiveLayout::Packed
             && !matches!(settings.adapter, Adapter::Postgres(_)),
         erase_within: config.erase_within,
-        cluster,
+    };
+    Ok(Some(Archiving {
+        archiver,
+        schedule,
         budget: DiskBudget::start(data_dir, settings.disk_max_bytes).map_err(Failure::failed)?,
         needed,
     }))

@@ -113,6 +113,7 @@ names! {
         AllDownAtOnce "all nodes down at once",
         LearnerOutrun "clients wait for a learner",
         GroupsDoubled "all groups divided",
+        DeletedDuringWrite "deletions during a write of their session to the archive",
         ArchiveRead "events read from the archive",
         RivalRejected "second cluster rejected by the archive's owner",
         RivalTookOver "archive taken over from a silent owner",

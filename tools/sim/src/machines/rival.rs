@@ -69,8 +69,8 @@ pub(crate) struct Rival {
 impl Rival {
     pub(crate) fn new(desk: Desk, contest: Rc<Contest>, seed: u64, session: SessionId) -> Rival {
         let mut dice = Dice::new(seed, Concern::Rival);
-        let randoms = RefCell::new(Dice::new(dice.bits(), Concern::Archive));
-        let objects = Objects::new(Way { desk: desk.clone(), randoms }, 4);
+        let randoms = Dice::new(dice.bits(), Concern::Archive);
+        let objects = Objects::new(Way::new(desk.clone(), randoms), 4);
         objects.upgrade();
         Rival { desk, objects, contest, dice, session }
     }

@@ -11,7 +11,9 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use model::api::Reply;
@@ -66,6 +68,7 @@ struct Board {
     now: (Duration, Micros),
     requests: Vec<(u64, TaskRequest)>,
     answers: BTreeMap<u64, TaskReply>,
+    wakers: BTreeMap<u64, Waker>,
     words: Vec<(u32, Word)>,
 }
 
@@ -78,9 +81,13 @@ impl Desk {
             board.requests.push((number, request));
             number
         };
-        poll_fn(|_| match self.0.borrow_mut().answers.remove(&number) {
-            Some(answer) => Poll::Ready(answer),
-            None => Poll::Pending,
+        poll_fn(|context| {
+            let mut board = self.0.borrow_mut();
+            if let Some(answer) = board.answers.remove(&number) {
+                return Poll::Ready(answer);
+            }
+            board.wakers.insert(number, context.waker().clone());
+            Poll::Pending
         })
         .await
     }
@@ -127,7 +134,31 @@ impl Desk {
 #[derive(Default)]
 pub(crate) struct Tasks {
     desk: Desk,
-    running: Vec<Pin<Box<dyn Future<Output = ()>>>>,
+    running: Vec<Task>,
+}
+
+struct Task {
+    future: Pin<Box<dyn Future<Output = ()>>>,
+    woken: Arc<Woken>,
+}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Woken>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Task {
+    /// Polls the task if it was woken. Returns false once it has ended.
+    fn resume(&mut self) -> bool {
+        if !self.woken.0.swap(false, Ordering::Relaxed) {
+            return true;
+        }
+        let waker = Waker::from(Arc::clone(&self.woken));
+        self.future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
+    }
 }
 
 impl fmt::Debug for Tasks {
@@ -142,20 +173,26 @@ impl Tasks {
     }
 
     pub(crate) fn begin(&mut self, task: impl Future<Output = ()> + 'static) {
-        self.running.push(Box::pin(task));
+        self.running.push(Task { future: Box::pin(task), woken: Arc::new(Woken(true.into())) });
     }
 
     /// Stores the answer to a request.
     pub(crate) fn answer(&self, number: u64, answer: TaskReply) {
-        self.desk.0.borrow_mut().answers.insert(number, answer);
+        let mut board = self.desk.0.borrow_mut();
+        board.answers.insert(number, answer);
+        if let Some(waker) = board.wakers.remove(&number) {
+            waker.wake();
+        }
     }
 
     /// Runs all tasks as far as they can go. Returns their new requests, and their messages to
     /// shards.
     pub(crate) fn go_on(&mut self, now: Now) -> (TaskRequests, Words) {
         self.desk.0.borrow_mut().now = (Duration::from_micros(now.monotonic), now.wall);
-        let mut context = Context::from_waker(Waker::noop());
-        self.running.retain_mut(|task| task.as_mut().poll(&mut context).is_pending());
+        // A task that releases a lock wakes another.
+        while self.running.iter().any(|task| task.woken.0.load(Ordering::Relaxed)) {
+            self.running.retain_mut(Task::resume);
+        }
         let mut board = self.desk.0.borrow_mut();
         (std::mem::take(&mut board.requests), std::mem::take(&mut board.words))
     }

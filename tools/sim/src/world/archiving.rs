@@ -9,7 +9,7 @@ use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
-use model::ids::{ArchiveId, Placement, Seq};
+use model::ids::{ArchiveId, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::store::{Layout, Store, Trouble};
@@ -20,8 +20,7 @@ use crate::base::count::{Fault, Reached};
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
 use crate::faults::nemesis::ArchiveFault;
-use crate::machines::archiver::owning::Owning;
-use crate::machines::archiver::{Archiver, DISK_CHECK_INTERVAL, packing};
+use crate::machines::archiver::{Archiver, Setup, Way};
 use crate::machines::node::Caller;
 use crate::machines::tasks::{TaskReply, TaskRequest, Tasks, Word};
 use crate::options::Archiving;
@@ -37,26 +36,18 @@ impl World {
     /// Starts the archiver of a process.
     pub(crate) fn begin_archiving(&mut self, node: usize) {
         let Some(archiving) = self.options.archive.clone() else { return };
-        let placement: Placement = self.placement(node);
         let randoms = Dice::new(self.archive_store.bits(), Concern::Archive);
-        let owning = self.drill.as_ref().map(|drill| Owning::new(Rc::clone(&drill.contest)));
+        let setup = Setup {
+            placement: self.placement(node),
+            doublings: self.options.doublings,
+            interval: archiving.interval,
+            is_packed: self.options.is_packed,
+            is_upgraded: self.options.upgrade_micros() <= self.now().0,
+            contest: self.drill.as_ref().map(|drill| Rc::clone(&drill.contest)),
+        };
         let Some(process) = &mut self.nodes[node].process else { return };
-        let (tasks, doublings) = (&mut process.tasks, self.options.doublings);
-        let archiver = Archiver::new(tasks.desk().clone(), placement, doublings, randoms, owning);
-        tasks.begin(Rc::clone(&archiver).watch());
-        tasks.begin(Rc::clone(&archiver).read_earlier_lives());
-        tasks.begin(Rc::clone(&archiver).make_room(DISK_CHECK_INTERVAL));
-        for shard in 0..placement.shards() {
-            tasks.begin(Rc::clone(&archiver).copy_all(shard, archiving.interval));
-        }
-        tasks.begin(Rc::clone(&archiver).sweep());
-        if self.options.is_packed {
-            let copier = packing::copier(archiving.interval);
-            tasks.begin(Rc::clone(&archiver).write_packs(Rc::clone(&copier), archiving.interval));
-            tasks.begin(Rc::clone(&archiver).write_objects(copier));
-            tasks.begin(Rc::clone(&archiver).restore_promised());
-        }
-        process.archiver = Some(archiver);
+        let way = Way::new(process.tasks.desk().clone(), randoms);
+        process.archiver = Some(Archiver::start(&mut process.tasks, way, setup));
         self.go_on(node);
     }
 
@@ -158,6 +149,8 @@ impl World {
     /// Counts the evictions of a process that ends.
     pub(crate) fn count_evictions(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
+        let races = process.archiver.as_ref().map_or(0, |archiver| archiver.races());
+        self.counters.reach_times(Reached::DeletedDuringWrite, races);
         for running in &process.shards {
             let facts = running.shard.facts();
             self.counters.reach_times(Reached::EvictedBytes, facts.evicted_bytes);

@@ -1,9 +1,8 @@
 //! Repeats the redactions that the archive has marks of and the cluster lacks. A data directory
 //! from an older backup has brought their text back.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use archive::{Archiver, Job, JobOutcome, Members, Redactions};
 use model::api::{EventsPage, Reply, UnarchivedRow};
 use model::ask::Query;
 use model::error::Code;
@@ -12,48 +11,49 @@ use model::ids::{ArchiveId, Micros, Seq};
 use model::life::Life;
 use model::limits::PAGE_LIMIT_MAX;
 use model::redaction::{Ranges, Redact, Redaction};
-use node::Gateway;
-use runtime::rt;
 
 use super::STOP_POLL;
-use super::calls::{ask, read_events};
+use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::node::Node;
+use crate::event::Members;
+use crate::redaction::Redactions;
 
 /// The pause after a first failure. It doubles with each further one.
 const FIRST_RETRY: Duration = Duration::from_millis(250);
 
 /// Compares when the node starts or finds another archive, and then twice within `erase_within`.
-pub(super) async fn run(gateway: Gateway, archiver: Archiver, erase_within: Duration) {
+pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     let period = erase_within / 2;
-    let (mut known, mut next, mut retry) = (None, Instant::now(), FIRST_RETRY);
-    while !gateway.stopping() {
-        let status = archiver.status();
-        let is_due = |archive: &ArchiveId| known != Some(*archive) || next <= Instant::now();
-        let Some(archive) = status.id.filter(|it| status.cluster.is_some() && is_due(it)) else {
-            rt::sleep(STOP_POLL).await;
+    let (mut known, mut next, mut retry) = (None, node.now(), FIRST_RETRY);
+    while !node.is_stopping() {
+        let status = node.status();
+        let is_due = |archive: &ArchiveId| known != Some(*archive) || next <= node.now();
+        let Some(archive) = status.id.filter(is_due) else {
+            node.sleep(STOP_POLL).await;
             continue;
         };
-        let is_done = repeat_all(&gateway, &archiver, archive).await;
-        (known, next) = (Some(archive), Instant::now() + if is_done { period } else { retry });
+        let is_done = repeat_all(node, archive).await;
+        (known, next) = (Some(archive), node.now() + if is_done { period } else { retry });
         retry = if is_done { FIRST_RETRY } else { period.min(2 * retry) };
     }
 }
 
 /// Returns whether all sessions could be compared.
-async fn repeat_all(gateway: &Gateway, archiver: &Archiver, archive: ArchiveId) -> bool {
+async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
     let (mut after, mut is_done) = (None, true);
     loop {
         let Some(JobOutcome::Redactions(marks, next)) =
-            ask(archiver, Job::Redactions { after }).await
+            node.perform(Job::Redactions { after }).await
         else {
             return false;
         };
         for (life, redactions) in Redactions::by_life(marks) {
-            if gateway.stopping() {
+            if node.is_stopping() {
                 return false;
             }
             // The redactions of its forks decide what a keeper holds.
             if !is_keeper(life.session.as_str()) {
-                is_done &= repeat(gateway, archive, &life, &redactions).await.is_some();
+                is_done &= repeat(node, archive, &life, &redactions).await.is_some();
             }
         }
         after = next;
@@ -65,12 +65,12 @@ async fn repeat_all(gateway: &Gateway, archiver: &Archiver, archive: ArchiveId) 
 
 /// `None` if the session is unavailable.
 async fn repeat(
-    gateway: &Gateway,
+    node: &impl Node,
     archive: ArchiveId,
     life: &Life,
     redactions: &Redactions,
 ) -> Option<()> {
-    let session = match gateway.call(Query::Record(archive, life.session.clone())).await {
+    let session = match node.call(Query::Record(archive, life.session.clone()).into()).await {
         Reply::Unarchived(mut page) => page.rows.pop()?,
         Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => return Some(()),
         _ => return None,
@@ -81,13 +81,13 @@ async fn repeat(
     for Redaction { from, to, at } in redactions.0.iter().copied() {
         let marked = Ranges::of(from, to.min(session.row.last_seq));
         for (from, to) in marked.without(&session.redacted).iter() {
-            let to = last_until(gateway, &session, (from, to), at).await?;
+            let to = last_until(node, &session, (from, to), at).await?;
             if to < from {
                 continue;
             }
             // An event that tells readers would begin another history than the archive's.
             let redact = Redact { session: life.session.clone(), from, to, notice: None, at: 0 };
-            let Reply::Redactions(_) = gateway.call(life.ask(redact)).await else { return None };
+            let Reply::Redactions(_) = node.call(life.ask(redact)).await else { return None };
             let (session, from, to) = (life.session.as_str(), from.0, to.0);
             tracing::warn!(
                 session,
@@ -103,7 +103,7 @@ async fn repeat(
 /// The last event of a range before the first that is younger than `at`. Since its restore, the
 /// session may have given the later seqs to other events.
 async fn last_until(
-    gateway: &Gateway,
+    node: &impl Node,
     session: &UnarchivedRow,
     (from, to): (Seq, Seq),
     at: Micros,
@@ -113,7 +113,7 @@ async fn last_until(
         let limit =
             u32::try_from(to.0 - cursor.0).map_or(PAGE_LIMIT_MAX, |it| it.min(PAGE_LIMIT_MAX));
         let page = EventsPage { session: life.session.clone(), cursor, limit };
-        let events = read_events(gateway, &life, session.kind, page).await;
+        let events = node.read_events(&life, session.kind, page).await;
         for event in events.filter(|events| !events.is_empty())? {
             if Members::read(&event.json).and_then(|it| it.at()).is_ok_and(|time| at < time) {
                 return Some(cursor);

@@ -1,17 +1,21 @@
 //! Reads evicted events through the cache.
 
+use std::time::Duration;
+
 use futures_util::stream::{self, StreamExt};
 use model::api::Event;
 use model::archived::Point;
 use model::ending::NumberedLife;
-use model::ids::Seq;
+use model::ids::{ArchiveId, Seq};
 use model::limits::{ARCHIVE_READ_EVENTS_MAX, PAGE_BYTES_MAX};
 use model::metric::Metric;
-use objects::store::{Layout, Store, Trouble};
 
 use super::{Worker, place_of};
+use crate::archiver::backend::Backend;
+use crate::archiver::clock::Clock;
+use crate::archiver::status::ArchiveOperation;
 use crate::event::Line;
-use crate::status::ArchiveOperation;
+use crate::store::{Layout, Trouble};
 use crate::{chunk, keys};
 
 /// Objects that one read fetches concurrently, if they are small.
@@ -22,10 +26,10 @@ const SMALL_OBJECT_BYTES: usize = 1024 * 1024;
 /// A life, and the end of its objects in the layout `packed`.
 type Source<'a> = (&'a NumberedLife, Option<Point>);
 
-impl Worker {
+impl<S: Backend, C: Clock> Worker<S, C> {
     /// Reads the following objects into the cache, some of them concurrently, unless there are many
     /// such reads already.
-    pub(crate) async fn read_ahead(&self, source: Source<'_>, after: Seq, last: Seq) {
+    pub(super) async fn read_ahead(&self, source: Source<'_>, after: Seq, last: Seq) {
         let Ok(_place) = self.reads_ahead.try_acquire() else { return };
         let reads = later_objects(after, last)
             .take(OBJECTS_AHEAD)
@@ -60,6 +64,49 @@ impl Worker {
         Ok(page.events)
     }
 
+    /// Runs an operation that reads the event `first`, and remembers the event if that fails.
+    pub(super) async fn attempt_read<T>(
+        &self,
+        (life, stored): Source<'_>,
+        first: Seq,
+        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let result = self.attempts(ArchiveOperation::Read, work).await;
+        if result.is_err() {
+            self.failed_read.replace(Some((life.clone(), stored, first)));
+        }
+        result
+    }
+
+    /// Ends the status's error once reads work again. No client may read for hours.
+    pub(super) async fn repeat_failed_reads(&self) {
+        loop {
+            self.clock.sleep(self.settings.check_pause).await;
+            if !self.board.has_failed(ArchiveOperation::Read) {
+                self.failed_read.take();
+                continue;
+            }
+            let failed = self.failed_read.borrow().clone();
+            let read = async |_| match &failed {
+                Some((life, stored, seq)) => {
+                    self.store.read(life, *stored, *seq, *seq).await.map(drop)
+                }
+                // All other reads are listings.
+                None => self.store.all_redactions(None).await.map(drop),
+            };
+            // The attempts update the status.
+            let _ = self.attempts(ArchiveOperation::Read, read).await;
+        }
+    }
+
+    pub(super) async fn clean_cache(&self) {
+        let interval = Duration::from_millis(self.settings.read_cache.cleanup_interval_ms);
+        loop {
+            self.clock.sleep(interval).await;
+            self.cache.borrow_mut().clean(self.clock.now());
+        }
+    }
+
     /// Events of the same 256, from `first` to `last` or to the first gap; at least one.
     async fn read_chunk(
         &self,
@@ -73,7 +120,7 @@ impl Worker {
         // times 256 events.
         let _one =
             self.reading[place_of(&(life, Some(start.0).filter(|_| !is_packed)))].lock().await;
-        let mut lines = self.cache.borrow_mut().get(life, start);
+        let mut lines = self.cache.borrow_mut().get(life, start, self.clock.now());
         let here =
             |lines: &[Line], seq: Seq| lines.binary_search_by_key(&seq, |line| line.seq).is_ok();
         let hit = here(&lines, first) && here(&lines, last);
@@ -89,7 +136,7 @@ impl Worker {
                 }
                 Ok(found)
             };
-            let mut found = self.attempts(ArchiveOperation::Read, read).await?;
+            let mut found = self.attempt_read((life, stored), from, read).await?;
             // A redaction may have emptied the cache meanwhile, and not reached the archive yet.
             let redactions = self.redactions(life);
             redactions.mask(&mut found);
@@ -105,7 +152,7 @@ impl Worker {
                 let text = format!("the archive lacks event {first} of session {session}");
                 return Err(Trouble::Broken(text));
             }
-            self.cache.borrow_mut().put(life, start, &lines);
+            self.cache.borrow_mut().put(life, start, &lines, self.clock.now());
         }
         lines.retain(|line| first <= line.seq && line.seq <= last);
         Ok(lines)
@@ -117,8 +164,8 @@ impl Worker {
         let mut cache = self.cache.borrow_mut();
         for some in found.chunk_by(|one, next| start_of(one) == start_of(next)) {
             let other = start_of(&some[0]);
-            if other != start && cache.get(life, other).len() < some.len() {
-                cache.put(life, other, some);
+            if other != start && cache.get(life, other, self.clock.now()).len() < some.len() {
+                cache.put(life, other, some, self.clock.now());
             }
         }
         found.into_iter().filter(|line| start_of(line) == start).collect()

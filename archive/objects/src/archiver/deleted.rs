@@ -1,8 +1,8 @@
 //! Sessions that were deleted lately. Rounds of the archiver that began before may still bring
 //! their events.
 
-use std::collections::{HashSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use model::ending::NumberedLife;
 
@@ -11,21 +11,21 @@ const MEMORY: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeletedSessions {
-    known: HashSet<NumberedLife>,
+    known: BTreeSet<NumberedLife>,
     /// The same sessions, the oldest deletion first.
-    order: VecDeque<(Instant, NumberedLife)>,
+    order: VecDeque<(Duration, NumberedLife)>,
 }
 
 impl DeletedSessions {
     /// Returns whether the session is new here.
-    pub(crate) fn add(&mut self, life: NumberedLife) -> bool {
-        let is_old = |(at, _): &mut (Instant, NumberedLife)| MEMORY <= at.elapsed();
+    pub(crate) fn add(&mut self, life: NumberedLife, now: Duration) -> bool {
+        let is_old = |(at, _): &mut (Duration, NumberedLife)| MEMORY <= now - *at;
         while let Some((_, life)) = self.order.pop_front_if(is_old) {
             self.known.remove(&life);
         }
         let is_new = self.known.insert(life.clone());
         if is_new {
-            self.order.push_back((Instant::now(), life));
+            self.order.push_back((now, life));
         }
         is_new
     }

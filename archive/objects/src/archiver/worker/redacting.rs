@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use model::ending::NumberedLife;
 use model::redaction::{Redaction, TextStep};
-use objects::redacting;
-use objects::redaction::Redactions;
-use objects::store::Trouble;
 
 use super::Worker;
-use crate::job::JobOutcome;
-use crate::retry;
+use crate::archiver::backend::Backend;
+use crate::archiver::clock::Clock;
+use crate::archiver::job::JobOutcome;
+use crate::redacting;
+use crate::redaction::Redactions;
+use crate::store::Trouble;
 
-impl Worker {
+impl<S: Backend, C: Clock> Worker<S, C> {
     /// Keeps the text out of later writes and of the cache, after the writes that have begun, and
     /// then takes a step in the archive.
     pub(super) async fn redact(
@@ -21,7 +22,7 @@ impl Worker {
         redactions: &[Redaction],
         step: TextStep,
     ) -> Result<JobOutcome, Trouble> {
-        let asked = retry::clock();
+        let asked = self.clock.now();
         let _turn = self.turn(life.session()).write().await;
         redactions.iter().for_each(|it| self.redacted.borrow_mut().add(life, *it, asked));
         let Some(archive) = step.archive() else {

@@ -1,4 +1,4 @@
-//! Runs jobs on the archiver's thread, with retries, and updates the archive's status.
+//! Runs jobs with locks and retries, and updates the archive's status.
 
 mod checks;
 mod reading;
@@ -7,32 +7,32 @@ mod redacting;
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures_util::future::join3;
 use model::api::{Event, SessionRow};
 use model::archived::{Forget, Point};
-use model::config::{ArchiveLayout, ArchiveSettings};
+use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::{
     ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
 };
-use objects::ownership::CHECK_MAX;
-use objects::packed::jobs::{PackedJob, PackedOutcome};
-use objects::packed::packs::PackWatch;
-use objects::redaction::RecentRedactions;
-use objects::store::{Store, Trouble};
-use objects::{comparing, forgetting};
 use tokio::sync::{Mutex, RwLock, Semaphore};
 
-use crate::any_store::{AnyStore, with_objects};
-use crate::cache::ReadCache;
-use crate::counting::count_write;
-use crate::deleted::DeletedSessions;
+use crate::archiver::backend::Backend;
+use crate::archiver::cache::ReadCache;
+use crate::archiver::clock::{Clock, backoff};
+use crate::archiver::counting::count_write;
+use crate::archiver::deleted::DeletedSessions;
+use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::status::{ArchiveOperation, StatusBoard};
 use crate::event::Line;
-use crate::job::{Job, JobOutcome};
-use crate::retry;
-use crate::status::{ArchiveOperation, StatusBoard};
+use crate::packed::jobs::{PackedJob, PackedOutcome};
+use crate::packed::packs::PackWatch;
+use crate::redaction::RecentRedactions;
+use crate::store::Trouble;
+use crate::{comparing, forgetting};
 use checks::{Known, KnownOwner};
 
 /// Attempts of one job, while the archive is considered available.
@@ -42,13 +42,25 @@ const TURNS: usize = 256;
 /// Why nothing more of a session is written.
 const DELETED: &str = "the session was deleted";
 
-#[derive(Debug)]
-pub(crate) struct Worker {
-    store: AnyStore,
-    board: Arc<StatusBoard>,
-    wants_packed: bool,
+#[derive(Debug, Clone, Copy)]
+pub struct WorkerSettings {
+    /// Whether the worker switches the archive to the layout `packed`.
+    pub wants_packed: bool,
     /// The time between two checks of the archive's owner.
-    check_pause: Duration,
+    pub check_pause: Duration,
+    /// How long the archive's identity is trusted without a new check.
+    pub identity_age_max: Duration,
+    pub read_cache: ReadCacheSettings,
+}
+
+#[derive(Debug)]
+pub struct Worker<S, C> {
+    store: S,
+    clock: C,
+    settings: WorkerSettings,
+    board: Arc<StatusBoard>,
+    /// The last read of events that has failed.
+    failed_read: RefCell<Option<(NumberedLife, Option<Point>, Seq)>>,
     cache: RefCell<ReadCache>,
     deleted: RefCell<DeletedSessions>,
     redacted: RefCell<RecentRedactions>,
@@ -69,19 +81,14 @@ pub(crate) struct Worker {
     compares: Semaphore,
 }
 
-impl Worker {
-    pub(crate) fn new(
-        store: AnyStore,
-        settings: &ArchiveSettings,
-        board: Arc<StatusBoard>,
-    ) -> Worker {
-        let interval = Duration::from_millis(settings.flush_interval_ms);
-        let is_database = matches!(store, AnyStore::Postgres(_));
+impl<S: Backend, C: Clock> Worker<S, C> {
+    pub fn new(store: S, clock: C, settings: WorkerSettings, board: Arc<StatusBoard>) -> Self {
         Worker {
             store,
+            clock,
+            settings,
             board,
-            wants_packed: settings.layout == ArchiveLayout::Packed && !is_database,
-            check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
+            failed_read: RefCell::default(),
             cache: RefCell::new(ReadCache::new(settings.read_cache)),
             deleted: RefCell::default(),
             redacted: RefCell::default(),
@@ -99,15 +106,30 @@ impl Worker {
         }
     }
 
-    /// Evicts old entries from the cache periodically.
-    pub(crate) async fn clean(&self, interval: Duration) {
-        loop {
-            tokio::time::sleep(interval).await;
-            self.cache.borrow_mut().clean();
+    /// Does the periodic work, and never returns. Whenever `woken` returns, the worker checks the
+    /// archive at once.
+    pub async fn maintain(&self, woken: impl AsyncFn()) {
+        join3(self.watch(woken), self.repeat_failed_reads(), self.clean_cache()).await;
+    }
+
+    /// Runs a job, passes its result to `done`, and then reads ahead.
+    pub async fn run(&self, job: Job, done: impl FnOnce(JobOutcome)) {
+        let ahead = match &job {
+            Job::Read { life, stored, last, ahead, .. } if last < ahead => {
+                Some((life.clone(), *stored, *last, *ahead))
+            }
+            _ => None,
+        };
+        let outcome = self.perform(job).await;
+        let ahead = ahead.filter(|_| matches!(outcome, JobOutcome::Events(_)));
+        done(outcome);
+        if let Some((life, stored, last, ahead)) = ahead {
+            self.read_ahead((&life, stored), last, ahead).await;
         }
     }
 
-    pub(crate) async fn perform(&self, job: Job) -> JobOutcome {
+    /// Runs a job without reading ahead.
+    pub async fn perform(&self, job: Job) -> JobOutcome {
         let done = match job {
             Job::Write { row, life, first, events } => {
                 let seqs = (first.0..).map(Seq);
@@ -142,7 +164,7 @@ impl Worker {
             }
             Job::Sweep { now, after } => {
                 let sweep =
-                    async |_| objects::redacting::sweep(&self.store, now, after.as_deref()).await;
+                    async |_| crate::redacting::sweep(&self.store, now, after.as_deref()).await;
                 self.change(sweep).await.map(JobOutcome::Swept)
             }
             Job::Redactions { after } => {
@@ -163,7 +185,7 @@ impl Worker {
                     // The archive may have been replaced in the meantime.
                     self.check_archive(archive).await.map(|()| JobOutcome::Events(events))
                 };
-                tokio::time::timeout(timeout, read).await.unwrap_or_else(|_| {
+                self.clock.timeout(timeout, read).await.unwrap_or_else(|| {
                     Err(Trouble::Passing("timeout while reading from the archive".to_owned()))
                 })
             }
@@ -188,7 +210,7 @@ impl Worker {
         row: &SessionRow,
         lines: &[Line],
     ) -> Result<JobOutcome, Trouble> {
-        let start = Instant::now();
+        let start = self.clock.now();
         let write = async |archive| {
             let mut lines = lines.to_vec();
             self.redactions(life).mask(&mut lines);
@@ -197,7 +219,7 @@ impl Worker {
         let written = self.in_turn(life, write).await;
         let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
         let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
-        count_write(&row.creator.tenant_id, &sizes, inserted, start.elapsed());
+        count_write(&row.creator.tenant_id, &sizes, inserted, self.clock.now() - start);
         let (archive, stored) = written?;
         Ok(JobOutcome::Written { archive, last: stored.last })
     }
@@ -236,8 +258,7 @@ impl Worker {
         let run = async |_| {
             let is_forgotten = |life: &NumberedLife| self.deleted.borrow().has(life);
             let redacted = |life: &NumberedLife| self.redactions(life);
-            let no_layout = || Err(Trouble::Broken("a database has no packs".to_owned()));
-            with_objects!(&self.store, it => job.run(it, is_forgotten, redacted).await, else no_layout())
+            self.store.run_packed(job, is_forgotten, redacted).await
         };
         let write = async || {
             self.check_archive(Some(archive)).await?;
@@ -274,9 +295,9 @@ impl Worker {
     /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
     /// step of its deletion.
     async fn forget(&self, life: &NumberedLife, what: Forget) -> Result<JobOutcome, Trouble> {
-        let asked = retry::clock();
+        let asked = self.clock.now();
         let _turn = self.turn(life.session()).read().await;
-        if self.deleted.borrow_mut().add(life.clone()) || what == Forget::Writes {
+        if self.deleted.borrow_mut().add(life.clone(), self.clock.now()) || what == Forget::Writes {
             drop(self.packing.write().await);
             self.cache.borrow_mut().forget(life);
             self.board.dismiss(life);
@@ -300,8 +321,8 @@ impl Worker {
 
     async fn are_packs_gone(&self, moment: Duration) -> Result<bool, Trouble> {
         let are_gone = async |_| {
-            let (mut packs, pause) = (self.packs.lock().await, self.check_pause);
-            with_objects!(&self.store, it => packs.are_gone(it.bucket(), moment, pause).await, else Ok(true))
+            let (mut packs, pause) = (self.packs.lock().await, self.settings.check_pause);
+            self.store.are_packs_gone(&mut packs, moment, pause).await
         };
         self.attempts(ArchiveOperation::Read, are_gone).await
     }
@@ -318,7 +339,7 @@ impl Worker {
         let lines: Vec<Line> =
             events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
         let compare = async |_| comparing::first_to_keep(&self.store, life, stored, &lines).await;
-        if let Some(seq) = self.attempts(ArchiveOperation::Read, compare).await? {
+        if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
             self.board.differs(life);
             return Err(Trouble::Conflict(seq));
         }
@@ -348,12 +369,12 @@ impl Worker {
         work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
         // Without retries while the archive is unavailable, so that the queue does not block.
-        let tries = if self.board.is_down() { 1 } else { TRIES };
+        let tries = if self.board.is_down(operation) { 1 } else { TRIES };
         let mut failed = 0;
         loop {
             let (tried, done) = match self.identity().await {
                 Ok(identity) => {
-                    self.board.works(ArchiveOperation::Identify);
+                    self.board.works(ArchiveOperation::Identify, self.clock.now());
                     (operation, work(identity.id).await)
                 }
                 Err(trouble) => (ArchiveOperation::Identify, Err(trouble)),
@@ -361,15 +382,15 @@ impl Worker {
             failed += 1;
             match done {
                 Ok(value) => {
-                    self.board.works(tried);
+                    self.board.works(tried, self.clock.now());
                     return Ok(value);
                 }
                 Err(trouble @ (Trouble::Conflict(_) | Trouble::Broken(_))) => {
-                    self.board.works(tried);
+                    self.board.works(tried, self.clock.now());
                     return Err(trouble);
                 }
                 Err(trouble @ Trouble::Throttled(_)) => {
-                    self.board.throttles(tried, &trouble.to_string());
+                    self.board.throttles(tried, &trouble.to_string(), self.clock.now());
                     return Err(trouble);
                 }
                 Err(Trouble::Vanished(_)) if failed < TRIES => {
@@ -377,11 +398,11 @@ impl Worker {
                 }
                 Err(Trouble::Passing(_)) if failed < tries => {}
                 Err(trouble) => {
-                    self.board.fails(tried, &trouble.to_string());
+                    self.board.fails(tried, &trouble.to_string(), self.clock.now());
                     return Err(trouble);
                 }
             }
-            tokio::time::sleep(retry::wait(failed)).await;
+            self.clock.sleep(backoff(failed, self.clock.random())).await;
         }
     }
 

@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Duration;
 
-use model::config::Adapter;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 use model::metric::Metric;
-use objects::ownership::Ownership;
-use objects::store::{Identity, Layout};
 
-use crate::s3::Credentials;
+use crate::ownership::Ownership;
+use crate::store::{Identity, Layout};
 
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
 /// writes of one object in five minutes.
@@ -36,10 +34,12 @@ pub struct Status {
     pub ownership: Ownership,
     /// Why it is unavailable; `None` if it is available.
     pub error: Option<String>,
+    /// Whether the error concerns more than reads.
+    pub refuses_writes: bool,
     /// Advice to the operator about a working archive.
     pub advice: Option<String>,
-    /// When the status last changed.
-    pub since: SystemTime,
+    /// When the status last changed, by [`Clock::now`](super::Clock::now).
+    pub since: Duration,
     /// Sessions of which the archive holds other events; not all of them if there are very many.
     pub conflicts: Vec<SessionId>,
 }
@@ -60,17 +60,15 @@ impl Status {
 
 /// The status, updated by the archiver's thread.
 #[derive(Debug)]
-pub(crate) struct StatusBoard(Mutex<Inner>);
+pub struct StatusBoard(Mutex<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     status: Status,
-    /// Those of an S3 archive.
-    credentials: Option<Credentials>,
     /// The last error of each operation, if its last attempt failed.
     errors: BTreeMap<ArchiveOperation, String>,
     /// If all writes are throttled: since when, and the time of the last refusal.
-    throttled: Option<(Instant, Instant)>,
+    throttled: Option<(Duration, Duration)>,
     /// Whether the throttling of an object was logged.
     is_throttling_logged: bool,
     conflicts: BTreeSet<NumberedLife>,
@@ -92,25 +90,25 @@ pub(crate) enum ArchiveOperation {
 }
 
 impl StatusBoard {
-    pub(crate) fn new(adapter: &Adapter, credentials: Option<Credentials>) -> StatusBoard {
+    pub fn new(kind: &'static str, place: String) -> StatusBoard {
         let status = Status {
-            kind: adapter.name(),
-            place: adapter.to_string(),
+            kind,
+            place,
             id: None,
             conditional: None,
             layout: None,
             cluster: None,
             ownership: Ownership::Unknown,
             error: None,
+            refuses_writes: false,
             advice: None,
-            since: SystemTime::now(),
+            since: Duration::ZERO,
             conflicts: Vec::new(),
         };
         let (errors, conflicts) = (BTreeMap::new(), BTreeSet::new());
         let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
         StatusBoard(Mutex::new(Inner {
             status,
-            credentials,
             errors,
             throttled: None,
             is_throttling_logged: false,
@@ -120,31 +118,28 @@ impl StatusBoard {
         }))
     }
 
-    pub(crate) fn status(&self) -> Status {
+    pub fn status(&self) -> Status {
         let inner = self.inner();
-        let renewal = inner.credentials.as_ref().and_then(Credentials::failure);
         Status {
             error: inner.errors.values().next().cloned(),
-            advice: renewal.or_else(|| inner.status.advice.clone()),
+            refuses_writes: inner.errors.keys().any(|it| *it != ArchiveOperation::Read),
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
     }
 
-    /// Updates the metric that says whether S3 credentials can be renewed.
-    pub(crate) fn measure_renewal(&self) {
-        if let Some(credentials) = &self.inner().credentials {
-            let is_failing = credentials.failure().is_some();
-            metrics::gauge!(Metric::ArchiveRenewalFailing.name()).set(u8::from(is_failing));
-        }
+    /// Whether the last attempt of an operation has failed.
+    pub(crate) fn has_failed(&self, operation: ArchiveOperation) -> bool {
+        self.inner().errors.contains_key(&operation)
     }
 
-    pub(crate) fn is_down(&self) -> bool {
-        !self.inner().errors.is_empty()
+    /// Whether an operation will probably fail. A failed read says nothing about the others.
+    pub(crate) fn is_down(&self, operation: ArchiveOperation) -> bool {
+        self.inner().errors.keys().any(|it| *it == operation || *it != ArchiveOperation::Read)
     }
 
     /// An operation succeeded.
-    pub(crate) fn works(&self, operation: ArchiveOperation) {
+    pub(crate) fn works(&self, operation: ArchiveOperation, now: Duration) {
         let mut inner = self.inner();
         if operation == ArchiveOperation::Write {
             inner.throttled = None;
@@ -153,8 +148,8 @@ impl StatusBoard {
         if !failed || !inner.errors.is_empty() {
             return;
         }
-        let outage = inner.status.since.elapsed().unwrap_or_default();
-        inner.status.since = SystemTime::now();
+        let outage = now - inner.status.since;
+        inner.status.since = now;
         metrics::gauge!(Metric::ArchiveUp.name()).set(1.0);
         tracing::info!(
             archive = inner.status.place,
@@ -164,14 +159,14 @@ impl StatusBoard {
     }
 
     /// An operation failed, for another reason than a conflicting event.
-    pub(crate) fn fails(&self, operation: ArchiveOperation, error: &str) {
+    pub(crate) fn fails(&self, operation: ArchiveOperation, error: &str, now: Duration) {
         let mut inner = self.inner();
         let worked = inner.errors.is_empty();
         inner.errors.insert(operation, error.to_owned());
         if !worked {
             return;
         }
-        inner.status.since = SystemTime::now();
+        inner.status.since = now;
         metrics::gauge!(Metric::ArchiveUp.name()).set(0.0);
         tracing::warn!(
             archive = inner.status.place,
@@ -181,15 +176,14 @@ impl StatusBoard {
     }
 
     /// The store throttles an object.
-    pub(crate) fn throttles(&self, operation: ArchiveOperation, error: &str) {
+    pub(crate) fn throttles(&self, operation: ArchiveOperation, error: &str, now: Duration) {
         let mut inner = self.inner();
-        let now = Instant::now();
         let before = inner.throttled.filter(|(_, last)| now - *last < THROTTLED_MAX);
         let since = before.map_or(now, |(since, _)| since);
         inner.throttled = Some((since, now));
         if THROTTLED_MAX <= now - since {
             drop(inner);
-            return self.fails(operation, error);
+            return self.fails(operation, error, now);
         }
         if !std::mem::replace(&mut inner.is_throttling_logged, true) {
             tracing::warn!(
@@ -232,7 +226,8 @@ impl StatusBoard {
         inner.status.advice = advice;
     }
 
-    pub(crate) fn upgrade(&self, cluster: u64) {
+    /// From now on the archive gets an owner, checksums, and the configured layout.
+    pub fn upgrade(&self, cluster: u64) {
         self.inner().status.cluster = Some(cluster);
     }
 

@@ -6,7 +6,7 @@ use model::metric::Metric;
 
 /// Counts a write of one session's events, given the sizes of their JSON. `inserted` says how many
 /// of them were new, and is `None` if the write failed.
-pub fn count_write(tenant: &str, sizes: &[usize], inserted: Option<usize>, took: Duration) {
+pub(crate) fn count_write(tenant: &str, sizes: &[usize], inserted: Option<usize>, took: Duration) {
     let bytes = |sizes: &[usize]| sizes.iter().sum::<usize>() as u64;
     metrics::counter!(Metric::ArchiveAttempted.name()).increment(sizes.len() as u64);
     metrics::counter!(Metric::ArchiveBytesAttempted.name()).increment(bytes(sizes));

@@ -8,9 +8,11 @@ use model::archived::{Forget, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
-use objects::packed::jobs::{PackedJob, PackedOutcome};
-use objects::record::RecordDocument;
-use objects::redaction::RedactionMark;
+
+use crate::keys;
+use crate::packed::jobs::{PackedJob, PackedOutcome};
+use crate::record::RecordDocument;
+use crate::redaction::RedactionMark;
 
 /// An idempotent operation of the archive.
 #[derive(Debug, Clone)]
@@ -18,7 +20,7 @@ pub enum Job {
     /// Stores events; answered by [`JobOutcome::Written`].
     ///
     /// Object storage writes whole objects. A job that begins with the first event of its object
-    /// (see [`object_start`](crate::object_start)) costs one request. Any other job must first read
+    /// (see [`object_start`](keys::object_start)) costs one request. Any other job must first read
     /// the earlier events of the object.
     Write {
         /// The session's current state.
@@ -125,7 +127,36 @@ impl fmt::Debug for Rejected {
     }
 }
 
+impl JobOutcome {
+    /// The result of a [`Job::Read`].
+    ///
+    /// # Errors
+    /// Why the read failed.
+    pub fn into_events(self) -> Result<Vec<Event>, String> {
+        match self {
+            JobOutcome::Events(events) => Ok(events),
+            JobOutcome::Unavailable(why) => Err(why),
+            JobOutcome::Conflict { .. } => {
+                Err("the archive holds another life of the id".to_owned())
+            }
+            other => Err(format!("unexpected result of a read: {other:?}")),
+        }
+    }
+}
+
 impl Job {
+    /// Reads the first object of a range. The following ones are read ahead while the client
+    /// receives that one.
+    pub fn read(
+        archive: ArchiveId,
+        life: NumberedLife,
+        stored: Option<Point>,
+        (first, ahead): (Seq, Seq),
+    ) -> Job {
+        let last = ahead.min(keys::object_end(first));
+        Job::Read { archive: Some(archive), life, stored, first, last, ahead }
+    }
+
     /// The approximate memory that the job uses.
     pub fn bytes(&self) -> usize {
         const FIXED: usize = 256;

@@ -1,16 +1,15 @@
 //! Checks which archive is at the configured place, and whether this cluster owns it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::ids::ArchiveId;
-use objects::ownership::{Claim, OwnerNote, Ownership};
-use objects::store::{Identity, Layout, Store, Trouble};
-use tokio::sync::Notify;
 
 use super::Worker;
-use crate::any_store::{AnyStore, with_objects};
-use crate::retry;
-use crate::status::ArchiveOperation;
+use crate::archiver::backend::Backend;
+use crate::archiver::clock::{Clock, backoff};
+use crate::archiver::status::ArchiveOperation;
+use crate::ownership::{Claim, OwnerNote, Ownership};
+use crate::store::{Identity, Layout, Trouble};
 
 /// The time between two checks while a claim is open.
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
@@ -21,50 +20,48 @@ const NO_CONDITIONS: &str = "the store does not support conditional writes: only
 #[derive(Debug, Default)]
 pub(super) struct Known {
     identity: Option<Identity>,
-    pub(super) looked: Option<Instant>,
+    pub(super) looked: Option<Duration>,
     /// The last check failed: the error, the number of failures in a row, and when to check again.
-    failed: Option<(Trouble, u32, Instant)>,
+    failed: Option<(Trouble, u32, Duration)>,
 }
 
 /// What the last check found of the owner of an archive, and when it began.
-pub(super) type KnownOwner = Option<(ArchiveId, Claim, Instant)>;
+pub(super) type KnownOwner = Option<(ArchiveId, Claim, Duration)>;
 
-impl Worker {
+impl<S: Backend, C: Clock> Worker<S, C> {
     /// Checks the archive at once and then periodically, so that the status is current even without
     /// jobs, and so that this cluster rejects the claims of others.
-    pub(crate) async fn watch(&self, wake: &Notify) {
+    pub(super) async fn watch(&self, woken: impl AsyncFn()) {
         loop {
             // The attempts themselves log failures.
             let _ = self.attempts(ArchiveOperation::Identify, async |_| Ok(())).await;
-            let ownership = self.ownership(self.check_pause.min(CLAIM_PAUSE) / 2).await;
+            let ownership = self.ownership(self.settings.check_pause.min(CLAIM_PAUSE) / 2).await;
             if ownership == Ok(Ownership::Owner) {
                 let _ = self.switch_layout().await;
             }
             self.advise();
-            self.board.measure_renewal();
             let is_claiming = matches!(ownership, Ok(Ownership::Claiming { .. }));
-            let pause = if is_claiming { CLAIM_PAUSE } else { self.check_pause };
-            let _ = tokio::time::timeout(pause, wake.notified()).await;
+            let pause = if is_claiming { CLAIM_PAUSE } else { self.settings.check_pause };
+            self.clock.timeout(pause, woken()).await;
         }
     }
 
     fn advise(&self) {
         let identity = self.known.borrow().identity;
         let lacks_tails = identity.is_some_and(|it| !it.conditional && it.layout == Layout::V1);
-        let advice = (lacks_tails && !self.wants_packed).then(|| NO_CONDITIONS.to_owned());
+        let advice = (lacks_tails && !self.settings.wants_packed).then(|| NO_CONDITIONS.to_owned());
         if identity.is_some() {
             self.board.advise(advice.or_else(|| self.store.advice()));
         }
     }
 
     async fn switch_layout(&self) -> Result<(), Trouble> {
-        if !self.wants_packed || self.layout() != Some(Layout::V1) {
+        if !self.settings.wants_packed || self.layout() != Some(Layout::V1) {
             return Ok(());
         }
-        let switch =
-            async |_| with_objects!(&self.store, it => it.switch_to_packed().await, else Ok(()));
+        let switch = async |_| self.store.switch_layout().await;
         self.attempts(ArchiveOperation::Write, switch).await?;
-        self.identity_since(Instant::now()).await.map(drop)
+        self.identity_since(self.clock.now()).await.map(drop)
     }
 
     pub(super) fn layout(&self) -> Option<Layout> {
@@ -73,7 +70,7 @@ impl Worker {
 
     /// Fails unless this cluster may change the archive. A node that has hung checks again first.
     pub(super) async fn must_own(&self) -> Result<(), Trouble> {
-        match self.ownership(2 * self.check_pause).await? {
+        match self.ownership(2 * self.settings.check_pause).await? {
             Ownership::Unknown | Ownership::Owner => Ok(()),
             Ownership::Claiming { owner } | Ownership::Rejected { owner } => {
                 Err(Trouble::Lasting(format!("the archive belongs to cluster {owner:016x}")))
@@ -85,19 +82,23 @@ impl Worker {
     pub(super) async fn ownership(&self, age: Duration) -> Result<Ownership, Trouble> {
         let Some(cluster) = self.board.cluster() else { return Ok(Ownership::Unknown) };
         self.store.upgrade();
-        let asked = Instant::now();
+        let asked = self.clock.now();
         let mut known = self.owner.lock().await;
         let archive = self.known.borrow().identity.map(|identity| identity.id);
         if let Some((_, claim, _)) = known.filter(|it| Some(it.0) == archive && asked <= it.2 + age)
         {
             return Ok(claim.ownership());
         }
-        let began = Instant::now();
-        let check_ms = u64::try_from(self.check_pause.as_millis()).expect("it is some seconds");
+        let began = self.clock.now();
+        let check_ms =
+            u64::try_from(self.settings.check_pause.as_millis()).expect("it is some seconds");
         let check = async |archive| {
             let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
-            let own = OwnerNote { cluster, check_ms, claim: retry::random().max(1) };
-            Ok((archive, claim.unwrap_or_default().check(&self.store, own, retry::clock).await?))
+            let own = OwnerNote { cluster, check_ms, claim: self.clock.random().max(1) };
+            Ok((
+                archive,
+                claim.unwrap_or_default().check(&self.store, own, || self.clock.now()).await?,
+            ))
         };
         let (archive, claim) = self.attempts(ArchiveOperation::Owner, check).await?;
         *known = Some((archive, claim, began));
@@ -117,12 +118,11 @@ impl Worker {
 
     /// The archive's identity, checked again if the last check is too old.
     pub(super) async fn identity(&self) -> Result<Identity, Trouble> {
-        let now = Instant::now();
-        self.identity_since(now.checked_sub(self.store.recheck()).unwrap_or(now)).await
+        self.identity_since(self.clock.now().saturating_sub(self.settings.identity_age_max)).await
     }
 
     /// The archive's identity, from a check that began at `since` or later.
-    async fn identity_since(&self, since: Instant) -> Result<Identity, Trouble> {
+    async fn identity_since(&self, since: Duration) -> Result<Identity, Trouble> {
         if let Some(identity) = self.identity_known(since) {
             return identity;
         }
@@ -130,7 +130,7 @@ impl Worker {
         if let Some(identity) = self.identity_known(since) {
             return identity;
         }
-        let (before, began) = (self.known.borrow().identity, Instant::now());
+        let (before, began) = (self.known.borrow().identity, self.clock.now());
         let found = self.store.identify(before).await;
         let mut known = self.known.borrow_mut();
         known.looked = Some(began);
@@ -146,16 +146,17 @@ impl Worker {
             }
             Err(trouble) => {
                 let times = known.failed.as_ref().map_or(0, |(_, times, _)| *times) + 1;
-                known.failed = Some((trouble.clone(), times, Instant::now() + retry::wait(times)));
+                let until = self.clock.now() + backoff(times, self.clock.random());
+                known.failed = Some((trouble.clone(), times, until));
             }
         }
         found
     }
 
-    fn identity_known(&self, since: Instant) -> Option<Result<Identity, Trouble>> {
+    fn identity_known(&self, since: Duration) -> Option<Result<Identity, Trouble>> {
         let known = self.known.borrow();
         if let Some((trouble, _, until)) = &known.failed {
-            return (Instant::now() < *until).then(|| Err(trouble.clone()));
+            return (self.clock.now() < *until).then(|| Err(trouble.clone()));
         }
         let is_fresh = known.looked.is_some_and(|looked| since <= looked);
         known.identity.filter(|_| is_fresh).map(Ok)
@@ -164,7 +165,7 @@ impl Worker {
     /// Confirms that the data was read from this archive, which may have been replaced since the
     /// last check.
     pub(super) async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
-        if self.identity_since(Instant::now()).await?.id == archive {
+        if self.identity_since(self.clock.now()).await?.id == archive {
             return Ok(());
         }
         Err(Trouble::Passing("the archive was replaced meanwhile".to_owned()))

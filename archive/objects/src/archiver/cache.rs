@@ -1,8 +1,8 @@
 //! A cache of events read from the archive, in units of up to 256 events of one object. The least
 //! recently used ones are evicted first.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::config::ReadCacheSettings;
@@ -24,7 +24,7 @@ type Key = (NumberedLife, Seq);
 #[derive(Debug)]
 pub(crate) struct ReadCache {
     settings: ReadCacheSettings,
-    entries: HashMap<Key, Entry>,
+    entries: BTreeMap<Key, Entry>,
     bytes: u64,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct ReadCache {
 struct Entry {
     events: Packed,
     bytes: u64,
-    used: Instant,
+    used: Duration,
 }
 
 #[derive(Debug)]
@@ -43,15 +43,15 @@ enum Packed {
 
 impl ReadCache {
     pub(crate) fn new(settings: ReadCacheSettings) -> ReadCache {
-        ReadCache { settings, entries: HashMap::new(), bytes: 0 }
+        ReadCache { settings, entries: BTreeMap::new(), bytes: 0 }
     }
 
     /// The cached, consecutive events of the 256 that begin with `start`.
-    pub(crate) fn get(&mut self, life: &NumberedLife, start: Seq) -> Vec<Line> {
+    pub(crate) fn get(&mut self, life: &NumberedLife, start: Seq, now: Duration) -> Vec<Line> {
         let Some(entry) = self.entries.get_mut(&(life.clone(), start)) else {
             return Vec::new();
         };
-        entry.used = Instant::now();
+        entry.used = now;
         let body = match &entry.events {
             Packed::Plain(body) => body.clone(),
             Packed::Compressed(packed) => {
@@ -62,7 +62,7 @@ impl ReadCache {
     }
 
     /// Stores consecutive events, and replaces those of the same 256.
-    pub(crate) fn put(&mut self, life: &NumberedLife, start: Seq, lines: &[Line]) {
+    pub(crate) fn put(&mut self, life: &NumberedLife, start: Seq, lines: &[Line], now: Duration) {
         let body = chunk::body(lines);
         let events = if self.settings.compressed {
             Packed::Compressed(lz4_flex::compress_prepend_size(&body).into())
@@ -83,14 +83,14 @@ impl ReadCache {
             self.reclaim(bytes);
         }
         self.bytes += bytes;
-        self.entries.insert(key, Entry { events, bytes, used: Instant::now() });
+        self.entries.insert(key, Entry { events, bytes, used: now });
         self.record_size();
     }
 
     /// Evicts entries that were not used for the configured time.
-    pub(crate) fn clean(&mut self) {
+    pub(crate) fn clean(&mut self, now: Duration) {
         let ttl = Duration::from_millis(self.settings.ttl_ms);
-        self.retain(|_, entry| entry.used.elapsed() < ttl);
+        self.retain(|_, entry| now - entry.used < ttl);
     }
 
     /// Removes the events of a session.
@@ -113,7 +113,7 @@ impl ReadCache {
         let budget = self.settings.bytes_max;
         let share = budget / 1000 * u64::from(self.settings.reclaim_permille);
         let wanted = budget - share.max(room);
-        let mut by_use: Vec<(Instant, Key)> =
+        let mut by_use: Vec<(Duration, Key)> =
             self.entries.iter().map(|(key, entry)| (entry.used, key.clone())).collect();
         by_use.sort_unstable_by_key(|(used, _)| *used);
         for (_, key) in by_use {

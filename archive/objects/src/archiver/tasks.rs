@@ -1,0 +1,73 @@
+//! The archiver's background tasks. `rounds` and `packing` copy committed events to the archive:
+//!
+//! ```text
+//!  shard: what is missing? -> events from memory or disk -> archive -> mark, replicated -> shard
+//! ```
+//!
+//! If the archive is unavailable, the next round retries. No client request waits for these tasks.
+
+mod conflicts;
+mod packing;
+mod redactions;
+mod rounds;
+mod sweeping;
+
+use std::time::Duration;
+
+use futures_util::future::{FutureExt, join_all};
+use model::api::UnarchivedPage;
+use model::metric::Metric;
+
+use super::Node;
+use crate::packed::copier::Pace;
+
+/// How often a task checks whether the server stops.
+pub const STOP_POLL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Copy)]
+pub struct Schedule {
+    /// Its `interval` is also the time between two rounds.
+    pub pace: Pace,
+    /// How long a session's events wait for more events before they are archived.
+    pub linger: Duration,
+    pub erase_within: Duration,
+    /// Whether the settings ask for the layout `packed`, of an archive that can have it.
+    pub wants_packed: bool,
+}
+
+/// Runs the tasks of one core until the server stops. The first core also runs those of the node.
+pub async fn run(node: &impl Node, schedule: Schedule) {
+    let mut tasks = vec![rounds::run(node, schedule).boxed_local(), evict(node).boxed_local()];
+    if node.core() == 0 {
+        tasks.extend([
+            packing::run(node, schedule.pace).boxed_local(),
+            sweeping::run(node, schedule.erase_within).boxed_local(),
+            redactions::run(node, schedule.erase_within).boxed_local(),
+            conflicts::dismiss_ended(node).boxed_local(),
+        ]);
+    }
+    join_all(tasks).await;
+}
+
+/// Evicts archived events when the disk usage exceeds its limit, while the archive is readable.
+async fn evict(node: &impl Node) {
+    while !node.is_stopping() {
+        let (bytes, status) = (node.next_excess().await, node.status());
+        let is_usable = status.error.is_none() && status.is_owner();
+        if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
+            node.evict(archive, bytes, status.has_tails());
+        }
+    }
+}
+
+/// Updates the metrics of what waits for the archive.
+fn show_backlog(node: &impl Node, page: &UnarchivedPage) {
+    let gauges = [
+        (Metric::ArchivePendingSessions, page.sessions),
+        (Metric::ArchivePendingRows, page.events),
+    ];
+    for (metric, value) in gauges {
+        // Exact up to 2^53.
+        metrics::gauge!(metric.name(), "core" => node.core().to_string()).set(value as f64);
+    }
+}

@@ -1,0 +1,231 @@
+//! Copies sessions in the layout `v1` and to PostgreSQL. Each core copies the sessions that its
+//! shards lead.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use model::api::{Event, EventsPage, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
+use model::context::Kind;
+use model::ending::{LifeMark, NumberedLife};
+use model::history::ContextState;
+use model::ids::{ArchiveId, Seq};
+use model::life::Life;
+use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN, ARCHIVE_WRITES_PER_CORE};
+use tokio::sync::Notify;
+
+use super::{STOP_POLL, Schedule, show_backlog};
+use crate::archiver::{Job, JobOutcome, Node};
+use crate::copying::{Ends, Lingering, Round, copy, in_turns};
+use crate::record::RecordDocument;
+use crate::store::Layout;
+
+/// The longest time between the writes of two sessions. Writing all of them at once would delay
+/// appends.
+const SESSION_PACE: Duration = Duration::from_millis(50);
+/// The longest time over which a round spreads its writes.
+const ROUND_PACE: Duration = Duration::from_secs(10);
+/// The time between replicated marks of archived events.
+const MARKS_PAUSE: Duration = Duration::from_secs(1);
+
+/// The state that a core keeps between rounds.
+struct Rounds<'a, N> {
+    node: &'a N,
+    schedule: Schedule,
+    lingering: Lingering,
+}
+
+/// How the copies of a page have ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Copied {
+    /// Each session had its turn.
+    All,
+    /// The same, but a session has more events than one round copies.
+    Cut,
+    /// The archive is unavailable or was replaced.
+    Interrupted,
+}
+
+/// One session's part of a round. The next round waits for it, so its time is limited.
+struct Turn<'a, N> {
+    node: &'a N,
+    /// The first write of events that ends after this time is the last.
+    deadline: Duration,
+    is_over: Cell<bool>,
+}
+
+/// Runs rounds until the server stops.
+pub(super) async fn run(node: &impl Node, schedule: Schedule) {
+    let mut rounds = Rounds { node, schedule, lingering: Lingering::default() };
+    let interval = schedule.pace.interval;
+    let (mut next, mut is_behind, mut was_copying) = (node.now() + interval, false, false);
+    while !node.is_stopping() {
+        let now = node.now();
+        // Without rounds in between, a session that receives more events than one round copies
+        // would never be complete.
+        if now < next && !is_behind {
+            node.sleep(STOP_POLL.min(next - now)).await;
+            continue;
+        }
+        let Some(archive) = rounds.archive() else {
+            (next, is_behind) = (now + interval.min(STOP_POLL), false);
+            // The first core shows the backlog of a packed archive for all.
+            if std::mem::take(&mut was_copying) {
+                show_backlog(node, &UnarchivedPage::default());
+            }
+            continue;
+        };
+        // Rounds in between write only whole objects. Others would cost a request each time.
+        let linger = if now < next { schedule.linger.max(interval) } else { schedule.linger };
+        let time = if is_behind { Duration::ZERO } else { ROUND_PACE.min(interval / 2) };
+        if next <= now {
+            next = now + interval;
+        }
+        was_copying = true;
+        is_behind = rounds.run_one(archive, linger, time).await;
+    }
+}
+
+impl<N: Node> Rounds<'_, N> {
+    /// Gives each session that waits for the archive one turn, and spreads the turns over `time`.
+    /// Returns whether a session has more events than its turn has copied.
+    async fn run_one(&mut self, archive: ArchiveId, linger: Duration, time: Duration) -> bool {
+        let (mut round, mut is_behind) = (Round::default(), false);
+        loop {
+            let limit = ARCHIVE_SESSIONS_PER_SCAN;
+            let page = self.node.unarchived(Unarchived { archive, limit }).await;
+            show_backlog(self.node, &page);
+            let (all, rows) = (page.sessions, round.take(page));
+            let time = round.share(time, rows.len());
+            let due = self.lingering.due(rows, all, linger, self.node.now());
+            match self.copy_page(archive, in_turns(due), time).await {
+                Copied::All => {}
+                Copied::Cut => is_behind = true,
+                Copied::Interrupted => return false,
+            }
+            if round.is_over() || self.node.is_stopping() {
+                return is_behind;
+            }
+        }
+    }
+
+    /// Archives missing events of several sessions concurrently, spread over some time.
+    async fn copy_page(
+        &self,
+        archive: ArchiveId,
+        rows: VecDeque<UnarchivedRow>,
+        time: Duration,
+    ) -> Copied {
+        let (node, writers) = (self.node, ARCHIVE_WRITES_PER_CORE.min(rows.len()));
+        let sessions = u32::try_from(rows.len()).expect("a page is bounded");
+        let pace = SESSION_PACE.min(time / sessions.max(1));
+        let dues = std::iter::successors(Some(node.now()), |due| Some(*due + pace));
+        let (queue, marks, ended) =
+            (RefCell::new(dues.zip(rows)), RefCell::default(), Notify::new());
+        let writer = async || {
+            let mut copied = Copied::All;
+            while copied != Copied::Interrupted {
+                let Some((due, row)) = queue.borrow_mut().next() else { break };
+                node.sleep(due.saturating_sub(node.now())).await;
+                if node.is_stopping() {
+                    break;
+                }
+                copied = copied.max(self.copy_session(archive, row, &marks).await);
+            }
+            copied
+        };
+        let write = async {
+            let copied = join_all((0..writers).map(|_| writer())).await;
+            ended.notify_one();
+            copied.into_iter().max().unwrap_or(Copied::All)
+        };
+        let mark = async {
+            let (mut are_marked, mut is_over, mut ended) = (true, false, pin!(ended.notified()));
+            while !is_over {
+                is_over = node.timeout(MARKS_PAUSE, &mut ended).await.is_some();
+                let marks = marks.take();
+                are_marked &= marks.is_empty() || node.mark_archived(archive, marks).await;
+            }
+            are_marked
+        };
+        match join(write, mark).await {
+            // Without the marks, an immediate round would copy the same events.
+            (Copied::Cut, false) => Copied::All,
+            (copied, _) => copied,
+        }
+    }
+
+    async fn copy_session(
+        &self,
+        archive: ArchiveId,
+        row: UnarchivedRow,
+        marks: &RefCell<Vec<LifeMark>>,
+    ) -> Copied {
+        let deadline = self.node.now() + self.schedule.pace.interval / 2;
+        let turn = Turn { node: self.node, deadline, is_over: Cell::new(false) };
+        let (session, life) = (row.row.id.clone(), row.life);
+        let (from, last) = (row.archived_seq, row.row.last_seq);
+        let Some(seq) = copy(&turn, archive, row).await else {
+            // Without the archive, reading further sessions from the disk would be useless.
+            let is_usable = !self.node.status().refuses_writes && self.archive() == Some(archive);
+            return if is_usable { Copied::All } else { Copied::Interrupted };
+        };
+        marks.borrow_mut().push(LifeMark { session, life, seq: seq.0 });
+        let is_late = turn.is_over.get() && from < seq && seq < last;
+        if is_late || from.0 + ARCHIVE_EVENTS_PER_SCAN <= seq.0 { Copied::Cut } else { Copied::All }
+    }
+
+    /// The archive that takes this core's rounds now, if there is one.
+    fn archive(&self) -> Option<ArchiveId> {
+        let status = self.node.status();
+        let is_v1 = !self.schedule.wants_packed && status.layout == Some(Layout::V1);
+        status.id.filter(|_| is_v1 && status.is_owner())
+    }
+}
+
+impl<N: Node> Ends for Turn<'_, N> {
+    fn begins_anywhere(&self) -> bool {
+        self.node.status().has_tails()
+    }
+
+    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
+        if self.is_over.get() {
+            return None;
+        }
+        self.node.read_events(life, kind, page).await
+    }
+
+    async fn write_session(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        context: Option<Box<ContextState>>,
+    ) -> bool {
+        let job = Job::Session { row: Box::new(row.clone()), life: life.clone(), context };
+        self.node.perform(job).await == Some(JobOutcome::SessionWritten)
+    }
+
+    async fn write(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        events: Vec<Event>,
+    ) -> Option<(ArchiveId, Seq)> {
+        let first = events.first()?.seq;
+        let events = events.into_iter().map(|event| event.json).collect();
+        let job = Job::Write { row: Box::new(row.clone()), life: life.clone(), first, events };
+        let outcome = self.node.perform(job).await;
+        self.is_over.set(self.deadline <= self.node.now());
+        match outcome {
+            Some(JobOutcome::Written { archive, last }) => Some((archive, last)),
+            _ => None,
+        }
+    }
+
+    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
+        let job = Job::EndTurn { life: life.clone(), record: record.map(Box::new) };
+        self.node.perform(job).await == Some(JobOutcome::SessionWritten)
+    }
+}
