@@ -10,6 +10,7 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::archiver::Backend;
+use objects::archiver::inventory::{self, Cursor, Page};
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
@@ -107,6 +108,10 @@ impl Backend for AnyStore {
 
     async fn switch_layout(&self) -> Result<(), Trouble> {
         with_objects!(self, it => it.switch_layout().await, else Ok(()))
+    }
+
+    async fn inventory(&self, after: &Cursor) -> Result<Page, Trouble> {
+        with_objects!(self, it => it.inventory(after).await, else inventory::of_rows(self, after).await)
     }
 
     fn advice(&self) -> Option<String> {

@@ -9,7 +9,7 @@ use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
 use objects::archiver::{Done, Job, Rejected, Status, StatusBoard, Worker, WorkerSettings};
-use objects::ownership::CHECK_MAX;
+use objects::ownership::{CHECK_MAX, NodeDirectory};
 use rustix::process::nice;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
@@ -122,10 +122,9 @@ impl Archiver {
         Ok(())
     }
 
-    /// Tells that all nodes of the cluster speak protocol 5. From then on the archive gets an
-    /// owner, checksums, and the configured layout.
-    pub fn upgrade(&self, cluster: u64) {
-        self.board.upgrade(cluster);
+    /// See [`StatusBoard::upgrade`].
+    pub fn upgrade(&self, cluster: u64, directory: Option<NodeDirectory>) {
+        self.board.upgrade(cluster, directory);
         self.check.notify_one();
     }
 

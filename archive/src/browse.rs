@@ -14,8 +14,10 @@ use model::archived::Point;
 use model::config::ArchiveSettings;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::life::Life;
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
+use objects::ownership::{self, Holder};
 use objects::redaction::RedactionMark;
 use objects::store::{Layout, Store, Trouble};
 use reader::Reader;
@@ -85,6 +87,24 @@ pub struct Repacked {
     /// Why other sessions stay as they are.
     pub faults: Vec<String>,
     pub next: Option<String>,
+}
+
+/// A session that the layout `v1` or PostgreSQL could not store, because another one has its id.
+#[derive(Debug)]
+pub struct Refused {
+    pub life: Life,
+    stored_created_at: Micros,
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "two clusters have used the id {}: the archive holds the session that was created at \
+             {}, and has refused the one that was created at {}",
+            self.life.session, self.stored_created_at, self.life.created_at
+        )
+    }
 }
 
 impl fmt::Debug for Browser {
@@ -197,8 +217,30 @@ impl Browser {
     }
 
     /// Makes a cluster the owner, although the present owner may still run.
-    pub fn give_to(&self, cluster: u64) -> Result<(), String> {
-        self.wait(async move |reader| upkeep::give_to(reader, cluster).await)
+    pub fn give_to(&self, cluster: u64, holder: Option<Holder>) -> Result<(), String> {
+        self.wait(async move |reader| upkeep::give_to(reader, cluster, holder).await)
+    }
+
+    /// Ignores the other sessions of an id from now on. It must precede all reads of that id.
+    /// Returns the session, if the archive has it.
+    pub fn choose(&self, life: &Life) -> Result<Option<NumberedLife>, String> {
+        let created_at = life.created_at;
+        self.about(&life.session, async move |reader, id| {
+            reader.catalog.chosen.set(Some(created_at));
+            let row = reader.row(id).await?.filter(|(row, _)| row.created_at == created_at);
+            Ok(row.as_ref().map(reader::life))
+        })
+    }
+
+    pub fn refused(&self) -> Result<Vec<Refused>, String> {
+        self.wait(async |reader| reader.refused().await)
+    }
+
+    /// Removes a session from [`Browser::refused`]. It writes.
+    pub fn dismiss_refused(&self, life: Life) -> Result<(), String> {
+        self.wait(async move |reader| {
+            ownership::amend(&reader.store, |note| note.set_refused(&life, false)).await
+        })
     }
 
     /// Marks a life as deleted, and erases it.

@@ -17,7 +17,7 @@ mod s3;
 mod tls;
 
 pub use archiver::Archiver;
-pub use browse::{Attachment, Attachments, Browser, Packed, Repacked, Sessions};
+pub use browse::{Attachment, Attachments, Browser, Packed, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
 pub use objects::archiver::{
     Clock, Done, Job, JobOutcome, Node, Rejected, Status, StatusBoard, tasks,
@@ -26,7 +26,7 @@ pub use objects::context::{ContextDocument, StateDocument};
 pub use objects::deletion::DeletionMark;
 pub use objects::event::{Members, Recognized};
 pub use objects::keys::object_start;
-pub use objects::ownership::Ownership;
+pub use objects::ownership::{Holder, NodeDirectory, Ownership, Rejections};
 pub use objects::packed;
 pub use objects::record::RecordDocument;
 pub use objects::redaction::{RedactionMark, Redactions};

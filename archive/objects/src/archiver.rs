@@ -16,6 +16,7 @@ mod cache;
 pub mod clock;
 mod counting;
 mod deleted;
+pub mod inventory;
 mod job;
 mod node;
 mod status;

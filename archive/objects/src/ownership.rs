@@ -4,42 +4,20 @@
 //! A server that finds another owner posts a claim. A running owner removes the claim at its next
 //! check, which rejects the server. A claim that stays proves that the owner has stopped. An idle
 //! archive thus gets no writes, and the clocks of two clusters are never compared.
+//!
+//! Copies of a data directory share their cluster's id. So each node also has a [`Seat`] that
+//! names its directory, and a server on another directory claims the seat in the same way.
 
+mod note;
+
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use model::ids::ArchiveId;
+pub use note::{Holder, OwnerNote, Seat};
 
-use crate::digest::hex;
 use crate::store::{Store, Trouble};
-
-/// What an archive stores about its owner.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OwnerNote {
-    #[serde(with = "hex")]
-    pub cluster: u64,
-    /// Milliseconds between two checks of the owner's nodes.
-    pub check_ms: u64,
-    /// A random number while a claim is open, otherwise 0.
-    #[serde(default, with = "hex", skip_serializing_if = "hex::is_zero")]
-    pub claim: u64,
-}
-
-impl OwnerNote {
-    pub fn json(&self) -> String {
-        serde_json::to_string(self).expect("numbers can be written")
-    }
-
-    /// # Errors
-    /// If the document is malformed.
-    pub fn parse(json: &[u8]) -> Result<OwnerNote, String> {
-        serde_json::from_slice(json).map_err(|error| error.to_string())
-    }
-
-    /// How long a running owner may take to reject a claim.
-    fn patience(&self) -> Duration {
-        2 * Duration::from_millis(self.check_ms).min(CHECK_MAX) + Duration::from_secs(1)
-    }
-}
 
 /// The longest time between two checks of a node.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
@@ -51,7 +29,8 @@ pub enum Ownership {
     #[default]
     Unknown,
     Owner,
-    /// The server waits for the cluster `owner` to reject its claim.
+    /// The server waits for the cluster `owner` to reject its claim. Here and below, `owner` is
+    /// the server's own cluster if another directory has the seat.
     Claiming {
         owner: u64,
     },
@@ -60,6 +39,40 @@ pub enum Ownership {
     Rejected {
         owner: u64,
     },
+    /// The same for a copy of a directory. It never claims again, also after a restart.
+    RejectedCopy {
+        owner: u64,
+    },
+}
+
+/// The data directory of a node.
+#[derive(Debug, Clone)]
+pub struct NodeDirectory {
+    pub holder: Holder,
+    /// Whether the node has no peers.
+    pub is_alone: bool,
+    /// Whether the directory is known to be a backup or a copy. A volume snapshot is not.
+    pub is_copy: bool,
+    pub rejections: Arc<dyn Rejections>,
+}
+
+/// The durable record of the archives in which a directory was rejected as a copy.
+pub trait Rejections: fmt::Debug + Send + Sync {
+    fn contains(&self, archive: ArchiveId) -> bool;
+
+    fn set(&self, archive: ArchiveId, is_rejected: bool);
+}
+
+/// The server that checks.
+#[derive(Debug, Clone, Copy)]
+pub struct Claimant<'a> {
+    pub cluster: u64,
+    pub check_ms: u64,
+    /// Fresh for each check, and not 0.
+    pub random: u64,
+    pub directory: Option<&'a NodeDirectory>,
+    /// Whether the server knows that its cluster has recorded protocol 6.
+    pub has_seats: bool,
 }
 
 /// What a server knows of one archive's owner.
@@ -67,83 +80,218 @@ pub enum Ownership {
 pub struct Claim {
     ownership: Ownership,
     /// The open claim, and when the server first read it.
-    open: Option<(u64, Duration)>,
+    open: Option<(u64, Option<Duration>)>,
+    /// Whether no server without a seat can be running on the original of this directory.
+    is_unrivalled: bool,
+    is_inherited: bool,
 }
 
 impl Claim {
+    /// The state of a server that has just found an archive.
+    pub fn new(own: Claimant<'_>, archive: ArchiveId) -> Claim {
+        let mut claim = Claim::default();
+        if own.directory.is_some_and(|it| it.rejections.contains(archive)) {
+            claim.ownership = Ownership::RejectedCopy { owner: own.cluster };
+        }
+        claim
+    }
+
     pub fn ownership(&self) -> Ownership {
         self.ownership
     }
 
-    /// Reads the note, and writes what the note requires. `own` has a fresh number in `claim`.
+    /// Whether the server owns an archive whose note says [`OwnerNote::inherited`].
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited && self.ownership == Ownership::Owner
+    }
+
+    /// Reads the note, and writes what the note requires.
     ///
     /// # Errors
-    /// Also while this cluster cannot remove a claim: the claimant may take the archive over, so
+    /// Also while this server cannot remove a claim: the claimant may take the archive over, so
     /// such a check must not renew the right to write.
     pub async fn check(
-        self,
-        store: &impl Store,
-        own: OwnerNote,
+        mut self,
+        (store, archive): (&impl Store, ArchiveId),
+        own: Claimant<'_>,
         clock: impl Fn() -> Duration,
     ) -> Result<Claim, Trouble> {
         let found = store.owner().await?;
-        let (claim, note) = self.after(own, found, clock());
-        let Some(note) = note else { return Ok(claim) };
+        let note = self.step(own, found.clone(), clock());
+        let is_copy = matches!(self.ownership, Ownership::RejectedCopy { .. });
+        if let Some(it) = own.directory.filter(|it| it.rejections.contains(archive) != is_copy) {
+            it.rejections.set(archive, is_copy);
+        }
+        let Some(note) = note.filter(|note| Some(note) != found.as_ref()) else { return Ok(self) };
         let written = store.replace_owner(found, note).await;
-        if claim.ownership != Ownership::Owner {
-            return written.map(|()| claim);
+        if self.ownership != Ownership::Owner {
+            return written.map(|()| self);
         }
         // The owner's other nodes write the same note, and some stores throttle that.
         match store.owner().await? {
-            Some(now) if (now.cluster, now.claim) == (own.cluster, 0) => Ok(claim),
-            None => written.map(|()| claim),
-            Some(_) => Err(Trouble::Passing("another cluster claims the archive".to_owned())),
+            Some(now) if own.is_unchallenged(&now) => Ok(self),
+            None => written.map(|()| self),
+            Some(_) => Err(Trouble::Passing("another server claims the archive".to_owned())),
         }
     }
 
-    /// The state after a read that ended at `now` and found a note, and the note to write.
-    pub(crate) fn after(
-        self,
-        own: OwnerNote,
+    /// Takes the result of a read that ended at `now`, and returns the note to store.
+    fn step(
+        &mut self,
+        own: Claimant<'_>,
         found: Option<OwnerNote>,
         now: Duration,
-    ) -> (Claim, Option<OwnerNote>) {
-        let owning = OwnerNote { claim: 0, ..own };
-        let state = |ownership, open| Claim { ownership, open };
-        let Some(found) = found.filter(|found| found.cluster != own.cluster) else {
-            let is_current = found.is_some_and(|it| it.claim == 0 && own.check_ms <= it.check_ms);
-            return (state(Ownership::Owner, None), Some(owning).filter(|_| !is_current));
-        };
-        let owner = found.cluster;
-        let claiming = Ownership::Claiming { owner };
-        match (self.ownership, self.open) {
-            (Ownership::Unknown, _) if found.claim == 0 => {
-                (state(claiming, None), Some(OwnerNote { claim: own.claim, ..found }))
+    ) -> Option<OwnerNote> {
+        let is_missing = found.is_none();
+        let note = found.unwrap_or(OwnerNote { cluster: own.cluster, ..OwnerNote::default() });
+        let (is_own, seat) = (note.cluster == own.cluster, own.seat(&note));
+        let is_seated = seat.is_some_and(|seat| Some(seat.holder) == own.holder());
+        self.is_inherited = note.inherited;
+        self.is_unrivalled |= is_missing || !is_own || seat.is_some();
+        let is_alone = own.directory.is_some_and(|it| it.is_alone);
+        // An operator, or another node of the cluster, has taken the archive from `former`.
+        let is_taken =
+            |former: u64| former != own.cluster && is_own && !is_missing && seat.is_none();
+        match (&mut self.ownership, seat) {
+            _ if is_seated => Some(self.keep(own, note)),
+            (Ownership::Rejected { owner }, _) if is_taken(*owner) => Some(self.keep(own, note)),
+            (Ownership::Rejected { owner } | Ownership::RejectedCopy { owner }, _) => {
+                if !is_missing {
+                    *owner = note.cluster;
+                }
+                None
             }
-            (Ownership::Claiming { .. }, Some((claim, since))) if claim == found.claim => {
-                // The next check shows whether the takeover or a rejection was written last.
-                let is_unanswered = since + found.patience() <= now;
-                (state(claiming, self.open), Some(owning).filter(|_| is_unanswered))
-            }
-            (Ownership::Unknown | Ownership::Claiming { .. }, _) if found.claim != 0 => {
-                (state(claiming, Some((found.claim, now))), None)
-            }
-            _ => (state(Ownership::Rejected { owner }, None), None),
+            (_, Some(seat)) => self.claim_seat(own, note, seat, now),
+            // The original may run 0.3.0, which rejects only claims of the whole archive. In a
+            // cluster the node's peers would reject those too.
+            _ if !is_own || (is_alone && !self.is_unrivalled) => self.claim_archive(own, note, now),
+            _ => Some(self.keep(own, note)),
         }
+    }
+
+    /// Takes the node's seat if it is vacant, and rejects all claims.
+    fn keep(&mut self, own: Claimant<'_>, note: OwnerNote) -> OwnerNote {
+        (self.ownership, self.open) = (Ownership::Owner, None);
+        let is_quiet = own.is_unchallenged(&note);
+        let check_ms = if is_quiet { own.check_ms.max(note.check_ms) } else { own.check_ms };
+        let mut note = note.given_to(own.cluster, own.holder().filter(|_| own.has_seats));
+        if let Some(seat) = own.seat(&note).filter(|seat| seat.claim != 0) {
+            note.set_seat(Seat { claim: 0, rejected: seat.claim, ..seat });
+        }
+        OwnerNote { check_ms, claim: 0, ..note }
+    }
+
+    fn claim_archive(
+        &mut self,
+        own: Claimant<'_>,
+        note: OwnerNote,
+        now: Duration,
+    ) -> Option<OwnerNote> {
+        let owner = note.cluster;
+        let is_copy = owner == own.cluster || own.directory.is_some_and(|it| it.is_copy);
+        let before = std::mem::replace(&mut self.ownership, Ownership::Claiming { owner });
+        match (before, note.claim) {
+            (Ownership::Owner, _) => self.ownership = Ownership::Rejected { owner },
+            (Ownership::Unknown, 0) => return Some(OwnerNote { claim: own.random, ..note }),
+            (_, 0) if is_copy => self.ownership = Ownership::RejectedCopy { owner },
+            (_, 0) => self.ownership = Ownership::Rejected { owner },
+            (_, claim) if self.age_of(claim, now) < note.patience() => {}
+            _ if owner == own.cluster => self.is_unrivalled = true,
+            // The next check shows whether the takeover or a rejection was written last.
+            _ => {
+                let note = note.given_to(own.cluster, own.holder().filter(|_| own.has_seats));
+                return Some(OwnerNote { check_ms: own.check_ms, ..note });
+            }
+        }
+        None
+    }
+
+    /// A holder that has lost its seat claims too, since the archive may have gone back in time.
+    fn claim_seat(
+        &mut self,
+        own: Claimant<'_>,
+        mut note: OwnerNote,
+        seat: Seat,
+        now: Duration,
+    ) -> Option<OwnerNote> {
+        let owner = own.cluster;
+        if self.open.is_some_and(|(claim, _)| claim == seat.rejected) {
+            let is_original = own.holder().is_some_and(|it| it.directory == seat.former);
+            self.ownership = if is_original {
+                Ownership::Rejected { owner }
+            } else {
+                Ownership::RejectedCopy { owner }
+            };
+            return None;
+        }
+        self.ownership = Ownership::Claiming { owner };
+        if seat.claim == 0 {
+            self.open = Some((own.random, None));
+            note.set_seat(Seat { claim: own.random, ..seat });
+            return Some(note);
+        }
+        (note.patience() <= self.age_of(seat.claim, now))
+            .then(|| note.given_to(owner, own.holder()))
+    }
+
+    /// For how long the server has seen a claim open.
+    fn age_of(&mut self, claim: u64, now: Duration) -> Duration {
+        let since = self.open.filter(|open| open.0 == claim).and_then(|open| open.1).unwrap_or(now);
+        self.open = Some((claim, Some(since)));
+        now - since
     }
 }
 
-/// Gives the archive to a cluster, whether its owner runs or not. Returns false if another write
-/// came first.
+impl Claimant<'_> {
+    fn holder(&self) -> Option<Holder> {
+        self.directory.map(|directory| directory.holder)
+    }
+
+    /// The seat of this server's node, whoever holds it.
+    fn seat(&self, note: &OwnerNote) -> Option<Seat> {
+        note.seat(self.holder()?.node).filter(|_| note.cluster == self.cluster)
+    }
+
+    fn is_unchallenged(&self, note: &OwnerNote) -> bool {
+        let is_free = |seat: Seat| Some(seat.holder) == self.holder() && seat.claim == 0;
+        (note.cluster, note.claim) == (self.cluster, 0) && self.seat(note).is_none_or(is_free)
+    }
+}
+
+/// Gives the archive to a cluster and a seat to its holder, whether their owners run or not.
+/// Returns false if another write came first.
 ///
 /// # Errors
 /// If the store is unavailable.
-pub async fn give_to(store: &impl Store, cluster: u64) -> Result<bool, Trouble> {
+pub async fn give_to(
+    store: &impl Store,
+    cluster: u64,
+    holder: Option<Holder>,
+) -> Result<bool, Trouble> {
     let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
     let found = store.owner().await.ok().flatten();
-    match store.replace_owner(found, OwnerNote { cluster, check_ms, claim: 0 }).await {
+    let note = found.clone().unwrap_or_default().given_to(cluster, holder);
+    match store.replace_owner(found, OwnerNote { check_ms, claim: 0, ..note }).await {
         Ok(()) | Err(Trouble::Throttled(_)) => {}
         Err(trouble) => return Err(trouble),
     }
-    Ok(store.owner().await?.is_none_or(|note| note.cluster == cluster))
+    Ok(store.owner().await?.is_none_or(|note| note.clone().given_to(cluster, holder) == note))
+}
+
+/// Changes what the note says beside the owner. `change` must be idempotent.
+///
+/// # Errors
+/// If the store is unavailable, or if other writes keep coming first.
+pub async fn amend(store: &impl Store, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
+    const READS: usize = 8;
+    for _ in 0..READS {
+        let Some(found) = store.owner().await? else { return Ok(()) };
+        let mut note = found.clone();
+        change(&mut note);
+        if note == found {
+            return Ok(());
+        }
+        store.replace_owner(Some(found), note).await?;
+    }
+    Err(Trouble::Throttled("other writers keep changing the note about the owner".to_owned()))
 }

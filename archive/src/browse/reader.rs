@@ -13,14 +13,14 @@ use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
 use objects::keys;
-use objects::packed::catalog::{Catalog, Histories, Marked};
+use objects::packed::catalog::{Catalog, Histories, Marked, must_follow};
 use objects::packed::history::History;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::{Layout, Listed, Store, Trouble};
 use tokio::sync::Mutex;
 
-use super::{Attachment, Attachments, Packed, Record};
+use super::{Attachment, Attachments, Packed, Record, Refused};
 use crate::any_store::{AnyStore, with_objects};
 
 /// How long a listing is used again. A cluster may be writing to the archive.
@@ -35,7 +35,7 @@ const IN_V1: &str = "v1:";
 pub(super) struct Reader {
     pub(super) store: AnyStore,
     layout: Cell<Option<Layout>>,
-    catalog: Catalog,
+    pub(super) catalog: Catalog,
     /// When the catalog was last refreshed.
     refreshed: Mutex<Option<Instant>>,
     /// The marks of the listing that is in progress.
@@ -123,6 +123,9 @@ impl Reader {
         }
         let (is_packed, marked) = (self.refresh().await?, self.marks(Some(session)).await?);
         let history = if is_packed { self.history(&marked, session).await? } else { None };
+        if let Some(history) = &history {
+            self.must_have_one_layout(&marked, history).await?;
+        }
         let place = Rc::new(match history {
             Some(history) => Place::Packed(Box::new(history), RefCell::default()),
             None if marked.is_empty() => Place::V1(marked, Redactions::default()),
@@ -151,6 +154,48 @@ impl Reader {
             Some(history) if self.is_longer_in_v1(&history).await? => Ok(None),
             found => Ok(found),
         }
+    }
+
+    /// Fails if the layout `v1` holds another living session with the id of a packed one.
+    async fn must_have_one_layout(
+        &self,
+        marked: &Marked,
+        history: &History,
+    ) -> Result<(), Trouble> {
+        if self.layout.get() != Some(Layout::Mixed) || self.catalog.chosen.get().is_some() {
+            return Ok(());
+        }
+        let (session, own) = (history.life.session(), row(&history.state.document)?.0);
+        let other = self.store.session(session).await?.filter(|it| !it.is_of(&history.life));
+        let Some(other) = other.as_ref().map(row).transpose()? else { return Ok(()) };
+        if other.0.created_at == own.created_at || marked.contains(&life(&other)) {
+            return Ok(());
+        }
+        let last_seq = self.store.bounds(session).await?.map_or(Seq(0), |(_, last)| last);
+        must_follow(
+            &SessionRow { last_seq, ..other.0 },
+            &SessionRow { last_seq: history.last(), ..own },
+        )
+    }
+
+    /// The sessions that the archive could not store, each with the one that has its id.
+    pub(super) async fn refused(&self) -> Result<Vec<Refused>, Trouble> {
+        let note = match self.store.owner().await {
+            // A damaged note must not stop a restore.
+            Err(Trouble::Lasting(_)) => None,
+            note => note?,
+        };
+        let mut all = Vec::new();
+        for life in note.unwrap_or_default().refused_lives() {
+            let Some(stored) = self.store.session(&life.session).await? else { continue };
+            let marks = self.store.deletions(&life.session).await?;
+            let is_over = marks.iter().any(|it| it.life.life == life || stored.is_of(&it.life));
+            let stored_created_at = row(&stored)?.0.created_at;
+            if !is_over && stored_created_at != life.created_at {
+                all.push(Refused { life, stored_created_at });
+            }
+        }
+        Ok(all)
     }
 
     /// Whether a session is still being rewritten from the layout `v1`.
@@ -210,14 +255,22 @@ impl Reader {
         let living = rows.into_iter().filter(|row| !marked.contains(&life(row)));
         let checks = living.map(async |(row, generation)| {
             match if is_packed { self.history(marked, &row.id).await? } else { None } {
-                Some(history) => attachment(&history),
-                None => Ok(Attachment { row, generation, packed: None }),
+                Some(history) if history.life.life == row.life() => attachment(&history).map(Ok),
+                Some(history) => match self.must_have_one_layout(marked, &history).await {
+                    Err(Trouble::Broken(why)) => Ok(Err((row.id, why))),
+                    checked => checked.and_then(|()| attachment(&history)).map(Ok),
+                },
+                None => Ok(Ok(Attachment { row, generation, packed: None })),
             }
         });
         let mut checks = std::pin::pin!(stream::iter(checks).buffered(SESSIONS_KEPT));
         while let Some(session) = checks.next().await {
             match session {
-                Ok(session) => page.sessions.push(session),
+                Ok(Ok(session)) => page.sessions.push(session),
+                Ok(Err((id, why))) => {
+                    self.shown.borrow_mut().insert(hash(&id));
+                    page.damaged.push(why);
+                }
                 // The packed pages report it.
                 Err(Trouble::Broken(_)) => {}
                 Err(trouble) => return Err(trouble),

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
 use objects::deletion::DeletionMark;
-use objects::ownership;
+use objects::ownership::{self, Holder};
 use objects::store::{Layout, Listed, Store, Trouble};
 
 use super::Repacked;
@@ -50,9 +50,13 @@ pub(super) async fn finish_repacking(reader: &Reader) -> Result<bool, Trouble> {
     with_objects!(&reader.store, it => it.finish_repacking().await, else Ok(false))
 }
 
-pub(super) async fn give_to(reader: &Reader, cluster: u64) -> Result<(), Trouble> {
+pub(super) async fn give_to(
+    reader: &Reader,
+    cluster: u64,
+    holder: Option<Holder>,
+) -> Result<(), Trouble> {
     for failed in 1..=8 {
-        if ownership::give_to(&reader.store, cluster).await? {
+        if ownership::give_to(&reader.store, cluster, holder).await? {
             return Ok(());
         }
         crate::retry::pause(failed).await;

@@ -13,7 +13,7 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
     let (owner, row) = (place.start(Some(CLUSTER)), row("chat"));
     let archive = owner.write(&row, 1, &events(1, 3)).0;
     // A gift records the longest check interval, so the owner has 21 s to reject the claim.
-    place.browse().give_to(CLUSTER).unwrap();
+    place.browse().give_to(CLUSTER, None).unwrap();
     let other = place.start(Some(2));
     until("it is rejected", || other.status().ownership == Ownership::Rejected { owner: CLUSTER });
     let what = Forget::Objects { archive, deleted_at: DELETED_AT };
@@ -25,7 +25,7 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
     check(&other.read(&row, 1, 3), 1, &events(1, 3));
     assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
 
-    place.browse().give_to(2).unwrap();
+    place.browse().give_to(2, None).unwrap();
     until("the former owner stops", || {
         owner.status().ownership == Ownership::Rejected { owner: 2 }
     });

@@ -67,6 +67,7 @@ causes! {
     ArchiveDown         "archive_down"          Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
     ArchiveNotOwned     "archive_not_owned"     Degraded;
+    ArchiveNotRestored  "archive_not_restored"  Healthy;
     ArchivesDiffer      "archives_differ"       Degraded;
     CertificateExpires  "certificate_expires"   Degraded;
     IssuerKeys          "issuer_keys_missing"   Degraded;

@@ -667,6 +667,8 @@ pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;
 pub const ARCHIVE_JOBS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Sessions that are written to the archive at a time.
 pub const ARCHIVE_WRITES_AT_ONCE: usize = 16;
+/// The same for PostgreSQL.
+pub const ARCHIVE_DATABASE_WRITES_AT_ONCE: usize = 64;
 /// Reads of the archive at a time.
 pub const ARCHIVE_READS_AT_ONCE: usize = 8;
 /// Comparisons with the archive at a time, beside those reads.
@@ -674,11 +676,8 @@ pub const ARCHIVE_COMPARES_AT_ONCE: usize = 8;
 /// Timeout for a read of the archive, in seconds: less than a client, or another node, waits for
 /// the answer.
 pub const ARCHIVE_READ_SECONDS: u64 = 4;
-/// Sessions that a core takes from its shards at a time when it archives, and how many of them it
-/// writes at a time.
+/// Sessions that a core takes from its shards at a time when it archives.
 pub const ARCHIVE_SESSIONS_PER_SCAN: u32 = 4_096;
-/// See [`ARCHIVE_SESSIONS_PER_SCAN`].
-pub const ARCHIVE_WRITES_PER_CORE: usize = 16;
 /// Events of one session that are archived before other sessions have their turn.
 pub const ARCHIVE_EVENTS_PER_SCAN: u64 = 5_000;
 /// Events in one read of the archive: those of some twenty objects.

@@ -24,6 +24,10 @@ pub struct ArchiveState {
     /// The id by which the archive knows this cluster.
     pub cluster: Option<u64>,
     pub ownership: ArchiveOwnership,
+    /// How the archive knows this node and its directory. `archive take-over` needs it.
+    pub holder: Value,
+    /// Some sessions of a former owner that this cluster has not restored.
+    pub unrestored: Vec<SessionId>,
     /// Why it cannot be used; `None` if it can.
     pub error: Option<String>,
     /// What operators should change, although it works.
@@ -39,7 +43,8 @@ pub struct ArchiveState {
     pub refused: Vec<SessionId>,
 }
 
-/// Whether this cluster may write to its archive. `owner` is the id of another cluster.
+/// Whether this cluster may write to its archive. `owner` is the id of another cluster, or of this
+/// one if two servers run on copies of one data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ArchiveOwnership {
     /// The archive was not reached yet, or some nodes run a version without owners.
@@ -51,6 +56,10 @@ pub enum ArchiveOwnership {
     },
     /// The owner is running, and has rejected this cluster's claim.
     Rejected {
+        owner: u64,
+    },
+    /// The same for a copy of a data directory, which never claims again.
+    RejectedCopy {
         owner: u64,
     },
 }
@@ -76,13 +85,18 @@ impl ArchiveState {
             ArchiveOwnership::Unknown => ("unknown", None),
             ArchiveOwnership::Owner => ("owner", self.cluster),
             ArchiveOwnership::Claiming { owner } => ("claiming", Some(owner)),
-            ArchiveOwnership::Rejected { owner } => ("rejected", Some(owner)),
+            ArchiveOwnership::Rejected { owner } | ArchiveOwnership::RejectedCopy { owner } => {
+                ("rejected", Some(owner))
+            }
         };
         let hex = |cluster: u64| format!("{cluster:016x}");
         json!({
             "place": self.place,
             "layout": self.layout,
             "ownership": ownership,
+            "is_rejected_copy": matches!(self.ownership, ArchiveOwnership::RejectedCopy { .. }),
+            "holder": self.holder,
+            "unrestored": self.unrestored.iter().map(SessionId::as_str).collect::<Vec<_>>(),
             "owner": owner.map(hex),
             "cluster": self.cluster.map(hex),
             "id": self.id.map(|id| id.to_string()),
@@ -145,6 +159,38 @@ pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
     troubles
 }
 
+/// Why a node does not own its archive, or what its cluster has left there since a takeover.
+pub(super) fn ownership_problem(archive: &Value) -> Option<(Cause, String)> {
+    if archive["ownership"] != "rejected" {
+        let named: Vec<&str> =
+            archive["unrestored"].as_array()?.iter().filter_map(Value::as_str).collect();
+        let text = format!(
+            "has taken over an archive with sessions that this cluster has not restored, such as \
+             {}; check that the right data directory is mounted, then run `starcite archive \
+             restore --all` or `starcite archive discard`",
+            named.join(", ")
+        );
+        return (!named.is_empty()).then_some((Cause::ArchiveNotRestored, text));
+    }
+    let why = if archive["is_rejected_copy"] == true {
+        "its data directory is a copy, and another server owns the archive; if this copy replaces \
+         that server for good, run `starcite archive take-over`"
+            .to_owned()
+    } else if archive["owner"] == archive["cluster"] {
+        "a server on a copy of its data directory owns the archive; stop that server and restart \
+         this node"
+            .to_owned()
+    } else {
+        let owner = archive["owner"].as_str().unwrap_or_default();
+        format!(
+            "cluster {owner} owns the archive; stop that cluster and restart this node, or \
+             configure another archive"
+        )
+    };
+    let text = format!("archives, evicts and erases nothing in its archive: {why}");
+    Some((Cause::ArchiveNotOwned, text))
+}
+
 /// A warning if nodes use different archives. Nodes of older versions do not report theirs, and a
 /// node that has not reached its archive does not know its id.
 pub(super) fn disagreement(nodes: &[Value]) -> Option<String> {
@@ -190,6 +236,7 @@ pub(super) fn archives(nodes: &[Value]) -> Vec<Value> {
             "place": place,
             "layout": layouts.get(place),
             "other_owner": not_owned.get(place).map(|archive| &archive["owner"]),
+            "is_own_cluster": not_owned.get(place).is_some_and(|it| it["owner"] == it["cluster"]),
             "is_claiming": not_owned.get(place).is_some_and(|it| it["ownership"] == "claiming"),
             "advice": advice.get(place),
             "pending_sessions": backlog.map(|backlog| backlog.sessions),

@@ -8,7 +8,7 @@ use model::health::{Cause, Verdict};
 use model::limits::USE_WARNING_PERCENT;
 use serde_json::Value;
 
-use super::archive::{disagreement, troubles};
+use super::archive::{disagreement, ownership_problem, troubles};
 use super::session_store::remedy;
 
 /// With less free space than this percentage, a disk makes the cluster degraded.
@@ -100,14 +100,7 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
         );
         add(Cause::DamagedTable, &text);
     }
-    if report["archive"]["ownership"] == "rejected" {
-        let owner = report["archive"]["owner"].as_str().unwrap_or_default();
-        let text = format!(
-            "archives, evicts and erases nothing in its archive: the running cluster {owner} owns \
-             the archive; stop that cluster, or configure another archive"
-        );
-        add(Cause::ArchiveNotOwned, &text);
-    }
+    problems.extend(ownership_problem(&report["archive"]));
     problems.extend(disk(report));
     problems.extend(troubles(&report["archive"]));
     problems.extend(notices(report).filter_map(|(cause, text)| Some((cause?, text.to_owned()))));

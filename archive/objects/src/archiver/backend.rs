@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use model::ending::NumberedLife;
 
+use super::inventory::{self, Cursor, Page};
 use crate::Objects;
 use crate::bucket::Bucket;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
@@ -33,6 +34,8 @@ pub trait Backend: Store {
     /// See [`Objects::switch_to_packed`].
     async fn switch_layout(&self) -> Result<(), Trouble>;
 
+    async fn inventory(&self, after: &Cursor) -> Result<Page, Trouble>;
+
     /// Advice to the operator about a working archive.
     fn advice(&self) -> Option<String> {
         None
@@ -40,6 +43,10 @@ pub trait Backend: Store {
 }
 
 impl<B: Bucket> Backend for Objects<B> {
+    async fn inventory(&self, after: &Cursor) -> Result<Page, Trouble> {
+        inventory::of_objects(self, after).await
+    }
+
     async fn run_packed(
         &self,
         job: &PackedJob,

@@ -9,6 +9,7 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
 
+use crate::archiver::inventory::{Cursor, Page};
 use crate::keys;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::record::RecordDocument;
@@ -49,6 +50,15 @@ pub enum Job {
     Sweep { now: Micros, after: Option<String> },
     /// Lists a page of redaction marks; answered by [`JobOutcome::Redactions`].
     Redactions { after: Option<String> },
+    /// Checks the archive's owner at once; answered by [`JobOutcome::Done`].
+    CheckOwner,
+    /// Lists a page of sessions; answered by [`JobOutcome::Inventory`].
+    Inventory { after: Cursor },
+    /// Looks for an erasable deletion mark; answered by [`JobOutcome::IsDeleted`].
+    IsDeleted(NumberedLife),
+    /// Records that the cluster has all sessions of former owners; answered by
+    /// [`JobOutcome::Done`].
+    EndInheritance,
     /// Reads events; answered by [`JobOutcome::Events`], or by [`JobOutcome::Conflict`] if the
     /// archive holds another life of the id.
     Read {
@@ -91,6 +101,9 @@ pub enum JobOutcome {
     /// The archive has the session's state from the job, or a newer one.
     SessionWritten,
     Packed(PackedOutcome),
+    Done,
+    Inventory(Page),
+    IsDeleted(bool),
     /// Where the next page begins; `None` after the last.
     Swept(Option<String>),
     /// The marks, and where the next page begins.
@@ -172,7 +185,10 @@ impl Job {
                 Job::EndTurn { record, .. } => record.as_ref().map_or(0, |it| it.record.len()),
                 Job::Packed { job, .. } => job.bytes(),
                 Job::Sweep { .. } | Job::Redactions { .. } => 0,
-                Job::Read { life, .. } | Job::Forget { life, .. } => life.session().as_str().len(),
+                Job::CheckOwner | Job::Inventory { .. } | Job::EndInheritance => 0,
+                Job::Read { life, .. } | Job::Forget { life, .. } | Job::IsDeleted(life) => {
+                    life.session().as_str().len()
+                }
                 Job::Compare { life, events, .. } => {
                     let events = events.iter().map(|event| event.json.len() + EVENT);
                     life.session().as_str().len() + events.sum::<usize>()

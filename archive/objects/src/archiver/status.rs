@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
-use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
+use model::limits::{
+    ARCHIVE_CONFLICTS_SHOWN_MAX, ARCHIVE_DATABASE_WRITES_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
+};
 use model::metric::Metric;
 
-use crate::ownership::Ownership;
+use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
 use crate::store::{Identity, Layout};
 
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
@@ -32,6 +34,12 @@ pub struct Status {
     /// The server's own cluster, once all its nodes speak protocol 5.
     pub cluster: Option<u64>,
     pub ownership: Ownership,
+    /// This node, once its cluster has recorded protocol 6.
+    pub holder: Option<Holder>,
+    /// Whether the archive may hold sessions of a former owner that this cluster lacks.
+    pub is_inherited: bool,
+    /// Some of those sessions.
+    pub unrestored: Vec<SessionId>,
     /// Why it is unavailable; `None` if it is available.
     pub error: Option<String>,
     /// Whether the error concerns more than reads.
@@ -52,6 +60,14 @@ impl Status {
             || self.layout.is_some_and(|layout| layout != Layout::V1)
     }
 
+    pub(crate) fn writes_at_once(&self) -> usize {
+        if self.kind == "postgres" {
+            ARCHIVE_DATABASE_WRITES_AT_ONCE
+        } else {
+            ARCHIVE_WRITES_AT_ONCE
+        }
+    }
+
     /// Whether the server may write, evict and erase.
     pub fn is_owner(&self) -> bool {
         self.cluster.is_none() || self.ownership == Ownership::Owner
@@ -65,6 +81,7 @@ pub struct StatusBoard(Mutex<Inner>);
 #[derive(Debug)]
 struct Inner {
     status: Status,
+    directory: Option<NodeDirectory>,
     /// The last error of each operation, if its last attempt failed.
     errors: BTreeMap<ArchiveOperation, String>,
     /// If all writes are throttled: since when, and the time of the last refusal.
@@ -99,6 +116,9 @@ impl StatusBoard {
             layout: None,
             cluster: None,
             ownership: Ownership::Unknown,
+            holder: None,
+            is_inherited: false,
+            unrestored: Vec::new(),
             error: None,
             refuses_writes: false,
             advice: None,
@@ -109,6 +129,7 @@ impl StatusBoard {
         let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
         StatusBoard(Mutex::new(Inner {
             status,
+            directory: None,
             errors,
             throttled: None,
             is_throttling_logged: false,
@@ -227,20 +248,60 @@ impl StatusBoard {
     }
 
     /// From now on the archive gets an owner, checksums, and the configured layout.
-    pub fn upgrade(&self, cluster: u64) {
-        self.inner().status.cluster = Some(cluster);
+    /// Without a `directory`, the worker takes no seat.
+    pub fn upgrade(&self, cluster: u64, directory: Option<NodeDirectory>) {
+        let mut inner = self.inner();
+        (inner.status.cluster, inner.directory) = (Some(cluster), directory);
+    }
+
+    pub(crate) fn directory(&self) -> Option<NodeDirectory> {
+        self.inner().directory.clone()
+    }
+
+    /// The cluster has recorded protocol 6.
+    pub(crate) fn begin_seats(&self) {
+        let mut inner = self.inner();
+        inner.status.holder = inner.directory.as_ref().map(|directory| directory.holder);
+    }
+
+    pub(crate) fn has_seats(&self) -> bool {
+        self.inner().status.holder.is_some()
+    }
+
+    pub(crate) fn set_unrestored(&self, sessions: Vec<SessionId>) {
+        self.inner().status.unrestored = sessions;
+    }
+
+    /// Whether the status would show a conflict of this session, and does not yet.
+    pub(crate) fn is_new_conflict(&self, life: &NumberedLife) -> bool {
+        let conflicts = &self.inner().conflicts;
+        conflicts.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && !conflicts.contains(life)
     }
 
     pub(crate) fn cluster(&self) -> Option<u64> {
         self.inner().status.cluster
     }
 
-    pub(crate) fn set_ownership(&self, ownership: Ownership) {
-        let mut inner = self.inner();
+    pub(crate) fn set_ownership(&self, claim: &Claim) {
+        let (mut inner, ownership) = (self.inner(), claim.ownership());
+        inner.status.is_inherited = claim.is_inherited();
+        let own = inner.status.cluster;
         let before = std::mem::replace(&mut inner.status.ownership, ownership);
         let archive = &inner.status.place;
         match (before, ownership) {
             _ if before == ownership => {}
+            (_, Ownership::Claiming { owner }) if Some(owner) == own => tracing::info!(
+                archive,
+                "this node last ran elsewhere or before a reboot; archiving begins if that server has stopped"
+            ),
+            (_, Ownership::Rejected { owner }) if Some(owner) == own => tracing::error!(
+                archive,
+                "a server on a copy of this data directory owns the archive; this server archives, evicts and erases nothing"
+            ),
+            (_, Ownership::RejectedCopy { .. }) => tracing::error!(
+                archive,
+                "this data directory is a copy that the archive's owner has rejected; this server archives, evicts and erases nothing"
+            ),
             (_, Ownership::Claiming { owner }) => tracing::info!(
                 archive,
                 owner = format!("{owner:016x}"),

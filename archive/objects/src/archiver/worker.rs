@@ -15,9 +15,7 @@ use model::archived::{Forget, Point};
 use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
-use model::limits::{
-    ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
-};
+use model::limits::{ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE};
 use tokio::sync::{Mutex, RwLock, Semaphore};
 
 use crate::archiver::backend::Backend;
@@ -84,6 +82,7 @@ pub struct Worker<S, C> {
 impl<S: Backend, C: Clock> Worker<S, C> {
     pub fn new(store: S, clock: C, settings: WorkerSettings, board: Arc<StatusBoard>) -> Self {
         Worker {
+            writes: Semaphore::new(board.status().writes_at_once()),
             store,
             clock,
             settings,
@@ -99,7 +98,6 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             packing: RwLock::default(),
             turns: (0..TURNS).map(|_| RwLock::new(())).collect(),
             reading: (0..TURNS).map(|_| Mutex::new(())).collect(),
-            writes: Semaphore::new(ARCHIVE_WRITES_AT_ONCE),
             reads: Semaphore::new(ARCHIVE_READS_AT_ONCE),
             reads_ahead: Semaphore::new(ARCHIVE_READS_AT_ONCE),
             compares: Semaphore::new(ARCHIVE_COMPARES_AT_ONCE),
@@ -172,6 +170,18 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 let page = self.attempts(ArchiveOperation::Read, list).await;
                 page.map(|(marks, next)| JobOutcome::Redactions(marks, next))
             }
+            Job::CheckOwner => self.ownership(Duration::ZERO).await.map(|_| JobOutcome::Done),
+            Job::Inventory { after } => {
+                let list = async |_| self.store.inventory(&after).await;
+                self.attempts(ArchiveOperation::Read, list).await.map(JobOutcome::Inventory)
+            }
+            Job::IsDeleted(life) => {
+                let read = async |_| self.store.is_deleted(&life).await;
+                self.attempts(ArchiveOperation::Read, read).await.map(JobOutcome::IsDeleted)
+            }
+            Job::EndInheritance => {
+                self.amend_note(|note| note.inherited = false).await.map(|()| JobOutcome::Done)
+            }
             Job::Read { archive, life, stored, first, last, .. } => {
                 let timeout = Duration::from_secs(ARCHIVE_READ_SECONDS);
                 let read = async {
@@ -240,8 +250,20 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 .await?;
             written = self.change(&write).await;
         }
+        if matches!(written, Err(Trouble::Conflict(Seq(0)))) {
+            Box::pin(self.note_refusal(life)).await?;
+        }
         self.report_conflict(life, written.as_ref().err());
         written
+    }
+
+    /// Leaves a trace of a session whose id another one has, so that a restore can name both.
+    async fn note_refusal(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        let is_new = self.board.has_seats() && self.board.is_new_conflict(life);
+        if is_new && !self.store.is_deleted(life).await? {
+            self.amend_note(|note| note.set_refused(&life.life, true)).await?;
+        }
+        Ok(())
     }
 
     /// Runs an operation that changes the archive.
@@ -251,7 +273,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> Result<T, Trouble> {
         let _permit = self.writes.acquire().await;
         self.must_own().await?;
-        self.attempts(ArchiveOperation::Write, work).await
+        // The retries may outlast the lease. Losing it is no failure of the store.
+        let fenced = async |archive| match self.must_own().await {
+            Ok(()) => work(archive).await.map(Ok),
+            Err(trouble) => Ok(Err(trouble)),
+        };
+        self.attempts(ArchiveOperation::Write, fenced).await?
     }
 
     async fn packed(&self, archive: ArchiveId, job: &PackedJob) -> Result<PackedOutcome, Trouble> {

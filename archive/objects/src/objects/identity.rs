@@ -10,7 +10,7 @@ use crate::ownership::OwnerNote;
 use crate::store::{Identity, Layout, Trouble};
 
 /// The content of `archive.json`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Label {
     pub(super) id: ArchiveId,
     pub(super) layout: Layout,
@@ -41,7 +41,7 @@ impl Label {
             Layout::V1 => Document { format: 1, id, ..Document::default() },
             Layout::Mixed | Layout::Packed => {
                 let layout = Some(self.layout.name().to_owned());
-                Document { format: 2, id: None, archive_id: id, layout, owner: self.owner }
+                Document { format: 2, id: None, archive_id: id, layout, owner: self.owner.clone() }
             }
         };
         serde_json::to_string(&document).expect("text and numbers can be written")
@@ -70,7 +70,9 @@ pub(super) async fn find(
     known: Option<Identity>,
 ) -> Result<Identity, Trouble> {
     let found = label(bucket).await?;
-    if let Some((known, label)) = known.zip(found).filter(|(known, label)| known.id == label.id) {
+    if let Some((known, label)) =
+        known.zip(found.as_ref()).filter(|(known, label)| known.id == label.id)
+    {
         return Ok(Identity { layout: label.layout, ..known });
     }
     let conditional = conditions::are_kept(bucket).await?;

@@ -1,11 +1,12 @@
 //! The sessions of a packed archive, for commands that read it without a server.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
+use model::api::SessionRow;
 use model::ending::NumberedLife;
 use model::ids::{Micros, SessionId};
 
@@ -32,6 +33,8 @@ pub struct Catalog {
     parts: RefCell<BTreeMap<String, Vec<Held>>>,
     /// Where the next page begins, and its folders. They are listed while a page is read.
     ahead: RefCell<Option<(String, Folders)>>,
+    /// If it is set, only sessions with this `created_at` count.
+    pub chosen: Cell<Option<Micros>>,
 }
 
 type Held = (Rc<str>, Frame);
@@ -57,12 +60,8 @@ pub struct Marked {
 impl Marked {
     /// The marks of one id, or all.
     pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> Result<Marked, Trouble> {
-        let keys = list_all(bucket, &of.map_or(keys::MARKS.to_owned(), keys::marks)).await?;
-        let life = |key: &String| {
-            let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
-            Some(life.strip_suffix("-kept").unwrap_or(life).to_owned())
-        };
-        let deleted = keys.iter().filter_map(life).collect();
+        let prefix = of.map_or(keys::MARKS.to_owned(), keys::marks);
+        let deleted = Marked::read_deletions(bucket, &prefix).await?.deleted;
         let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
         let prefix = of.map_or(keys::REDACTIONS.to_owned(), keys::redactions_of_id);
         for key in list_all(bucket, &prefix).await? {
@@ -72,6 +71,16 @@ impl Marked {
             }
         }
         Ok(Marked { deleted, redacted })
+    }
+
+    async fn read_deletions(bucket: &impl Bucket, prefix: &str) -> Result<Marked, Trouble> {
+        let keys = list_all(bucket, prefix).await?;
+        let life = |key: &String| {
+            let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
+            Some(life.strip_suffix("-kept").unwrap_or(life).to_owned())
+        };
+        let deleted = keys.iter().filter_map(life).collect();
+        Ok(Marked { deleted, ..Marked::default() })
     }
 
     pub fn of(deletions: &[DeletionMark], redactions: &[RedactionMark]) -> Marked {
@@ -156,7 +165,7 @@ impl Catalog {
         let parts = self.parts_of(&folder);
         let keys = list_all(bucket, &folder).await?;
         let names = keys.iter().filter_map(|key| Name::parse(&key[folder.len()..])).collect();
-        living(bucket, marked, folder, names, parts).await
+        living(bucket, marked, self.chosen.get(), folder, names, parts).await
     }
 
     fn parts_of(&self, folder: &str) -> Vec<Frame> {
@@ -184,7 +193,7 @@ impl Catalog {
         let reads = folders.into_iter().map(async |(folder, names)| {
             let names = names.iter().filter_map(|name| Name::parse(name)).collect();
             let parts = self.parts_of(&folder);
-            (folder.clone(), living(bucket, marked, folder, names, parts).await)
+            (folder.clone(), living(bucket, marked, self.chosen.get(), folder, names, parts).await)
         });
         let reads = stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE).collect::<Vec<_>>();
         // The next page repeats a listing that fails here.
@@ -215,30 +224,66 @@ fn misnamed(folder: &str, names: &[String]) -> impl Iterator<Item = String> {
     })
 }
 
-/// The history of the life without a mark. An id has several such lives only if a cluster was
-/// restored from an older backup; the life that was written last counts then.
+/// The history of the life without a mark. An id has several only if two clusters have used it.
 async fn living(
     bucket: &impl Bucket,
     marked: &Marked,
+    chosen: Option<Micros>,
     folder: String,
-    mut names: Vec<Name>,
-    mut parts: Vec<Frame>,
+    names: Vec<Name>,
+    parts: Vec<Frame>,
 ) -> Result<Option<History>, Trouble> {
-    let all = names.iter().chain(parts.iter().map(|part| &part.name));
-    let living = all.filter(|name| !marked.has(&folder, name.life()));
-    let Some(life) = living.max_by_key(|name| name.captured_at).map(Name::life) else {
-        return Ok(None);
-    };
-    names.retain(|name| name.life() == life);
-    parts.retain(|part| part.name.life() == life);
-    let history = History::read(bucket, Folder::new(folder, names), &parts).await?;
-    Ok(history.map(|history| {
+    let mut all: Vec<&Name> = names.iter().chain(parts.iter().map(|part| &part.name)).collect();
+    all.retain(|it| !marked.has(&folder, it.life()) && chosen.is_none_or(|at| at == it.created_at));
+    all.sort_by_key(|name| name.captured_at);
+    // Generations are imports of one session. The one that was written last counts.
+    let mut lives: BTreeMap<Micros, u64> = all.iter().map(|name| name.life()).collect();
+    if 1 < lives.len() {
+        // A running cluster may have deleted a session and reused its id since `marked` was read.
+        let prefix = format!("{}{}", keys::MARKS, &folder[keys::PACKED.len()..]);
+        let marked = Marked::read_deletions(bucket, &prefix).await?;
+        lives.retain(|created_at, generation| !marked.has(&folder, (*created_at, *generation)));
+    }
+    let mut found: Option<History> = None;
+    for life in lives {
+        let names = names.iter().filter(|name| name.life() == life).copied().collect();
+        let parts: Vec<Frame> = parts.iter().filter(|it| it.name.life() == life).cloned().collect();
+        let Some(history) =
+            History::read(bucket, Folder::new(folder.clone(), names), &parts).await?
+        else {
+            continue;
+        };
+        if let Some(earlier) = &found {
+            let row = |it: &History| it.state.document.row(it.last()).map_err(Trouble::Broken);
+            must_follow(&row(earlier)?, &row(&history)?)?;
+        }
+        found = Some(history);
+    }
+    Ok(found.map(|history| {
         let redactions = marked.redactions(&history.life);
         history.masked(redactions)
     }))
 }
 
-async fn list_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Folders, Trouble> {
+/// Checks two unmarked sessions of one id.
+///
+/// # Errors
+/// Unless the first had expired when the second was created. A restore leaves such sessions behind.
+pub fn must_follow(first: &SessionRow, second: &SessionRow) -> Result<(), Trouble> {
+    if first.expires_at.is_some_and(|at| at <= second.created_at) {
+        return Ok(());
+    }
+    Err(Trouble::Broken(format!(
+        "two clusters have used the id {}: one session was created at {} and has {} events, the \
+         other was created at {} and has {}; name the id, and choose with `--created-at`",
+        first.id, first.created_at, first.last_seq, second.created_at, second.last_seq
+    )))
+}
+
+pub(crate) async fn list_folders(
+    bucket: &impl Bucket,
+    after: Option<&str>,
+) -> Result<Folders, Trouble> {
     let mut folders: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut after = after.map(str::to_owned);
     loop {

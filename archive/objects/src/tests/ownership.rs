@@ -1,84 +1,170 @@
-//! Two clusters and one archive.
+//! Two clusters, or two copies of a data directory, and one archive.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use model::ids::ArchiveId;
+
 use super::memory::{Memory, done};
-use crate::ownership::{Claim, OwnerNote, Ownership, give_to};
+use crate::Objects;
+use crate::ownership::Ownership::{self, Claiming, Owner, Rejected, RejectedCopy};
+use crate::ownership::{
+    Claim, Claimant, Holder, NodeDirectory, OwnerNote, Rejections, amend, give_to,
+};
 use crate::store::Store;
 
-const CHECK_MS: u64 = 5_000;
+type Archive = Objects<Memory>;
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Default)]
+struct Record(AtomicBool);
+
+impl Rejections for Record {
+    fn contains(&self, _: ArchiveId) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn set(&self, _: ArchiveId, is_rejected: bool) {
+        self.0.store(is_rejected, Ordering::Relaxed);
+    }
+}
+
 struct Server {
     cluster: u64,
-    claim: Claim,
+    directory: NodeDirectory,
+    has_seats: bool,
+    claim: Option<Claim>,
 }
 
 impl Server {
-    fn of(cluster: u64) -> Server {
-        Server { cluster, claim: Claim::default() }
+    fn of(cluster: u64, node: u32, directory: u64) -> Server {
+        let (holder, rejections) = (Holder { node, directory }, Arc::new(Record::default()));
+        let directory = NodeDirectory { holder, is_alone: false, is_copy: false, rejections };
+        Server { cluster, directory, has_seats: true, claim: None }
     }
 
-    fn check(&mut self, archive: &mut Option<OwnerNote>, second: u64) -> Ownership {
-        let own = OwnerNote { cluster: self.cluster, check_ms: CHECK_MS, claim: 100 + second };
-        let (claim, note) = self.claim.after(own, *archive, Duration::from_secs(second));
-        (self.claim, *archive) = (claim, note.or(*archive));
-        claim.ownership()
+    fn restart(&mut self) -> &mut Server {
+        self.claim = None;
+        self
+    }
+
+    /// Checks at each of these seconds. A claim must stay for 11 seconds.
+    fn check(&mut self, archive: &Archive, seconds: &[u64]) -> Ownership {
+        let (Server { cluster, has_seats, .. }, directory) = (&*self, Some(&self.directory));
+        let own = Claimant {
+            cluster: *cluster,
+            check_ms: 5_000,
+            random: 1,
+            directory,
+            has_seats: *has_seats,
+        };
+        let mut claim = self.claim.unwrap_or_else(|| Claim::new(own, ArchiveId(1)));
+        for second in seconds {
+            let (own, clock) =
+                (Claimant { random: 100 + second, ..own }, || Duration::from_secs(*second));
+            claim = done(claim.check((archive, ArchiveId(1)), own, clock)).unwrap();
+        }
+        self.claim.insert(claim).ownership()
     }
 }
 
-fn owned() -> (Server, Option<OwnerNote>) {
-    let (mut owner, mut archive) = (Server::of(1), None);
-    assert_eq!(owner.check(&mut archive, 0), Ownership::Owner);
+fn owned() -> (Server, Archive) {
+    let (mut owner, archive) = (Server::of(1, 1, 1), Memory::default().node());
+    assert_eq!(owner.check(&archive, &[0]), Owner);
     (owner, archive)
 }
 
+fn note(archive: &Archive) -> OwnerNote {
+    done(archive.owner()).unwrap().unwrap()
+}
+
 #[test]
-fn a_running_owner_rejects_a_claim_for_good() {
-    let ((mut owner, mut archive), mut drill) = (owned(), Server::of(2));
-    let untouched = archive;
-    assert_eq!(drill.check(&mut archive, 1), Ownership::Claiming { owner: 1 });
-    assert_eq!(owner.check(&mut archive, 5), Ownership::Owner);
-    for second in [6, 60, 6_000] {
-        assert_eq!(drill.check(&mut archive, second), Ownership::Rejected { owner: 1 });
-    }
-    assert_eq!(archive, untouched);
+fn a_running_owner_rejects_a_claim_until_an_operator_decides() {
+    let ((mut owner, archive), mut drill) = (owned(), Server::of(2, 1, 2));
+    let untouched = note(&archive);
+    assert_eq!(drill.check(&archive, &[1]), Claiming { owner: 1 });
+    assert_eq!(owner.check(&archive, &[5]), Owner);
+    assert_eq!(drill.check(&archive, &[6, 60, 600]), Rejected { owner: 1 });
+    assert_eq!(note(&archive), untouched);
+    assert_eq!(done(give_to(&archive, 2, None)), Ok(true));
+    assert_eq!(drill.check(&archive, &[601]), Owner);
+    assert_eq!(owner.check(&archive, &[602]), Rejected { owner: 2 });
 }
 
 #[test]
 fn a_stopped_owner_loses_the_archive_after_two_of_its_checks() {
-    let ((mut owner, mut archive), mut nodes) = (owned(), [Server::of(2); 2]);
-    for second in [1, 2] {
-        let ownerships = nodes.each_mut().map(|node| node.check(&mut archive, second));
-        assert_eq!(ownerships, [Ownership::Claiming { owner: 1 }; 2]);
-    }
-    assert_eq!(nodes[0].check(&mut archive, 12), Ownership::Claiming { owner: 1 });
-    assert_eq!(archive.map(|note| note.cluster), Some(1));
-    nodes[0].check(&mut archive, 13);
-    assert_eq!(nodes.each_mut().map(|node| node.check(&mut archive, 13)), [Ownership::Owner; 2]);
+    let ((mut owner, archive), mut nodes) = (owned(), [1, 2].map(|node| Server::of(2, node, 2)));
+    let mut check = |seconds: &[u64]| nodes.each_mut().map(|node| node.check(&archive, seconds));
+    assert_eq!(check(&[1, 2, 11]), [Claiming { owner: 1 }; 2]);
+    assert_eq!(note(&archive).cluster, 1);
+    assert_eq!(check(&[13, 13]), [Owner; 2]);
+    assert!(note(&archive).inherited);
     // It had only hung.
-    assert_eq!(owner.check(&mut archive, 14), Ownership::Rejected { owner: 2 });
-    assert_eq!(nodes[0].check(&mut archive, 15), Ownership::Owner);
+    assert_eq!(owner.check(&archive, &[14]), Rejected { owner: 2 });
+    assert_eq!(check(&[15]), [Owner; 2]);
 }
 
 #[test]
-fn a_rejected_server_accepts_the_archive_from_an_operator() {
-    let ((mut owner, mut archive), mut other) = (owned(), Server::of(2));
-    other.check(&mut archive, 1);
-    owner.check(&mut archive, 2);
-    other.check(&mut archive, 3);
-    archive = Some(OwnerNote { cluster: 2, check_ms: CHECK_MS, claim: 0 });
-    assert_eq!(other.check(&mut archive, 4), Ownership::Owner);
-    assert_eq!(owner.check(&mut archive, 5), Ownership::Rejected { owner: 2 });
+fn a_rejected_copy_waits_for_an_operator_also_after_a_restart() {
+    let ((mut owner, archive), mut copy) = (owned(), Server::of(1, 1, 2));
+    // A backup does not know its cluster's protocol at first.
+    copy.has_seats = false;
+    assert_eq!(copy.check(&archive, &[1]), Claiming { owner: 1 });
+    assert_eq!(owner.restart().check(&archive, &[2]), Owner);
+    assert_eq!(copy.check(&archive, &[3]), RejectedCopy { owner: 1 });
+    let untouched = note(&archive);
+    assert_eq!(copy.restart().check(&archive, &[4, 5, 60, 61]), RejectedCopy { owner: 1 });
+    assert_eq!(note(&archive), untouched);
+    assert_eq!(done(give_to(&archive, 1, Some(copy.directory.holder))), Ok(true));
+    assert_eq!(copy.check(&archive, &[62]), Owner);
+    assert!(!copy.directory.rejections.contains(ArchiveId(1)));
+}
+
+#[test]
+fn an_original_that_a_copy_has_replaced_needs_only_a_restart() {
+    let ((mut owner, archive), mut copy) = (owned(), Server::of(1, 1, 2));
+    assert_eq!(copy.check(&archive, &[1, 2, 12, 12]), Claiming { owner: 1 });
+    assert_eq!(copy.check(&archive, &[13, 13]), Owner);
+    assert_eq!(owner.check(&archive, &[14]), Claiming { owner: 1 });
+    assert_eq!(copy.check(&archive, &[15]), Owner);
+    assert_eq!(owner.check(&archive, &[16, 17, 60, 61]), Rejected { owner: 1 });
+    assert_eq!(owner.restart().check(&archive, &[62, 63, 74, 74]), Owner);
+}
+
+#[test]
+fn neither_a_peer_nor_a_lost_write_rejects_a_moved_node() {
+    let ((_, archive), mut peer, mut moved) = (owned(), Server::of(1, 2, 2), Server::of(1, 1, 3));
+    let before = note(&archive);
+    let go_back = || done(amend(&archive, |note| note.clone_from(&before))).unwrap();
+    moved.check(&archive, &[1, 2]);
+    for start in [10, 30] {
+        go_back();
+        assert_eq!(moved.check(&archive, &[start, start]), Claiming { owner: 1 });
+        assert_eq!(peer.check(&archive, &[start]), Owner);
+        assert_eq!(moved.check(&archive, &[start + 11, start + 11]), Owner);
+    }
+}
+
+#[test]
+fn a_single_node_without_seats_rejects_its_copy() {
+    let (archive, mut servers) = (Memory::default().node(), [1, 2].map(|it| Server::of(1, 1, it)));
+    servers.iter_mut().for_each(|server| server.directory.is_alone = true);
+    let [mut owner, mut copy] = servers;
+    owner.has_seats = false;
+    assert_eq!(owner.check(&archive, &[0]), Owner);
+    assert_eq!(copy.check(&archive, &[1]), Claiming { owner: 1 });
+    assert_eq!(owner.check(&archive, &[2]), Owner);
+    assert_eq!(copy.check(&archive, &[3]), RejectedCopy { owner: 1 });
+    assert_eq!(owner.restart().check(&archive, &[4, 5, 16, 16]), Owner);
+    assert_eq!(note(&archive).json(), r#"{"cluster":"0000000000000001","check_ms":5000}"#);
 }
 
 #[test]
 fn a_node_that_has_missed_a_switch_of_the_layout_sees_the_new_owner() {
     let bucket = Memory::default();
     let (late, other) = (bucket.node(), bucket.node());
-    done(late.identify(None)).unwrap();
-    assert_eq!(done(give_to(&late, 1)), Ok(true));
+    assert_eq!(done(give_to(&late, 1, None)), Ok(true));
     done(other.switch_to_packed()).unwrap();
-    assert_eq!(done(give_to(&other, 2)), Ok(true));
-    assert_eq!(done(late.owner()).unwrap().map(|note| note.cluster), Some(2));
+    assert_eq!(done(give_to(&other, 2, None)), Ok(true));
+    assert_eq!(note(&late).cluster, 2);
 }

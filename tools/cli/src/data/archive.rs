@@ -4,6 +4,7 @@
 pub(crate) mod messages;
 mod repack;
 mod restore;
+mod takeover;
 mod verify;
 
 use archive::Browser;
@@ -12,7 +13,8 @@ use model::api::SessionRow;
 use model::config::{self, ArchiveSettings, Variable};
 use model::error::Fatal;
 use model::fork::is_keeper;
-use model::ids::{Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -40,6 +42,9 @@ enum Action {
     Cat {
         /// The session's id.
         session: String,
+        /// If two clusters have used the id, print the session that was created at this time.
+        #[arg(long, value_name = "TIME")]
+        created_at: Option<Micros>,
     },
     /// Read every event and record, compare them with their checksums, and report damage and gaps.
     Verify(verify::Verify),
@@ -49,6 +54,11 @@ enum Action {
     /// Restore sessions to a running server. If the server uses the same packed archive, their
     /// events stay there. Repeat the command after an interruption.
     Restore(restore::Restore),
+    /// Make a running server the owner of its archive, even if it runs on a rejected copy or the
+    /// present owner is running. That owner then stops archiving, evicting and erasing.
+    TakeOver(takeover::TakeOver),
+    /// Erase a session that another cluster has left in the archive of a running server.
+    Discard(takeover::Discard),
 }
 
 /// The location of the archive; missing values are read from the environment, as `serve` reads
@@ -98,22 +108,41 @@ impl Archive {
         let settings = self.place.settings()?;
         let browser =
             Browser::new(&settings).map_err(|error| Failure::new(Fatal::Configuration, error))?;
+        let given = |browser| GivenArchive::new(browser, &settings).map_err(Failure::failed);
         match self.action {
             Action::Status => status(&browser, &settings),
             Action::Ls => sessions(&browser, list),
-            Action::Cat { session } => {
+            Action::Cat { session, created_at } => {
                 let session = SessionId::new(session).ok_or_else(|| {
                     Failure::new(Fatal::Configuration, "the session's id is empty")
                 })?;
+                choose(&browser, &session, created_at)?;
                 cat(&browser, &session)
             }
             Action::Verify(verify) => verify.run(&browser),
             Action::Repack => repack::repack(&browser),
-            Action::Restore(restore) => {
-                restore.run(&GivenArchive::new(browser, &settings).map_err(Failure::failed)?)
-            }
+            Action::Restore(restore) => restore.run(&given(browser)?),
+            Action::TakeOver(take_over) => take_over.run(&given(browser)?),
+            Action::Discard(discard) => discard.run(&given(browser)?),
         }
     }
+}
+
+/// Applies the flag `--created-at`.
+fn choose(
+    browser: &Browser,
+    session: &SessionId,
+    created_at: Option<Micros>,
+) -> Result<(), Failure> {
+    let Some(created_at) = created_at else { return Ok(()) };
+    let life = Life { session: session.clone(), created_at };
+    browser.choose(&life).map_err(Failure::failed)?.map(drop).ok_or_else(|| not_found(&life))
+}
+
+fn not_found(Life { session, created_at }: &Life) -> Failure {
+    Failure::failed(format!(
+        "the archive has no session {session} that was created at {created_at}"
+    ))
 }
 
 fn status(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> {

@@ -142,6 +142,9 @@ fn archive(archive: &Value) -> String {
     let layout = archive["layout"].as_str().map(|name| format!("; layout {name}"));
     let owner = archive["other_owner"].as_str().map(|owner| {
         let claim = if archive["is_claiming"] == true { "is waiting" } else { "was rejected" };
+        if archive["is_own_cluster"] == true {
+            return format!("\n  another server has run as one of these nodes; the claim {claim}");
+        }
         format!("\n  cluster {owner} owns the archive; this cluster's claim {claim}")
     });
     let [layout, owner, advice] = [layout, owner, advice].map(Option::unwrap_or_default);

@@ -1,5 +1,7 @@
 //! Connects the archiver's tasks on a core to the shards and to the archive's thread.
 
+pub(crate) mod directory;
+
 use std::collections::BTreeSet;
 use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::Duration;

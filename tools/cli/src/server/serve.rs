@@ -27,6 +27,7 @@ use net::{
     Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener,
     Webhooks,
 };
+use node::storage::data_dir::provenance::Provenance;
 use node::storage::open;
 use node::{
     Archive, CoreThreads, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted,
@@ -40,7 +41,7 @@ use crate::base::memory;
 use crate::data::export_format;
 use crate::operate::ops;
 use crate::server::archive_access::ArchiveAccess;
-use crate::server::archiving::{Archiving, log_missing};
+use crate::server::archiving::{Archiving, directory, log_missing};
 use crate::server::backlog::Backlog;
 use crate::server::disk_budget::DiskBudget;
 use crate::server::disk_watch::DiskWatch;
@@ -155,6 +156,7 @@ fn serve_configured(
     ops::write_address(data_dir.path(), address, is_tls)?;
     notifier.ready();
     notifier.follow(progress.clone());
+    let is_copy = data_dir.provenance() != Provenance::Original;
     let membership = cluster::join(&mut data_dir, &mut config, &progress)?;
     record_constants(&config, cores);
     let groups = groups_now(&data_dir, &intent);
@@ -169,7 +171,8 @@ fn serve_configured(
     let threads = Cores::threads(core_count)?;
     let shards = open_shards(&data_dir, &threads, &config, &cluster, &progress)?;
     let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
-    let archiving = start_archiver(&config, data_dir.path(), membership.cluster(), needed)?;
+    let archiving =
+        start_archiver(&config, data_dir.path(), membership.cluster(), is_copy, needed)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
     let settings = Settings {
         data_dir: data_dir.path().to_owned(),
@@ -293,6 +296,7 @@ fn start_archiver(
     config: &ServeConfig,
     data_dir: &Path,
     cluster: u64,
+    is_copy: bool,
     needed: BTreeSet<ArchiveId>,
 ) -> Result<Option<Archiving>, Failure> {
     let settings = &config.archive;
@@ -302,7 +306,7 @@ fn start_archiver(
         return Ok(None);
     }
     let archiver = Archiver::start(settings).map_err(Failure::failed)?;
-    archiver.upgrade(cluster);
+    archiver.upgrade(cluster, Some(directory::describe(config, is_copy)));
     let schedule = Schedule {
         pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),
         linger: Duration::from_millis(settings.linger_ms),

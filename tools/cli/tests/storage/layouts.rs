@@ -1,10 +1,12 @@
 //! What holds for an archive in each layout, and on the way from `v1` to `packed`.
 
+mod copies;
 mod deleting;
 mod evicting;
 mod owners;
 mod redacting;
 mod released;
+mod scheduling;
 mod stores;
 mod switching;
 
@@ -12,7 +14,7 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use serde_json::{Value, json};
-use services::{MemoryStore, Postgres};
+use services::{MemoryStore, Postgres, Seaweed};
 
 use crate::harness::archive::{CRAMPED, local, s3};
 use crate::harness::deletion::has_text;
@@ -54,6 +56,7 @@ enum Place {
     Directory(Directory),
     Bucket(MemoryStore),
     Database(&'static str),
+    S3Server,
 }
 
 impl Archive {
@@ -66,6 +69,12 @@ impl Archive {
         let bucket = store.bucket("events");
         let environment = s3(&bucket).map(|(name, value)| (name, value.to_owned())).to_vec();
         Archive::new(environment, layout, Place::Bucket(store.clone()))
+    }
+
+    fn s3_server(bucket: &str, layout: &str) -> Archive {
+        let bucket = Seaweed::shared().bucket(bucket);
+        let environment = s3(&bucket).map(|(name, value)| (name, value.to_owned())).to_vec();
+        Archive::new(environment, layout, Place::S3Server)
     }
 
     /// A database has no layouts, so the server ignores that setting.
@@ -103,6 +112,7 @@ impl Archive {
             Place::Bucket(store) => {
                 store.bodies().iter().any(|it| histories::stored_text::find(it, text).is_some())
             }
+            Place::S3Server => panic!("its objects cannot be searched"),
             Place::Database(database) => {
                 let tables = "select query_to_xml(format('select t::text from %I t', tablename), \
                               true, false, '') from pg_tables where schemaname = 'public'";

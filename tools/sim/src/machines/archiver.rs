@@ -17,12 +17,13 @@ use model::ids::Placement;
 use objects::Objects;
 use objects::archiver::tasks::{self, Schedule};
 use objects::archiver::{Job, JobOutcome, StatusBoard, Worker, WorkerSettings};
+use objects::ownership::Holder;
 use objects::packed::copier::Pace;
 use objects::store::Layout;
 use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
 
 use crate::base::queue::MILLI;
-use crate::machines::rival::{CLUSTER, Contest};
+use crate::machines::rival::{CLUSTER, Contest, directory};
 use crate::machines::tasks::{Tasks, Word};
 use checks::Checks;
 use transport::Core;
@@ -41,6 +42,7 @@ const READ_CACHE: ReadCacheSettings = ReadCacheSettings {
 
 #[derive(Debug)]
 pub(crate) struct Setup {
+    pub(crate) holder: Holder,
     pub(crate) placement: Placement,
     /// The most doublings of the run.
     pub(crate) doublings: u8,
@@ -65,7 +67,7 @@ pub(crate) struct Archiver {
 }
 
 /// The worker of a starting process.
-pub(crate) fn worker(
+fn worker(
     way: &Way,
     wants_packed: bool,
     cache_bytes: u64,
@@ -89,7 +91,7 @@ impl Archiver {
             wants_packed: setup.is_packed && setup.is_upgraded,
         };
         let (worker, board) = worker(&way, schedule.wants_packed, READ_CACHE.bytes_max);
-        board.upgrade(CLUSTER);
+        board.upgrade(CLUSTER, Some(directory(setup.holder)));
         let (protocol, checks) = (Cell::new(PROTOCOL_5), Checks::default());
         let archiver = Rc::new(Archiver { way, setup, worker, board, protocol, checks });
         let this = Rc::clone(&archiver);

@@ -1,18 +1,25 @@
-//! A second cluster on the same archive, as in a drill. The rival claims the archive again and
-//! again, or an operator gives the archive to the rival. As the owner, the rival continues a
-//! session as a cluster from an older backup would. An operator then returns the archive.
+//! A second server on the same archive: a stray cluster, or a copy of the first node's directory.
+//! The rival claims the archive again and again, or an operator gives the archive to the rival. As
+//! the owner, a stray continues a session as a cluster from an older backup would, or uses the
+//! session's id for one of its own. An operator then returns the archive.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::ids::{Seq, SessionId};
-use objects::Objects;
+use model::api::SessionRow;
+use model::archived::{Forget, Point};
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::event::Line;
-use objects::ownership::{self, Claim, OwnerNote, Ownership};
+use objects::ownership::{self, Claim, Claimant, Holder, NodeDirectory, Ownership, Rejections};
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::folder;
 use objects::packed::part::{Part, State};
-use objects::store::{Layout, Store, Trouble};
+use objects::session::SessionDocument;
+use objects::store::{Identity, Layout, Store, Trouble};
+use objects::{Objects, forgetting};
 
 use crate::base::count::{Counters, Reached};
 use crate::base::dice::{Concern, Dice};
@@ -34,6 +41,10 @@ pub(crate) struct Contest {
     pub(crate) now: Cell<u64>,
     /// The time in which only the rival may own the archive.
     lease: Cell<(u64, u64)>,
+    /// The first node, once it has started.
+    pub(crate) original: Cell<Option<Holder>>,
+    /// Whether the rival runs on a copy of that node's directory, and so competes only with it.
+    is_copy: Cell<bool>,
     /// Whether all faults have ended.
     pub(crate) is_over: Cell<bool>,
     /// The seq of the rival's event, which a request may have written.
@@ -43,18 +54,47 @@ pub(crate) struct Contest {
 
 impl Contest {
     pub(crate) fn new() -> Rc<Contest> {
-        let (now, lease, is_over, diverged) = Default::default();
-        Rc::new(Contest { now, lease, is_over, diverged, counters: Counters::new().into() })
+        let (now, lease, original, is_copy, is_over, diverged) = Default::default();
+        Rc::new(Contest {
+            now,
+            lease,
+            original,
+            is_copy,
+            is_over,
+            diverged,
+            counters: Counters::new().into(),
+        })
     }
 
-    pub(crate) fn has_rival_owned_since(&self, moment: u64) -> bool {
+    pub(crate) fn has_rival_owned_since(&self, holder: Holder, moment: u64) -> bool {
         let (from, until) = self.lease.get();
-        from <= moment && self.now.get() < until
+        let is_original = self.original.get().is_some_and(|it| it.node == holder.node);
+        (is_original || !self.is_copy.get()) && from <= moment && self.now.get() < until
     }
 }
 
-pub(crate) fn note(cluster: u64, check_micros: u64, random: u64) -> OwnerNote {
-    OwnerNote { cluster, check_ms: check_micros / MILLI, claim: random.max(1) }
+/// The archive that has rejected a directory, or 0.
+#[derive(Debug, Default)]
+struct RejectedBy(AtomicU64);
+
+impl Rejections for RejectedBy {
+    fn contains(&self, archive: ArchiveId) -> bool {
+        self.0.load(Ordering::Relaxed) == archive.0
+    }
+
+    fn set(&self, archive: ArchiveId, is_rejected: bool) {
+        self.0.store(if is_rejected { archive.0 } else { 0 }, Ordering::Relaxed);
+    }
+}
+
+/// A directory that does not know whether it is a copy, like a volume snapshot.
+pub(crate) fn directory(holder: Holder) -> NodeDirectory {
+    NodeDirectory {
+        holder,
+        is_alone: false,
+        is_copy: false,
+        rejections: Arc::new(RejectedBy::default()),
+    }
 }
 
 pub(crate) struct Rival {
@@ -76,45 +116,73 @@ impl Rival {
     }
 
     pub(crate) async fn run(mut self) {
-        while !self.contest.is_over.get() {
-            self.desk.rest(self.dice.between(100 * MILLI, 3 * SECOND)).await;
-            if !matches!(self.objects.owner().await, Ok(Some(_))) {
+        let (mut rejected, mut has_had_seat) = (None, false);
+        loop {
+            self.desk.rest(self.dice.between(100 * MILLI, 2 * SECOND)).await;
+            // Without conditional writes, a late write can undo an earlier return.
+            self.return_archive(has_had_seat).await;
+            let Ok(Some(note)) = self.objects.owner().await else { continue };
+            if self.contest.is_over.get() {
                 continue;
             }
-            let is_forced = self.dice.permille(150);
-            if is_forced {
-                self.give_to(RIVAL).await;
+            let seat = self.contest.original.get().and_then(|it| note.seat(it.node));
+            let seat = seat.filter(|_| self.dice.permille(400));
+            self.contest.is_copy.set(seat.is_some());
+            if let Some(seat) = seat {
+                let known = rejected.take().filter(|_| self.dice.permille(300));
+                let holder = Holder { directory: self.dice.bits().max(1), ..seat.holder };
+                let (was_rejected, copy) =
+                    (known.is_some(), known.unwrap_or_else(|| directory(holder)));
+                let (ownership, is_exact) = self.serve(CLUSTER, &copy, false).await;
+                let has_claimed =
+                    matches!(ownership, Ownership::Claiming { .. } | Ownership::Owner);
+                assert!(!(is_exact && was_rejected && has_claimed), "a rejected copy claims again");
+                rejected = matches!(ownership, Ownership::RejectedCopy { .. }).then_some(copy);
+                has_had_seat |= rejected.is_none();
+            } else {
+                let is_forced = self.dice.permille(200);
+                if is_forced {
+                    self.give_to(RIVAL, None).await;
+                }
+                self.serve(RIVAL, &directory(Holder { node: 1, directory: 1 }), is_forced).await;
             }
-            self.serve(is_forced).await;
             self.contest.lease.set((0, 0));
-            if !self
-                .objects
-                .owner()
-                .await
-                .is_ok_and(|it| it.is_some_and(|it| it.cluster == CLUSTER))
-            {
-                self.give_to(CLUSTER).await;
-            }
+            self.return_archive(has_had_seat).await;
         }
     }
 
     /// One start of a server. It runs until it is rejected, or for some checks as the owner.
-    async fn serve(&mut self, is_forced: bool) {
-        let (mut claim, mut owned, mut known) = (Claim::default(), 0, None);
+    /// Returns how it has ended, and whether the store supports conditional writes.
+    async fn serve(
+        &mut self,
+        cluster: u64,
+        directory: &NodeDirectory,
+        is_forced: bool,
+    ) -> (Ownership, bool) {
+        let (mut claim, mut owned, mut known) = (None::<Claim>, 0, None);
         let (contest, mut since) = (Rc::clone(&self.contest), None);
         let checks = self.dice.between(2, 10);
         while owned < checks && !contest.is_over.get() {
             self.desk.rest(RECHECK).await;
             let Ok(identity) = self.objects.identify(known).await else { continue };
             known = Some(identity);
-            let (began, own) = (contest.now.get(), note(RIVAL, RECHECK, self.dice.bits()));
-            let Ok(checked) = claim.check(&self.objects, own, || self.desk.now().0).await else {
-                continue;
-            };
-            claim = checked;
-            match claim.ownership() {
+            let (began, random) = (contest.now.get(), self.dice.bits().max(1));
+            let (check_ms, directory) = (RECHECK / MILLI, Some(directory));
+            let own = Claimant { cluster, check_ms, random, directory, has_seats: true };
+            let before = claim.unwrap_or_else(|| Claim::new(own, identity.id));
+            let check = before.check((&self.objects, identity.id), own, || self.desk.now().0);
+            let Ok(checked) = check.await else { continue };
+            claim = Some(checked);
+            match checked.ownership() {
                 Ownership::Unknown | Ownership::Claiming { .. } => continue,
-                Ownership::Rejected { .. } => return self.reach(Reached::RivalRejected),
+                Ownership::Rejected { .. } | Ownership::RejectedCopy { .. } => {
+                    self.reach(if cluster == RIVAL {
+                        Reached::RivalRejected
+                    } else {
+                        Reached::CopyRejected
+                    });
+                    break;
+                }
                 Ownership::Owner => owned += 1,
             }
             // An operator does not wait for the former owner's leases, and its clocks may be slow.
@@ -124,20 +192,68 @@ impl Rival {
             if identity.conditional {
                 contest.lease.set((from, began + LEASE));
             }
-            if owned == 1 {
+            if owned == 1 && cluster == CLUSTER {
+                self.reach(Reached::CopyTookOver);
+            } else if owned == 1 {
                 self.reach(if is_forced { Reached::RivalForced } else { Reached::RivalTookOver });
-                let may_diverge = identity.layout != Layout::V1 && contest.diverged.get().is_none();
-                if may_diverge && self.dice.permille(300) {
-                    let _written = self.diverge().await;
+                if contest.diverged.get().is_none() {
+                    let diverges = identity.layout != Layout::V1 && self.dice.permille(400);
+                    let _written =
+                        if diverges { self.diverge().await } else { self.reuse_id(identity).await };
                 }
             }
         }
+        (claim.unwrap_or_default().ownership(), known.is_some_and(|it| it.conditional))
     }
 
-    async fn give_to(&self, cluster: u64) {
-        while ownership::give_to(&self.objects, cluster).await != Ok(true) {
+    async fn return_archive(&self, with_seat: bool) {
+        let holder = self.contest.original.get().filter(|_| with_seat);
+        let Ok(Some(note)) = self.objects.owner().await else { return };
+        let is_seated = holder.is_none_or(|own| note.seats.iter().any(|seat| seat.holder == own));
+        if note.cluster != CLUSTER || !is_seated {
+            self.give_to(CLUSTER, holder).await;
+        }
+    }
+
+    async fn give_to(&self, cluster: u64, holder: Option<Holder>) {
+        while ownership::give_to(&self.objects, cluster, holder).await != Ok(true) {
             self.desk.rest(50 * MILLI).await;
         }
+    }
+
+    /// Creates a session with the id of an archived one, and deletes it. A restore must not return
+    /// it meanwhile, and the final audit finds any harm to the cluster's session.
+    async fn reuse_id(&self, identity: Identity) -> Result<(), Trouble> {
+        let (bucket, marked, catalog) =
+            (self.objects.bucket(), Marked::default(), Catalog::default());
+        let restore = async || catalog.session(bucket, &marked, &self.session).await;
+        let document = match identity.layout {
+            Layout::V1 => self.objects.session(&self.session).await?,
+            Layout::Mixed | Layout::Packed => restore().await?.map(|it| it.state.document),
+        };
+        let Some(document) = document else { return Ok(()) };
+        let row = document.row(Seq(0)).map_err(Trouble::Broken)?;
+        let at = Micros(row.created_at.0 + self.contest.now.get());
+        let row = SessionRow { created_at: at, updated_at: at, ..row };
+        let life = NumberedLife::of(&row, 0);
+        if identity.layout == Layout::V1 {
+            let written = self.objects.write_session(&life, &row).await;
+            assert!(written.is_err(), "a stray has replaced a session");
+        } else {
+            let document = SessionDocument::of(&row, 0);
+            let state = State { document, context: None, record: None, updated_at: at };
+            let (life, base, lines) = (life.clone(), Point::default(), Vec::new());
+            let part = Part { life, state, captured_at: at, base, lines, marks: None };
+            if folder::put(bucket, &part.encode()).await.is_ok() {
+                assert!(restore().await.is_err(), "a restore chooses one of two sessions");
+            }
+        }
+        self.reach(Reached::StrayReusedId);
+        let what = Forget::Objects { archive: identity.id, deleted_at: at };
+        while forgetting::forget(&self.objects, &life, what.clone()).await.is_err() {
+            self.desk.rest(50 * MILLI).await;
+        }
+        Ok(())
     }
 
     /// Writes an object with an event that the cluster never had.

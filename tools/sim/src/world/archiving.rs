@@ -11,6 +11,7 @@ use model::api::{Reply, Unarchived};
 use model::ask::Query;
 use model::ids::{ArchiveId, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
+use objects::ownership::Holder;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::store::{Layout, Store, Trouble};
 use objects::{Objects, chunk, keys};
@@ -37,7 +38,15 @@ impl World {
     pub(crate) fn begin_archiving(&mut self, node: usize) {
         let Some(archiving) = self.options.archive.clone() else { return };
         let randoms = Dice::new(self.archive_store.bits(), Concern::Archive);
+        // Some starts follow a reboot, after which the node must claim its seat.
+        let this = &self.nodes[node];
+        let directory = (u64::from(this.incarnation) << 32) + u64::from(this.life / 3) + 1;
+        let holder = Holder { node: this.tag.0, directory };
+        if let Some(drill) = self.drill.as_ref().filter(|_| node == 0) {
+            drill.contest.original.set(Some(holder));
+        }
         let setup = Setup {
+            holder,
             placement: self.placement(node),
             doublings: self.options.doublings,
             interval: archiving.interval,

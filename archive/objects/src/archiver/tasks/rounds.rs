@@ -13,7 +13,7 @@ use model::ending::{LifeMark, NumberedLife};
 use model::history::ContextState;
 use model::ids::{ArchiveId, Seq};
 use model::life::Life;
-use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN, ARCHIVE_WRITES_PER_CORE};
+use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN};
 use tokio::sync::Notify;
 
 use super::{STOP_POLL, Schedule, show_backlog};
@@ -118,7 +118,7 @@ impl<N: Node> Rounds<'_, N> {
         rows: VecDeque<UnarchivedRow>,
         time: Duration,
     ) -> Copied {
-        let (node, writers) = (self.node, ARCHIVE_WRITES_PER_CORE.min(rows.len()));
+        let (node, writers) = (self.node, self.node.status().writes_at_once().min(rows.len()));
         let sessions = u32::try_from(rows.len()).expect("a page is bounded");
         let pace = SESSION_PACE.min(time / sessions.max(1));
         let dues = std::iter::successors(Some(node.now()), |due| Some(*due + pace));

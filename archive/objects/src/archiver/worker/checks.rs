@@ -8,7 +8,7 @@ use super::Worker;
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::status::ArchiveOperation;
-use crate::ownership::{Claim, OwnerNote, Ownership};
+use crate::ownership::{self, Claim, Claimant, OwnerNote, Ownership};
 use crate::store::{Identity, Layout, Trouble};
 
 /// The time between two checks while a claim is open.
@@ -72,9 +72,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub(super) async fn must_own(&self) -> Result<(), Trouble> {
         match self.ownership(2 * self.settings.check_pause).await? {
             Ownership::Unknown | Ownership::Owner => Ok(()),
-            Ownership::Claiming { owner } | Ownership::Rejected { owner } => {
-                Err(Trouble::Lasting(format!("the archive belongs to cluster {owner:016x}")))
-            }
+            Ownership::Claiming { owner }
+            | Ownership::Rejected { owner }
+            | Ownership::RejectedCopy { owner } => Err(Trouble::Lasting(format!(
+                "the archive belongs to another server, of cluster {owner:016x}"
+            ))),
         }
     }
 
@@ -92,18 +94,25 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let began = self.clock.now();
         let check_ms =
             u64::try_from(self.settings.check_pause.as_millis()).expect("it is some seconds");
+        let (directory, has_seats) = (self.board.directory(), self.board.has_seats());
         let check = async |archive| {
+            let (random, directory) = (self.clock.random().max(1), directory.as_ref());
+            let own = Claimant { cluster, check_ms, random, directory, has_seats };
             let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
-            let own = OwnerNote { cluster, check_ms, claim: self.clock.random().max(1) };
-            Ok((
-                archive,
-                claim.unwrap_or_default().check(&self.store, own, || self.clock.now()).await?,
-            ))
+            let claim = claim.unwrap_or_else(|| Claim::new(own, archive));
+            Ok((archive, claim.check((&self.store, archive), own, || self.clock.now()).await?))
         };
-        let (archive, claim) = self.attempts(ArchiveOperation::Owner, check).await?;
+        let (archive, claim) = Box::pin(self.attempts(ArchiveOperation::Owner, check)).await?;
         *known = Some((archive, claim, began));
-        self.board.set_ownership(claim.ownership());
+        self.board.set_ownership(&claim);
         Ok(claim.ownership())
+    }
+
+    pub(super) async fn amend_note(&self, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
+        self.must_own().await?;
+        let amend = async |_| ownership::amend(&self.store, &change).await;
+        self.attempts(ArchiveOperation::Owner, amend).await?;
+        self.ownership(Duration::ZERO).await.map(drop)
     }
 
     /// Events that were evicted to one archive are in no other.

@@ -9,7 +9,7 @@
 mod attach;
 mod cleanup;
 mod copy;
-mod ownership;
+pub(super) mod ownership;
 mod reader;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use std::thread;
 use archive::Attachment;
 use clap::{Args, value_parser};
 use model::error::Fatal;
-use model::ids::{ArchiveId, SessionId};
+use model::ids::{ArchiveId, Micros, SessionId};
 use model::limits::RUN_TTL_SECONDS_MAX;
 
 use crate::base::failure::Failure;
@@ -45,6 +45,9 @@ pub(crate) struct Restore {
     /// Restore every session of the archive.
     #[arg(long, conflicts_with = "sessions")]
     all: bool,
+    /// If two clusters have used an id, restore the session that was created at this time.
+    #[arg(long, value_name = "TIME", conflicts_with = "all")]
+    created_at: Option<Micros>,
     /// Restore deleted sessions too, from a copy of the archive that is older than the deletion. By
     /// default, sessions that were deleted in the last 30 days stay deleted.
     #[arg(long)]
@@ -90,6 +93,14 @@ impl Restore {
         let empty = || Failure::new(Fatal::Configuration, "a session's id is empty");
         let named = self.sessions.into_iter().map(|id| SessionId::new(id).ok_or_else(empty));
         let named: Vec<SessionId> = named.collect::<Result<_, _>>()?;
+        for session in &named {
+            super::choose(&source.browser, session, self.created_at)?;
+        }
+        for refused in source.browser.refused().map_err(Failure::failed)? {
+            if self.all || named.contains(&refused.life.session) {
+                output::note(&refused.to_string());
+            }
+        }
         let restoring = Restoring {
             source,
             target: Target::new(self.server.console()?, self.deleted),
@@ -102,7 +113,7 @@ impl Restore {
             has_partial_fork: AtomicBool::new(false),
         };
         if self.take_over {
-            restoring.take_over()?;
+            restoring.claimant().take_over()?;
         }
         let attached = OnceLock::new();
         let (mut listed, mut senders) =

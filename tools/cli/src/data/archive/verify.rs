@@ -54,6 +54,11 @@ impl Verify {
             let Some(cursor) = &after else { break };
             progress.set_hint(&format!("to continue later, pass `--after {}`", escape(cursor)));
         }
+        for refused in browser.refused().map_err(Failure::failed)? {
+            faults += 1;
+            let (session, fault) = (refused.life.session.as_str(), refused.to_string());
+            output::line(&json!({ "session": session, "fault": fault }).to_string())?;
+        }
         let totals = json!({ "sessions": sessions, "events": events, "faults": faults });
         output::line(&totals.to_string())?;
         if faults == 0 { Ok(()) } else { Err(Failure::failed(format!("found {faults} faults"))) }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use archive::Holder;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -18,6 +19,7 @@ pub(crate) struct ServerArchive {
     /// The ids of the archive's owner and of the server's cluster, in hexadecimal.
     pub(crate) owner: Option<String>,
     pub(crate) cluster: Option<String>,
+    pub(crate) holder: Option<Holder>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]

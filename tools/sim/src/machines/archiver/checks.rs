@@ -49,7 +49,8 @@ impl Archiver {
         self.checks.begin(&job);
         let outcome = Box::pin(self.worker.perform(job.clone())).await;
         if let Some((contest, began)) = contest.filter(|_| has_acted_as_owner(&job, &outcome)) {
-            assert!(!contest.has_rival_owned_since(began), "two clusters own the archive");
+            let is_shared = contest.has_rival_owned_since(self.setup.holder, began);
+            assert!(!is_shared, "two servers own the archive");
         }
         self.checks.end(job, &outcome);
         outcome

@@ -34,7 +34,7 @@ impl Restoring<'_> {
         let obstacle = if self.has_partial_fork.load(Ordering::Relaxed) {
             Some("the archive lacks events of a fork, which a backup may need".to_owned())
         } else {
-            match self.access()? {
+            match self.claimant().access()? {
                 Access::Owner => None,
                 Access::Rejected(owner) => Some(format!("cluster {owner} owns the archive")),
                 Access::None(why) => Some(why),

@@ -11,7 +11,8 @@ use model::ids::ArchiveId;
 use super::Restoring;
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::data::import::{Ownership, ServerArchive};
+use crate::data::export_format::GivenArchive;
+use crate::data::import::{Ownership, ServerArchive, Target};
 
 /// Several times the longest wait for the response to a claim.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -19,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The server's relation to the archive that is restored.
 #[derive(Debug)]
-pub(super) enum Access {
+pub(crate) enum Access {
     Owner,
     /// The running cluster with this id owns the archive.
     Rejected(String),
@@ -27,7 +28,17 @@ pub(super) enum Access {
     None(String),
 }
 
+/// An archive, and the server that may own it.
+pub(crate) struct Claimant<'a> {
+    pub(crate) source: &'a GivenArchive,
+    pub(crate) target: &'a Target,
+}
+
 impl Restoring<'_> {
+    pub(super) fn claimant(&self) -> Claimant<'_> {
+        Claimant { source: self.source, target: &self.target }
+    }
+
     /// The archive's id if its sessions are attached, and `None` if they are copied.
     ///
     /// # Errors
@@ -36,7 +47,7 @@ impl Restoring<'_> {
         if self.source.browser.layout().map_err(Failure::failed)? == Layout::V1 {
             return Ok(None);
         }
-        match self.access()? {
+        match self.claimant().access()? {
             Access::Owner => Ok(self.source.id),
             Access::Rejected(owner) => Err(Failure::failed(format!(
                 "cluster {owner} owns the archive and is running, so nothing was restored. Stop \
@@ -49,20 +60,22 @@ impl Restoring<'_> {
             }
         }
     }
+}
 
+impl Claimant<'_> {
     /// Waits until the server's claim is decided.
-    pub(super) fn access(&self) -> Result<Access, Failure> {
+    pub(crate) fn access(&self) -> Result<Access, Failure> {
         self.await_access(false)
     }
 
     /// Makes the server's cluster the owner, and waits until the server knows it.
-    pub(super) fn take_over(&self) -> Result<(), Failure> {
+    pub(crate) fn take_over(&self) -> Result<(), Failure> {
         let Access::None(why) = self.await_access(true)? else { return Ok(()) };
         Err(Failure::new(Fatal::Configuration, format!("cannot take the archive over: {why}")))
     }
 
     fn await_access(&self, takes_over: bool) -> Result<Access, Failure> {
-        let (began, mut has_explained, mut is_given) = (Instant::now(), false, false);
+        let (began, mut has_explained, mut given) = (Instant::now(), false, None);
         loop {
             let server = match self.shared_archive()? {
                 Ok(server) => server,
@@ -74,10 +87,13 @@ impl Restoring<'_> {
                 Ownership::Owner => return Ok(Access::Owner),
                 // The server learns of a takeover when it next checks the archive.
                 Ownership::Claiming | Ownership::Rejected if takes_over => {
-                    if let Some(cluster) = cluster.filter(|_| !is_given) {
-                        self.source.browser.give_to(cluster).map_err(Failure::failed)?;
+                    if let Some(cluster) = cluster.filter(|_| given != Some(server.holder)) {
+                        self.source
+                            .browser
+                            .give_to(cluster, server.holder)
+                            .map_err(Failure::failed)?;
                         output::note(&format!("the archive now belongs to cluster {cluster:016x}"));
-                        is_given = true;
+                        given = Some(server.holder);
                     }
                 }
                 Ownership::Rejected => return Ok(Access::Rejected(owner)),

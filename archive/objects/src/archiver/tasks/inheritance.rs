@@ -1,0 +1,107 @@
+//! After a takeover, finds the archive's sessions that the cluster has not restored. The search
+//! rests at the first few, so an archive that nobody restores costs few requests.
+
+use std::time::Duration;
+
+use model::api::Reply;
+use model::ask::Query;
+use model::ending::NumberedLife;
+use model::error::Code;
+use model::ids::{ArchiveId, Micros, SessionId};
+use model::intent::is_private;
+
+use super::STOP_POLL;
+use crate::archiver::inventory::{Cursor, Page};
+use crate::archiver::{Job, JobOutcome, Node};
+
+/// The most sessions that the status names.
+const NAMED_MAX: usize = 3;
+/// The bounds of the time between two checks of those sessions.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A page is listed again after this time, since its objects may have gone.
+const PAGE_AGE_MAX: Duration = Duration::from_secs(60 * 60);
+
+struct Search {
+    archive: ArchiveId,
+    /// `None` after the last page.
+    cursor: Option<Cursor>,
+    /// The rest of the cursor's page, and when it was listed.
+    page: Option<(Page, Duration)>,
+}
+
+pub(super) async fn run(node: &impl Node, interval: Duration) {
+    let (mut search, mut next) = (None::<Search>, node.now());
+    while !node.is_stopping() {
+        let status = node.status();
+        let archive = status.id.filter(|_| status.is_inherited);
+        if archive != search.as_ref().map(|search| search.archive) {
+            node.board().set_unrestored(Vec::new());
+            search = archive.map(|archive| Search {
+                archive,
+                cursor: Some(Cursor::V1(None)),
+                page: None,
+            });
+        }
+        let Some(search) = search.as_mut().filter(|_| next <= node.now()) else {
+            node.sleep(STOP_POLL).await;
+            continue;
+        };
+        if search.advance(node).await.is_none() {
+            next = node.now() + interval.clamp(PAUSE_MIN, PAUSE_MAX);
+        }
+    }
+}
+
+impl Search {
+    /// Checks one page. Returns `None` unless the next one can follow at once.
+    async fn advance(&mut self, node: &impl Node) -> Option<()> {
+        let Some(after) = self.cursor.clone() else {
+            node.perform(Job::EndInheritance).await;
+            return None;
+        };
+        if self.page.as_ref().is_none_or(|(_, listed)| *listed + PAGE_AGE_MAX <= node.now()) {
+            let JobOutcome::Inventory(page) = node.perform(Job::Inventory { after }).await? else {
+                return None;
+            };
+            self.page = Some((page, node.now()));
+        }
+        let (page, mut named) = (&mut self.page.as_mut()?.0, Vec::<SessionId>::new());
+        while let Some((life, expires_at)) =
+            page.lives.get(named.len()).filter(|_| named.len() < NAMED_MAX)
+        {
+            if is_missing(node, self.archive, life, *expires_at).await? {
+                named.push(life.session().clone());
+            } else {
+                page.lives.swap_remove(named.len());
+            }
+        }
+        node.board().set_unrestored(named);
+        self.cursor = self.page.take_if(|(page, _)| page.lives.is_empty())?.0.next;
+        Some(())
+    }
+}
+
+/// Whether a restore would bring a life that the cluster lacks; `None` if that is unknown.
+async fn is_missing(
+    node: &impl Node,
+    archive: ArchiveId,
+    life: &NumberedLife,
+    expires_at: Option<Micros>,
+) -> Option<bool> {
+    if is_private(life.session().as_str()) || expires_at.is_some_and(|at| at <= node.wall()) {
+        return Some(false);
+    }
+    match node.call(Query::Record(archive, life.session().clone()).into()).await {
+        Reply::Unarchived(page) if page.rows.first()?.row.life() == life.life => {
+            return Some(false);
+        }
+        Reply::Unarchived(_) => {}
+        Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => {}
+        _ => return None,
+    }
+    match node.perform(Job::IsDeleted(life.clone())).await? {
+        JobOutcome::IsDeleted(is_deleted) => Some(!is_deleted),
+        _ => None,
+    }
+}
