@@ -402,7 +402,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let (tried, done) = match self.identity().await {
                 Ok(identity) => {
                     self.board.works(ArchiveOperation::Identify, self.clock.now());
-                    (operation, work(identity.id).await)
+                    (operation, Box::pin(work(identity.id)).await)
                 }
                 Err(trouble) => (ArchiveOperation::Identify, Err(trouble)),
             };

@@ -86,7 +86,7 @@ impl State {
 
 impl Frame {
     /// The part that was encoded.
-    pub(super) fn part(&self) -> Result<Part, String> {
+    pub(crate) fn part(&self) -> Result<Part, String> {
         let (lines, name) = (self.lines()?, self.name);
         // The name has the digest of the base, but not its seq.
         let mut base = name.end;
