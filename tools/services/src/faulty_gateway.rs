@@ -82,6 +82,10 @@ impl FaultyGateway {
         self.faults().extend(faults.iter().map(|fault| (with.to_owned(), *fault)));
     }
 
+    pub fn clear(&self) {
+        self.faults().clear();
+    }
+
     pub fn faults_left(&self) -> usize {
         self.faults().len()
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Archive, append, read};
 use crate::harness::archive::prolong_next_claim;
 use crate::harness::deletion::AT_ONCE;
-use crate::harness::operator::{ask, run, says};
+use crate::harness::operator::{ask, run};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
@@ -40,7 +40,7 @@ fn a_copy_changes_nothing(archive: &Archive, is_marked: bool) {
     let chats = ["deleted", "redacted"].map(|id| (id, chat(&original, id, 3).1));
     chats.iter().for_each(|(id, events)| archive.await_events(id, events));
     let mut copy = Server::unstarted();
-    says(&original, &["backup", copy.data().to_str().unwrap()], "copied to");
+    assert_eq!(run(&original, &["backup", copy.data().to_str().unwrap()]).0, 0);
     if !is_marked {
         fs::remove_file(copy.data().join("backup")).unwrap();
     }

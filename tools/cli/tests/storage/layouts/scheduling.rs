@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use services::{MemoryStore, Postgres, Rules};
+use services::{Fault, FaultyGateway, MemoryStore, Postgres, Rules};
 
 use super::{Archive, append, create, evicted, read};
 use crate::harness::operator::ask;
@@ -67,5 +67,18 @@ fn a_failed_read_of_a_database_is_forgotten() {
     a_failed_read_is_forgotten(&Archive::postgres("unreadable"), |is_readable| {
         let names = if is_readable { "aside to seq" } else { "seq to aside" };
         Postgres::shared().query("unreadable", &format!("alter table events rename {names}"));
+    });
+}
+
+#[test]
+fn a_failed_read_of_a_bucket_is_forgotten() {
+    let mut archive = Archive::s3_server("unreadable", "v1");
+    let endpoint =
+        archive.environment.iter_mut().find(|it| it.0 == "STARCITE_S3_ENDPOINT").unwrap();
+    let gateway = FaultyGateway::start(&endpoint.1);
+    endpoint.1 = gateway.url();
+    a_failed_read_is_forgotten(&archive, |is_readable| match is_readable {
+        true => gateway.clear(),
+        false => gateway.fail("/events/v1/Y29sZA/", &[Fault::Page(503); 10_000]),
     });
 }
