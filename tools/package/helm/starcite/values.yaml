@@ -23,6 +23,10 @@ secrets: {}
 # Threads that serve requests. A new volume gets one shard for each.
 cores: 1
 
+# The user and group of the pods and their volumes. With auto, the platform must assign them, as
+# OpenShift does.
+userId: 999
+
 resources:
   requests:
     cpu: "1"

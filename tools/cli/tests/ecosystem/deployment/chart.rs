@@ -140,6 +140,18 @@ fn values_reach_the_pods() {
 }
 
 #[test]
+fn the_user_is_set_or_left_to_the_platform() {
+    for (value, id) in [("null", Some(999)), ("1000680000", Some(1_000_680_000)), ("auto", None)] {
+        let release = Release::render(&format!("{VALUES}userId: {value}"), &[]).unwrap();
+        let security = &release.pod()["securityContext"];
+        for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+            assert_eq!(security[field], json!(id), "{field} with {value}");
+        }
+        assert_eq!(security["runAsNonRoot"], true);
+    }
+}
+
+#[test]
 fn a_bucket_is_packed_unless_a_layout_is_set() {
     let layouts = |overrides: &[&str]| -> Vec<String> {
         let release = Release::render(VALUES, overrides).unwrap();
@@ -159,6 +171,7 @@ fn bad_values_are_refused_by_name() {
         ("replicas=2", "replicas"),
         ("replica=1", "replica"),
         ("cores=0", "cores"),
+        ("userId=0", "userId"),
         ("image.repository=", "set image.repository"),
         ("settings.STARCITE_AUTH_MODE=open", "STARCITE_AUTH_MODE"),
         ("settings=null", "set settings.STARCITE_AUTH_MODE"),

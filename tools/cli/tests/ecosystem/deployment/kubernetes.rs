@@ -26,6 +26,8 @@ use crate::harness::http::{Connection, Request};
 
 /// How long DNS and the Service take to notice a change.
 const DELAY: Duration = Duration::from_secs(1);
+/// The user and group of a pod that names none. As on OpenShift, the image does not know them.
+const ASSIGNED_ID: u64 = 1_000_680_000;
 
 /// The addresses to which the Service sends new connections.
 pub(super) type Endpoints = Arc<RwLock<Vec<SocketAddr>>>;
@@ -112,6 +114,15 @@ impl Kubernetes {
         }
     }
 
+    /// Adds a pod as `kubectl scale` does, waits until its container fails, and returns its log.
+    pub(super) fn add_failing_pod(&mut self, ordinal: u64) -> String {
+        self.create(ordinal);
+        let mut pod = self.pods.remove(&ordinal).expect("it was just created");
+        self.run_until("the added pod ends", |_| pod.container.status().is_some());
+        assert!(!pod.container.wait().success());
+        pod.container.log()
+    }
+
     /// Replaces each pod, the last one first.
     pub(super) fn roll(&mut self) {
         for ordinal in (0..number(&self.release.set()["replicas"])).rev() {
@@ -183,9 +194,9 @@ impl Kubernetes {
         let address = Ipv4Addr::new(192, 0, 2, 1 + self.pods_created);
         let (release, device) = (Rc::clone(&self.release), format!("pod{}", self.pods_created));
         let security = &release.pod()["securityContext"];
-        let user =
-            User { id: number(&security["runAsUser"]), group: number(&security["runAsGroup"]) };
-        assert_eq!(security["fsGroup"], user.group);
+        let id = |field: &str| security[field].as_u64().unwrap_or(ASSIGNED_ID);
+        let user = User { id: id("runAsUser"), group: id("runAsGroup") };
+        assert_eq!(id("fsGroup"), user.group);
         assert_eq!(release.container()["volumeMounts"][0]["mountPath"], "/data");
         let volume = self.volumes.entry(ordinal).or_insert_with(|| empty_volume(user.group));
         let memory = text(&release.container()["resources"]["limits"]["memory"]);

@@ -30,12 +30,16 @@ fn a_rolling_update_loses_no_request() {
 
 #[test]
 fn one_node_grows_to_three_which_replace_its_lost_volume() {
-    let (one, three) = (render(&["replicas=1"]), render(&[]));
+    let (one, three) = (render(&["userId=auto", "replicas=1"]), render(&["userId=auto"]));
     in_own_network(|| {
         let mut cluster = start(one);
         let endpoints = cluster.endpoints();
         let id = client(&endpoints).session("first");
         client(&endpoints).append_numbered(&id, "p", 1, 3);
+
+        // A pod of the same template must not create a second cluster, or spoil its volume.
+        let log = cluster.add_failing_pod(1);
+        assert!(log.contains("\"starcite-1\", which is none of starcite-0"), "{log}");
 
         // The new pods wait for the first one, and the update waits for them. So the manual has
         // the operator delete the first pod.

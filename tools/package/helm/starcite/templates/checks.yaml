@@ -30,5 +30,6 @@
 
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "starcite.name" .) -}}
 {{- if gt (int (dig "spec" "replicas" 0 $running)) (int .Values.replicas) -}}
-{{- fail "replicas cannot be lowered: the remaining node would have no quorum" -}}
+{{- $hint := "if kubectl scale has added pods, scale back first" -}}
+{{- fail (printf "replicas cannot be lowered: the remaining node would have no quorum; %s" $hint) -}}
 {{- end -}}

@@ -2,6 +2,8 @@
 {{- $settings := .Values.settings | default dict -}}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
 {{- $drainMs := int ($settings.STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS | default 30000) -}}
+{{- /* An upgrade with --reuse-values lacks userId. toJson writes no exponent. */ -}}
+{{- $user := .Values.userId | default 999 | toJson | trimAll "\"" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -44,9 +46,11 @@ spec:
       terminationGracePeriodSeconds: {{ add .Values.endpointDelaySeconds (div $drainMs 500) 30 }}
       securityContext:
         runAsNonRoot: true
-        runAsUser: 999
-        runAsGroup: 999
-        fsGroup: 999
+        {{- if ne $user "auto" }}
+        runAsUser: {{ $user }}
+        runAsGroup: {{ $user }}
+        fsGroup: {{ $user }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -67,9 +71,9 @@ spec:
             - name: STARCITE_PEER_BIND
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
-            {{- if gt (int .Values.replicas) 1 }}
+            # Also for one node: a pod that `kubectl scale` adds is not listed, so it refuses to
+            # start. Without the list it would create a second cluster behind the same Service.
             - {name: CLUSTER_NODES, value: {{ include "starcite.nodes" . | quote }}}
-            {{- end }}
             - {name: STARCITE_DATA_DIR, value: /data}
             - {name: STARCITE_OPS_PORT, value: "4001"}
             - {name: STARCITE_CORES, value: {{ .Values.cores | quote }}}
