@@ -10,7 +10,6 @@ use model::config::{
     self, Adapter, ArchiveLayout, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
     Variable,
 };
-use model::error::Fatal;
 use net::{Credentials, ServerTls};
 use node::DataDir;
 use node::storage::dry_run;
@@ -93,21 +92,20 @@ fn dry_run(config: &ServeConfig) -> Result<&'static str, Failure> {
 }
 
 /// Checks that everything named in the settings is usable: certificates, keys, the archive's
-/// address. A server runs the same check first. So it refuses the same settings as `serve --check`,
-/// with an exit status after which systemd does not restart it.
+/// address. A server runs the same check first, so it refuses the same settings as `serve --check`.
 ///
 /// # Errors
-/// The first unusable setting.
+/// The first unusable setting, with an exit status after which systemd restarts the server. At
+/// boot, another program may still have to create, fill or hand over one of the files.
 pub(crate) fn usable(config: &ServeConfig) -> Result<(), Failure> {
-    let refused = |why: String| Failure::new(Fatal::Configuration, why);
-    Credentials::load(&config.cluster).map_err(refused)?;
+    Credentials::load(&config.cluster).map_err(Failure::failed)?;
     if let Some(files) = &config.tls {
-        ServerTls::load(files, Box::new(|_| {})).map_err(refused)?;
+        ServerTls::load(files, Box::new(|_| {})).map_err(Failure::failed)?;
     }
     match config.archive.adapter {
         Adapter::None => Ok(()),
         Adapter::Local { .. } | Adapter::S3(_) | Adapter::Postgres(_) => {
-            Browser::new(&config.archive).map(drop).map_err(refused)
+            Browser::new(&config.archive).map(drop).map_err(Failure::failed)
         }
     }
 }

@@ -41,8 +41,7 @@ pub(crate) fn join(
     config: &mut ServeConfig,
     progress: &StartProgress,
 ) -> Result<Membership, Failure> {
-    let credentials = Credentials::load(&config.cluster)
-        .map_err(|why| Failure::new(Fatal::Configuration, why))?;
+    let credentials = Credentials::load(&config.cluster).map_err(Failure::failed)?;
     // A clock before 1970 counts as 1970.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let started_at = u64::try_from(now.as_micros()).expect("five hundred thousand years");

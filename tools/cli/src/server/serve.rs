@@ -268,7 +268,7 @@ fn server_tls(config: &ServeConfig, data_dir: &Path) -> Result<Option<ServerTls>
         }
     };
     let tls = ServerTls::load(files, Box::new(announce));
-    tls.map(Some).map_err(|why| Failure::new(Fatal::Configuration, why))
+    tls.map(Some).map_err(Failure::failed)
 }
 
 /// Answers health checks at all client addresses during the start.

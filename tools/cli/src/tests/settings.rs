@@ -97,10 +97,38 @@ fn lines_that_systemd_ignores_are_named() {
     assert_eq!(found, [("A".into(), "1\n2".into()), ("B".into(), "2".into())]);
     let expected = [
         "3: B is used here, but systemd ignores lines with `export`",
-        "6: ignored, since `set D` is not a variable name",
+        "6: ignored, since the text before `=` is not a variable name",
         "7: ignored, since it has no `=`",
     ];
     assert_eq!(warnings, expected);
+}
+
+#[test]
+fn each_way_in_which_systemd_loses_a_line_is_reported() {
+    let cases: [(&str, &[usize], &str); 14] = [
+        ("\u{feff}A=1\nB=2", &[1], "byte-order mark"),
+        ("\u{feff}# a\nB=2", &[], ""),
+        ("\u{feff}#A='\nB=2", &[1], "invisible"),
+        ("# a \\\nA=1\nB=2", &[2], "ends in a backslash"),
+        ("; a \\\n# b \\\nA=1", &[3], "ends in a backslash"),
+        ("# a \\\\\nA=1\n# b \\\r\nB=2\n# c \\\n\nC=3", &[], ""),
+        ("\u{a0}A=1\nB\u{c}=2\n \tC\t=3", &[1, 2], "blank"),
+        ("A-B=1\n1A=2\n=3\n\u{200b}A=4", &[1, 2, 3, 4], "not a variable name"),
+        ("A=\"1\nB=2\n\nC=3", &[2, 4], "value in line 1"),
+        ("\nA=dir\\\nB=2\nC=3", &[3], "value in line 2"),
+        ("A=a,\\\n  b\nB='c\nd'", &[], ""),
+        ("A=1\nB=\0", &[2], "U+0000"),
+        ("A=\u{ffff}", &[1], "U+FFFF"),
+        ("A=\u{e9}", &[], ""),
+    ];
+    for (text, expected, words) in cases {
+        let mut lines = Vec::new();
+        env_file::parse(text, |line, what| {
+            assert!(what.contains(words), "{text:?}: {what}");
+            lines.push(line);
+        });
+        assert_eq!(lines, expected, "{text:?}");
+    }
 }
 
 fn environment_of(settings: &[(&str, &str)]) -> Environment {

@@ -142,7 +142,9 @@ fn a_certificate_that_cannot_be_shown_stops_the_start() {
     for (variable, why) in wrong {
         let mut server = stopped(&files);
         server.add_environment(&[variable]);
-        assert_eq!(server.run_to_end().code(), Some(64), "{variable:?}");
+        // A file may still change, but a setting cannot.
+        let status = if variable.1.is_empty() { 64 } else { 1 };
+        assert_eq!(server.run_to_end().code(), Some(status), "{variable:?}");
         assert!(server.log().contains(why), "{variable:?}: {}", server.log());
     }
 }

@@ -52,7 +52,7 @@ fn nodes_require_tls_of_each_other() {
     cluster.kill(1);
     ours.equip(&mut cluster.nodes[1], "b");
     fs::rename(ours.file("b.key"), ours.file("kept")).expect("it can be moved");
-    assert_eq!(cluster.nodes[1].run_to_end().code(), Some(64));
+    assert_eq!(cluster.nodes[1].run_to_end().code(), Some(1));
     assert!(cluster.nodes[1].log().contains("b.key: No such file"), "it says which");
 
     fs::rename(ours.file("kept"), ours.file("b.key")).expect("it can be moved");

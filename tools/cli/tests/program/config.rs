@@ -20,11 +20,15 @@ fn stopped() -> Server {
 
 /// Starts a server with invalid settings, and returns its only error line.
 fn refused(environment: &[(&str, &str)]) -> String {
+    refused_with(CONFIGURATION, environment)
+}
+
+fn refused_with(expected: i32, environment: &[(&str, &str)]) -> String {
     let mut server = stopped();
     server.set_environment(environment);
     let status = server.run_to_end();
     let log = server.log();
-    assert_eq!(status.code(), Some(CONFIGURATION), "{environment:?}:\n{log}");
+    assert_eq!(status.code(), Some(expected), "{environment:?}:\n{log}");
     let lines: Vec<&str> = log.lines().collect();
     assert_eq!(lines.len(), 1, "{environment:?}: one line was due:\n{log}");
     assert!(!server.data().join("shard-0000").exists(), "no files were created");
@@ -293,17 +297,29 @@ fn a_start_and_its_check_refuse_the_same_files_and_addresses() {
     let postgres = ("STARCITE_ARCHIVE_ADAPTER", "postgres");
     let missing = "postgres://u:hunter2@127.0.0.1/d?sslmode=verify-full&sslrootcert=/absent.pem";
     let tls = [("STARCITE_TLS_CERT", "/absent.pem"), ("STARCITE_TLS_KEY", "/absent.key")];
-    for (settings, words) in [
-        ([postgres, ("DATABASE_URL", "mysql://u:hunter2@127.0.0.1/d")], "DATABASE_URL"),
-        ([postgres, ("DATABASE_URL", missing)], "/absent.pem"),
-        (tls, "/absent.pem"),
+    for (settings, words, expected) in [
+        ([postgres, ("DATABASE_URL", "mysql://u:hunter2@127.0.0.1/d")], "DATABASE_URL", 64),
+        ([postgres, ("DATABASE_URL", missing)], "/absent.pem", 1),
+        (tls, "/absent.pem", 1),
     ] {
-        let line = refused(&settings);
+        let line = refused_with(expected, &settings);
         assert!(line.contains(words) && !line.contains("hunter2"), "{line}");
         let (status, text) = checked(&stopped(), &settings);
-        assert_eq!(status, CONFIGURATION, "{text}");
+        assert_eq!(status, expected, "{text}");
         assert!(text.contains(words) && !text.contains("would start"), "{text}");
         assert!(!text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
+fn a_check_names_the_lines_that_systemd_drops() {
+    let server = stopped();
+    let file = server.directory().join("starcite.env");
+    fs::write(&file, "\u{feff}STARCITE_BIND=127.0.0.1\n# one \\\nSTARCITE_CORES=1\n").unwrap();
+    let output = server.command().args(["--check", "--env-file"]).arg(file).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    for line in ["line 1: STARCITE_BIND", "line 3: STARCITE_CORES"] {
+        assert!(text.contains(&format!("{line} is used here, but systemd ignores")), "{text}");
     }
 }
 

@@ -87,6 +87,28 @@ fn a_check_names_the_source_of_keys_and_sends_nothing() {
     assert!(status == 0 && text.contains(&line), "{text}");
     let missing = directory.path().join("missing");
     let (status, text) = check(&[("AWS_SHARED_CREDENTIALS_FILE", missing.to_str().unwrap())]);
-    assert!(status == 64 && text.contains("AWS_SHARED_CREDENTIALS_FILE: cannot read"), "{text}");
+    assert!(status == 1 && text.contains("AWS_SHARED_CREDENTIALS_FILE: cannot read"), "{text}");
     assert_eq!(issuer.requests(), 0);
+}
+
+#[test]
+fn systemd_restarts_a_server_until_its_credentials_file_is_complete() {
+    let unit = include_str!("../../../package/starcite.service");
+    let fatal = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+    let issuer = KeyIssuer::start("hunter2");
+    let (store, mut server) = (MemoryStore::start_for(&issuer), Server::unstarted());
+    let file = server.directory().join("credentials");
+    server.add_environment(&[
+        ("STARCITE_S3_BUCKET", "events"),
+        ("STARCITE_S3_ENDPOINT", &store.url()),
+        ("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap()),
+    ]);
+    let mut text = String::new();
+    for part in ["", "[default]\naws_access_key_id=a\n", "aws_secret_access_key=b\n"] {
+        let status = server.run_to_end().code().unwrap().to_string();
+        assert!(fatal.unwrap().split(' ').all(|it| it != status), "{}", server.log());
+        text.push_str(part);
+        fs::write(&file, &text).unwrap();
+    }
+    server.run();
 }
